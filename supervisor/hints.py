@@ -17,6 +17,10 @@ DIRECTORY_DEFAULT = "pycluster-data"
 
 
 BIND_DEFAULT = "127.0.0.1"
+_PURPOSE_DESCRIPTIONS = {
+    "redis": "one Redis server, for queues and any other program",
+    "cache": "all shards, for caches, sessions and rate limits",
+}
 
 
 def program_name() -> str:
@@ -50,7 +54,8 @@ def memcached_address(host: str, memcached_port: "MemcachedPort") -> str:
 def proxy_address(host: str, port: "ProxyPort", *, tls: bool = False) -> str:
     """Describe the address of a proxy port, its data and its options."""
     address = f"{url_host(host)}:{port.port}"
-    details = [f"the data of port {port.plain_port}" if port.plain_port else "all shards"]
+    data = f"the data of port {port.plain_port}" if port.plain_port else "all shards"
+    details = [_PURPOSE_DESCRIPTIONS.get(port.purpose, data)]
     if port.database:
         details.append(f"database {port.database}")
     details += port.options

@@ -73,11 +73,9 @@ def endpoints_by_port(path: Path) -> dict[int, Endpoint]:
     seeds, settings = cluster_endpoint(path)
     endpoints: dict[int, Endpoint] = {0: (seeds, settings)} if seeds else {}
     for port in config.plain_ports:
-        # A memcached-only port does not speak RESP, so connect to the primary's own port.
-        is_memcached = port in config.memcached_only_ports
-        target = Target.from_bind(
-            *(_primary_address(directory, port) if is_memcached else (config.host, port))
-        )
+        # No node serves RESP at a Redis port or a memcached-only port, so connect to the primary's own port.
+        is_shared = port not in (*config.redis_ports, *config.memcached_only_ports)
+        target = Target.from_bind(*((config.host, port) if is_shared else _primary_address(directory, port)))
         endpoints[port] = ([(target.host, target.port)], settings)
     return endpoints
 

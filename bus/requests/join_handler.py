@@ -1,8 +1,9 @@
 """Handles requests from joining hosts: describes the cluster and adds the host to the cluster map."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
 import attrs
 import trio
@@ -31,6 +32,7 @@ HostRequest = ClusterInfoRequest | JoinRequest
 SECRET_ROTATION_ERROR = (
     "the cluster secret is being rotated; retry once all of the cluster's nodes run this version"
 )
+OLD_RELEASE_ERROR = "the cluster has a Redis port or a cache port, which needs pycluster 0.5.0 on every host"
 
 
 class JoinHandler:
@@ -54,7 +56,11 @@ class JoinHandler:
         config = json.loads(await trio.Path(self._directory / CONFIG_FILE_NAME).read_text())
         names = ("secret", "bus_secret", "settings")
         credentials = ClusterSecrets(**{name: config[name] for name in names})
+        proxy_ports = config.get("proxy_ports", ())
         if isinstance(request, JoinRequest):
+            # A joining host of release 0.4.0 reports no version.
+            if not stream.peer.version and any("purpose" in each for each in proxy_ports):
+                return JoinReply(problem=OLD_RELEASE_ERROR)
             if stream.uses_password and len(secrets_of(credentials.secret)) > 1:
                 return JoinReply(problem=SECRET_ROTATION_ERROR)
             handle = await self._join(stream.peer, request)
@@ -79,8 +85,12 @@ class JoinHandler:
             generates_certificates=config.get("makes_certificates", False),
             tls_names=tuple(config.get("tls_names", ())),
             proxy_ports=tuple(
-                {name: int(value) for name, value in each.items()} for each in config.get("proxy_ports", ())
+                {name: int(value) for name, value in each.items()}
+                for each in proxy_ports
+                if "purpose" not in each
             ),
+            redis_ports=_timeouts_by_port(proxy_ports, "redis"),
+            cache_ports=_timeouts_by_port(proxy_ports, "cache"),
             proxy_workers=config.get("proxy_workers", 0),
         )
 
@@ -118,6 +128,10 @@ class JoinHandler:
         if not proposal.is_done or proposal.problem:
             return JoinReply(problem=proposal.problem or self._runner.commit_error)
         return JoinReply(cluster_map=self._runner.host.cluster_map)
+
+
+def _timeouts_by_port(proxy_ports: Iterable[Mapping[str, Any]], purpose: str) -> dict[str, int]:
+    return {str(each["port"]): each["timeout_ms"] for each in proxy_ports if each.get("purpose") == purpose}
 
 
 async def _encrypt(stream: PeerStream, credentials: ClusterSecrets) -> bytes:

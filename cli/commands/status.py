@@ -236,7 +236,8 @@ def status_text(
 
 def describe_proxy_port(report: ClusterReport, port: ProxyPort, *, tls: bool) -> str:
     """Format a proxy port's line for `status`."""
-    address = f"proxy {proxy_address(report.host, port, tls=tls)}"
+    label = "proxy" if port.purpose == "general" else f"{port.kind} port"
+    address = f"{label} {proxy_address(report.host, port, tls=tls)}"
     if (stats := report.proxy_stats.get(str(port.port))) is None:
         return f"{address}: not served"
     counts = [pluralize(stats["connected_clients"], "client"), pluralize(stats["requests"], "request")]

@@ -46,6 +46,7 @@ from pycluster.supervisor.provisioning.machine import (
     ownership_warnings,
 )
 from pycluster.supervisor.provisioning.ports import console_url, parse_console_port
+from pycluster.supervisor.provisioning.proxy_ports import cache_database_warnings
 from pycluster.supervisor.provisioning.start_users import config_file_user_notes
 from pycluster.supervisor.provisioning.up_options import (
     ACK_REPLICAS_MAX,
@@ -57,6 +58,7 @@ from pycluster.supervisor.provisioning.up_options import (
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
 from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
+from pycluster.supervisor.settings.redis_cache_ports import parse_cache_ports, parse_redis_ports
 from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, normalize_units
 from pycluster.supervisor.settings.tls_settings import with_absolute_paths
 from pycluster.supervisor.startup.change_messages import (
@@ -73,13 +75,14 @@ from pycluster.supervisor.wording import join_truncated
 OPTION_GROUPS = {
     "General": ("--dir", "--detach", "--config", "--yes", "--help"),
     "Topology": ("--nodes", "--replicas"),
-    "Network": ("--bind", "--port", "--proxy-port", "--proxy-workers", "--plain-port", "--memcached-port"),
+    "Network": ("--bind", "--port", "--redis-port", "--cache-port", "--memcached-port", "--proxy-workers"),
     "Memory": ("--cache", "--maxmemory", "--maxmemory-policy"),
     "Durability": ("--consistency", "--ack-replicas", "--appendonly", "--appendfsync"),
     "Backups and recovery": ("--backup-dir", "--backup-every", "--backup-keep", "--rebuild-state"),
     "Multiple hosts": ("--bus-port", "--join", "--secret-file", "--announce-host", "--primaries"),
     "TLS": ("--tls", "--tls-name", "--tls-cert-file", "--tls-key-file", "--tls-ca-cert-file"),
     "Monitoring": ("--metrics-port", "--console-port", "--log-format"),
+    "Advanced ports": ("--plain-port", "--proxy-port"),
 }
 
 
@@ -88,7 +91,7 @@ OPTION_GROUPS = {
     "--nodes",
     metavar="N",
     type=click.IntRange(1, NODE_COUNT_MAX),
-    help="Number of sharded nodes, including replicas. Each plain port, and each memcached port with its own "
+    help="Number of sharded nodes, including replicas. Each Redis port, and each memcached port with its own "
     f"cache, adds its own nodes.  [default: {NODES_DEFAULT}]",
 )
 @click.option(
@@ -104,6 +107,22 @@ OPTION_GROUPS = {
     help=f"Port of the first node; the rest use consecutive ports.  [default: {PORT_DEFAULT}]",
 )
 @click.option(
+    "--redis-port",
+    "redis_ports",
+    metavar="PORT[,maxmemory=SIZE...]",
+    multiple=True,
+    help="Drop-in for one Redis server, such as for job queues: a dedicated shard that evicts nothing by "
+    "default and hides failovers. Also takes timeout=SECONDS. PORT=0 closes PORT and deletes its data.",
+)
+@click.option(
+    "--cache-port",
+    "cache_ports",
+    metavar="PORT[,timeout=SECONDS]",
+    multiple=True,
+    help="Serves all shards to clients without cluster support, for caches, sessions and rate limits, and "
+    "hides failovers. PORT=0 closes PORT.",
+)
+@click.option(
     "--proxy-port",
     "proxy_ports",
     metavar="PORT[=PLAINPORT][,OPTION=VALUE...]",
@@ -115,22 +134,22 @@ OPTION_GROUPS = {
     "--proxy-workers",
     metavar="N",
     type=click.IntRange(1, WORKERS_MAX),
-    help=f"Threads per proxy port.  [default: {WORKERS_DEFAULT}]",
+    help=f"Proxy threads per Redis, cache or proxy port.  [default: {WORKERS_DEFAULT}]",
 )
 @click.option(
     "--plain-port",
     "plain_ports",
     metavar="PORT[,maxmemory=SIZE...]",
     multiple=True,
-    help="Port for Redis clients without cluster support, served by a dedicated shard. May be "
-    "repeated. PORT=0 closes PORT.",
+    help="Like --redis-port, but served directly by the shard's primary, so a failover disconnects the "
+    "clients. PORT=0 closes PORT.",
 )
 @click.option(
     "--memcached-port",
     "memcached_ports",
     metavar="PORT[=TARGET/DATABASE][,maxmemory=SIZE...]",
     multiple=True,
-    help="Port for memcached clients, with a dedicated cache or the data of TARGET: a plain port, or "
+    help="Port for memcached clients, with a dedicated cache or the data of TARGET: a Redis port, or "
     "`cluster` for all shards. PORT=0 closes PORT; 0 closes all.",
 )
 @click.option(
@@ -212,6 +231,8 @@ def up(
     nodes: int | None,
     replicas: int | None,
     port: int | None,
+    redis_ports: tuple[str, ...],
+    cache_ports: tuple[str, ...],
     proxy_ports: tuple[str, ...],
     proxy_workers: int | None,
     plain_ports: tuple[str, ...],
@@ -258,7 +279,7 @@ def up(
     \b
     Examples:
       pycluster up --nodes 6 --replicas 1
-      pycluster up --detach --cache 8gb --plain-port 6379 --requirepass-file password
+      pycluster up --detach --cache 8gb --redis-port 6379 --cache-port 6380
       pycluster up --bind 10.0.0.2 --join 10.0.0.1:17000 --secret-file secret
     """
     started_ms = clock.monotonic_ms()
@@ -269,7 +290,7 @@ def up(
     settings = with_absolute_paths(normalize_units(settings))
     wanted_ports, closed_ports = split_closed_ports(plain_ports)
     ports, memcached = parse_plain_ports(wanted_ports), parse_memcached_ports(memcached_ports)
-    proxy = parse_proxy_ports(proxy_ports)
+    proxy, redis = parse_proxy_ports(proxy_ports), parse_redis_ports(redis_ports)
     up_options = UpOptions(
         nodes=nodes,
         replicas=replicas,
@@ -278,12 +299,14 @@ def up(
         log_format=log_format,
         metrics_port=metrics_port,
         console=None if console_port is None else parse_console_port(console_port),
+        redis_ports=redis,
+        cache_ports=parse_cache_ports(cache_ports),
         plain_ports=tuple(ports),
         closed_ports=closed_ports,
         memcached_ports=memcached.ports,
         proxy_ports=attrs.evolve(proxy, ports=(*proxy.ports, *memcached.proxied)),
         proxy_workers=proxy_workers,
-        port_settings={**ports, **memcached.settings},
+        port_settings={**ports, **redis.settings, **memcached.settings},
         cache=None if cache is None else parse_cache_size(cache),
         settings=settings,
         makes_certificates=makes_certificates,
@@ -332,6 +355,8 @@ def up(
             notes += password_warnings(config)
         if memcached.ports or memcached.proxied or settings.keys() & {"requirepass", "aclfile", USERS}:
             notes += memcached_auth_notes(config)
+        if up_options.cache_ports.opened:
+            notes += cache_database_warnings(path, config)
         if USED_CONFIG_FILE_KEY in click.get_current_context().meta:
             notes += config_file_user_notes(path, config, settings)
         print_notes(notes)

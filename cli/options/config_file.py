@@ -19,6 +19,7 @@ from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
 from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
+from pycluster.supervisor.settings.redis_cache_ports import parse_cache_ports, parse_redis_ports
 from pycluster.supervisor.settings.settings import EXAMPLE_VALUES, normalize_units
 from pycluster.supervisor.wording import did_you_mean_suffix
 
@@ -34,9 +35,11 @@ UNSUPPORTED_DIRECTIVES = {
 """Directives that are not allowed in the file, with the error message for each."""
 _VALIDATORS: Mapping[str, Callable[[str], object]] = {
     "cache": parse_cache_size,
+    "cache-port": lambda value: parse_cache_ports([value]),
     "memcached-port": lambda value: parse_memcached_ports([value]),
     "plain-port": lambda value: parse_plain_ports(split_closed_ports([value])[0]),
     "proxy-port": lambda value: parse_proxy_ports([value]),
+    "redis-port": lambda value: parse_redis_ports([value]),
 }
 """Validators for command options that click accepts as arbitrary strings."""
 

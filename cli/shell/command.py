@@ -177,7 +177,7 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str
         if not endpoints:
             raise InputError(f"the host in {path} has no nodes; use --url with the address of another host")
         return endpoints[min(endpoints)], None
-    if port in endpoints:
+    if port in endpoints and port not in config.redis_ports:
         return endpoints[port], None
     node_ports = [plan.port for plan in config.nodes]
     proxy_ports = [each.port for each in config.proxy_ports if not each.is_memcached]

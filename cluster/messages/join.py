@@ -17,6 +17,7 @@ from pycluster.cluster.view import NodeId, is_counter, is_hex_id, is_host
 from pycluster.cluster.wire import LATER, wire_names
 
 NO_SETTINGS: Mapping[str, Mapping[str, str]] = MappingProxyType({})
+NO_PORTS: Mapping[str, int] = MappingProxyType({})
 
 
 @message_class
@@ -48,6 +49,8 @@ class ClusterInfoReply:
         generates_certificates: Each host generates its own certificate, which also covers `tls_names`.
         proxy_ports: The proxy ports, in the format of `cluster.json`, with 0 and 1 for booleans.
         proxy_workers: The proxy's threads per port; 0 for the default.
+        redis_ports: The timeout in milliseconds of each Redis port. These ports are not in `proxy_ports`.
+        cache_ports: Likewise for the cache ports.
     """
 
     wire_name = "ClusterAnswer"
@@ -65,6 +68,8 @@ class ClusterInfoReply:
     tls_names: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})
     proxy_ports: tuple[Mapping[str, int], ...] = attrs.field(default=(), metadata={LATER: True})
     proxy_workers: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    redis_ports: Mapping[str, int] = attrs.field(default=NO_PORTS, metadata={LATER: True})
+    cache_ports: Mapping[str, int] = attrs.field(default=NO_PORTS, metadata={LATER: True})
 
     @property
     def protocol_version(self) -> int:

@@ -35,11 +35,33 @@ class ProxyPort:
     timeout_ms: int = TIMEOUT_MS_DEFAULT
     purpose: Purpose = "general"
 
+    @classmethod
+    def for_redis(cls, port: int, timeout_ms: int = TIMEOUT_MS_DEFAULT) -> Self:
+        """Return the port of `--redis-port`, whose number also identifies its shard."""
+        return cls(port=port, plain_port=port, timeout_ms=timeout_ms, purpose="redis")
+
+    @classmethod
+    def for_cache(cls, port: int, timeout_ms: int = TIMEOUT_MS_DEFAULT) -> Self:
+        """Return the port of `--cache-port`."""
+        return cls(port=port, splits_transactions=True, timeout_ms=timeout_ms, purpose="cache")
+
+    @property
+    def kind(self) -> str:
+        """The kind of port in messages: `Redis`, `cache`, `memcached` or `proxy`."""
+        general = "memcached" if self.is_memcached else "proxy"
+        return {"redis": "Redis", "cache": "cache", "general": general}[self.purpose]
+
     @property
     def options(self) -> list[str]:
-        """The options that differ from their defaults, in the syntax of `--proxy-port`."""
+        """The options that differ from their defaults, in the syntax of the port's `up` option."""
         timeout = [] if self.timeout_ms == TIMEOUT_MS_DEFAULT else [f"timeout={self.timeout_ms / 1_000:g}"]
-        return ["transactions=per-shard", *timeout] if self.splits_transactions else timeout
+        is_explicit = self.splits_transactions and self.purpose == "general"
+        return ["transactions=per-shard", *timeout] if is_explicit else timeout
+
+    @staticmethod
+    def serialize_all(ports: "Iterable[ProxyPort]") -> list[dict[str, Any]]:
+        """Serialize the ports. The default purpose is omitted, because release 0.4.0 rejects the field."""
+        return [attrs.asdict(each, filter=lambda _field, value: value != "general") for each in ports]
 
     @classmethod
     def deserialize_all(cls, plain: Iterable[Mapping[str, Any]]) -> tuple[Self, ...]:
@@ -67,7 +89,7 @@ class ProxyConfig:
     def to_plain(self) -> dict[str, Any]:
         """Serialize the configuration for a frame, whose maps must have text keys."""
         settings = {str(port): dict(values) for port, values in self.settings.items()}
-        return {**attrs.asdict(self), "settings": settings}
+        return {**attrs.asdict(self), "ports": ProxyPort.serialize_all(self.ports), "settings": settings}
 
     @classmethod
     def from_plain(cls, fields: Mapping[str, Any]) -> Self:

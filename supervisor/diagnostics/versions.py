@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 SUPERVISOR, BUS = "supervisor", "bus"
 PREVIOUS_RELEASE = (0, 4)
 """The oldest release that this version upgrades online. Releases 0.2.0 and 0.3.0 report version 0.1.0."""
+PORT_PURPOSES_RELEASE = (0, 5)
+"""The first release with `--redis-port` and `--cache-port`."""
 _PREVIOUS_RELEASE_NAME = "{}.{}.0".format(*PREVIOUS_RELEASE)
 
 
@@ -91,10 +93,24 @@ def check_host_versions(versions: Mapping[str, str]) -> None:
         )
 
 
-def _is_outdated(version: str) -> bool:
-    """Return whether a version is empty or older than `PREVIOUS_RELEASE`."""
+def check_port_purposes_supported(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Raise `InputError` if a running process or another host is too old for Redis ports and cache ports."""
+    from pycluster.supervisor.state.host import HostState
+
+    versions = known_versions(HostState(directory, config))
+    # A starting process has not recorded its version yet.
+    if old := [name for name, each in versions.items() if each and _is_outdated(each, PORT_PURPOSES_RELEASE)]:
+        raise InputError(
+            f"--redis-port and --cache-port need pycluster 0.5.0 in every process, but an older version runs "
+            f"in {join_truncated(old)}; first run `{format_command('restart --rolling', directory.path)}` "
+            "with this version on every host"
+        )
+
+
+def _is_outdated(version: str, release: tuple[int, int] = PREVIOUS_RELEASE) -> bool:
+    """Return whether a version is empty or older than `release`."""
     found = re.match(r"(\d+)\.(\d+)", version)
-    return tuple(map(int, found.groups())) < PREVIOUS_RELEASE if found else not version
+    return tuple(map(int, found.groups())) < release if found else not version
 
 
 def check_upgrade(directory: ClusterDirectory, config: ClusterConfig) -> None:

@@ -260,17 +260,31 @@ class ClusterConfig:
 
     @property
     def plain_ports(self) -> tuple[int, ...]:
-        """The ports that identify the shards without slots, including memcached-only shards."""
+        """The ports that identify the shards without slots, including those of Redis and memcached ports."""
         ports = (plan.plain_port for plan in self.nodes if plan.plain_port)
         return tuple(dict.fromkeys((*ports, *self.relayed_ports)))
 
     @property
     def open_plain_ports(self) -> tuple[int, ...]:
-        """`plain_ports`, excluding memcached-only ports and ports whose nodes are being removed."""
-        leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
-        staying = {plan.plain_port for plan in self.active_nodes}
-        excluded = {*(leaving - staying), *self.memcached_only_ports}
+        """`plain_ports`, excluding Redis ports, memcached-only ports and `closing_ports`."""
+        excluded = {*self.closing_ports, *self.redis_ports, *self.memcached_only_ports}
         return tuple(port for port in self.plain_ports if port not in excluded)
+
+    @property
+    def closing_ports(self) -> set[int]:
+        """The `plain_ports` whose local nodes are all being removed."""
+        leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
+        return leaving - {0, *(plan.plain_port for plan in self.active_nodes)}
+
+    @property
+    def redis_ports(self) -> tuple[int, ...]:
+        """The ports of `--redis-port`. Each is a proxy port that has a shard of its own."""
+        return tuple(each.port for each in self.proxy_ports if each.purpose == "redis")
+
+    @property
+    def cache_ports(self) -> tuple[int, ...]:
+        """The ports of `--cache-port`."""
+        return tuple(each.port for each in self.proxy_ports if each.purpose == "cache")
 
     @property
     def memcached_only_ports(self) -> tuple[int, ...]:
@@ -288,7 +302,8 @@ class ClusterConfig:
     @property
     def shared_ports(self) -> tuple[int, ...]:
         """All plain and memcached ports. Their listening sockets are shared by several processes."""
-        return tuple(dict.fromkeys((*self.plain_ports, *(each.port for each in self.memcached_ports))))
+        ports = dict.fromkeys((*self.plain_ports, *(each.port for each in self.memcached_ports)))
+        return tuple(port for port in ports if port not in self.redis_ports)
 
     @property
     def proxy_port_numbers(self) -> tuple[int, ...]:
@@ -300,15 +315,27 @@ class ClusterConfig:
         """All plain, memcached and proxy ports. The supervisor holds their listening sockets."""
         return (*self.shared_ports, *self.proxy_port_numbers)
 
+    def find_proxy_port(self, port: int) -> ProxyPort | None:
+        """Return the proxy port with this number, or None."""
+        return next((each for each in self.proxy_ports if each.port == port), None)
+
+    def port_option(self, port: int) -> str:
+        """Return the `up` option that configures one of `held_ports`."""
+        return f"--{self.port_kind(port).lower()}-port"
+
     def port_kind(self, port: int) -> str:
-        """Classify one of `held_ports` as `plain`, `memcached` or `proxy`, after the option that sets it."""
-        kinds = {each.port: "memcached" if each.is_memcached else "proxy" for each in self.proxy_ports}
+        """Classify one of `held_ports` as `plain` or as a `ProxyPort.kind`, after the option that sets it."""
+        kinds = {each.port: each.kind for each in self.proxy_ports}
         return (kinds | {each.port: "memcached" for each in self.memcached_ports}).get(port, "plain")
 
     def client_ports(self, plain_port: int) -> tuple[int, ...]:
         """Return the client ports of the shard at `plain_port`; empty if `plain_port` is 0."""
         memcached = (each.port for each in self.memcached_ports if each.plain_port == plain_port)
         return tuple(dict.fromkeys((plain_port, *memcached))) if plain_port else ()
+
+    def node_listener_ports(self, plain_port: int) -> tuple[int, ...]:
+        """Return the `client_ports` whose listening sockets the shard's nodes hold."""
+        return tuple(port for port in self.client_ports(plain_port) if port not in self.redis_ports)
 
     def memcached_databases(self, plain_port: int) -> dict[int, int]:
         """Map each memcached port of a shard to the database that it serves."""
@@ -454,6 +481,7 @@ def to_plain(config: ClusterConfig) -> dict[str, Any]:
     nodes = [_without_defaults(attrs.asdict(plan), *_OPTIONAL_NODE_FIELDS) for plan in config.nodes]
     fields = attrs.asdict(config)
     fields["settings"] = fields.pop("given")
+    fields["proxy_ports"] = ProxyPort.serialize_all(config.proxy_ports)
     del fields["supervisor_pid"]
     return {"format": CONFIG_FORMAT_VERSION, **_without_defaults(fields, *_OPTIONAL_FIELDS), "nodes": nodes}
 

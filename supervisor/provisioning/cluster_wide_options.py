@@ -97,7 +97,7 @@ def reset_port_entries(
         port, name = entry
         if port not in open_ports:
             return port in (
-                *up_options.plain_ports,
+                *up_options.opened_shard_ports,
                 *(each.port for each in up_options.memcached_ports or ()),
             )
         if name in up_options.port_settings.get(port, {}):

@@ -16,11 +16,17 @@ from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
 
 
 def ports_needing_noeviction(before: ClusterConfig, after: ClusterConfig) -> list[int]:
-    """Return the plain ports that need a `noeviction` override because `--cache` is being removed."""
-    if after.cache or not before.cache:
+    """Return the plain ports that need a `noeviction` override because `--cache` is being removed, or
+    because they were Redis ports.
+    """
+    if after.cache:
         return []
+    ports = [
+        port
+        for port in _ports_inheriting_policy(before, after)
+        if port in after.open_plain_ports and (before.cache or port in before.redis_ports)
+    ]
     # Another host may still use `--cache`, and later set a cluster-wide policy that is meant for its cache.
-    ports = _ports_inheriting_policy(before, after)
     return [port for port in ports if after.bus_port or eviction_policy(after, port) != NOEVICTION]
 
 
@@ -85,11 +91,14 @@ def describe_noeviction_overrides(ports: Iterable[int]) -> list[str]:
 
 
 def _ports_inheriting_policy(before: ClusterConfig, after: ClusterConfig) -> list[int]:
-    """Return the plain ports that are open in both configs and have no policy override in either config."""
+    """Return the ports that have no policy override in either config, and are plain ports in both configs or
+    are converted between a plain port and a Redis port.
+    """
+    converted = (port for port in after.redis_ports if port in before.open_plain_ports)
     return [
         port
-        for port in after.open_plain_ports
-        if port in before.open_plain_ports
+        for port in (*after.open_plain_ports, *converted)
+        if port in (*before.open_plain_ports, *before.redis_ports)
         and not any(POLICY_SETTING in each.port_settings.get(port, {}) for each in (before, after))
     ]
 

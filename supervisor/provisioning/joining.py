@@ -8,8 +8,10 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 import attrs
 
+from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX, is_loopback, main_host
+from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.runtime.setting_scopes import (
     PASSWORD_SETTINGS,
     PATH_SETTINGS,
@@ -97,11 +99,13 @@ class JoiningHost:
             InputError: the cluster does not respond, the secret is wrong, or its hosts could not reach this
                 host.
         """
-        from pycluster.bus.peers.handshake import PeerIdentity
+        from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerIdentity
         from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
         from pycluster.cluster.view import WILDCARD_HOSTS
 
-        new_identity = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+        new_identity = PeerIdentity(
+            host_id=clock.new_node_id(), version=VERSION[:VERSION_CHARS_MAX], reads_hidden=True
+        )
         query = partial(
             _query_bus, identity=new_identity, request=ClusterInfoRequest(), kind=ClusterInfoReply
         )
@@ -202,6 +206,16 @@ class JoiningHost:
     def plain_ports(self) -> tuple[int, ...]:
         """The cluster's plain ports, on which every host listens."""
         return tuple(shard.plain_port for shard in self.cluster.cluster_map.shards if shard.plain_port)
+
+    @property
+    def proxy_ports(self) -> tuple[ProxyPort, ...]:
+        """The ports that the contacted host's proxy serves."""
+        redis_ports, cache_ports = self.cluster.redis_ports.items(), self.cluster.cache_ports.items()
+        return (
+            *ProxyPort.deserialize_all(self.cluster.proxy_ports),
+            *(ProxyPort.for_redis(int(port), timeout_ms) for port, timeout_ms in redis_ports),
+            *(ProxyPort.for_cache(int(port), timeout_ms) for port, timeout_ms in cache_ports),
+        )
 
     def join(
         self, config: ClusterConfig, slots: Iterable["NodeSlots"] = ()

@@ -90,6 +90,7 @@ def apply_to_running_nodes(
         plan
         for plan in before.nodes
         if before.memcached_databases(plan.plain_port) != after.memcached_databases(plan.plain_port)
+        or (plan.plain_port in before.redis_ports) != (plan.plain_port in after.redis_ports)
     }
     changes_by_node = {
         plan: changes

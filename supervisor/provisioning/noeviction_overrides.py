@@ -28,8 +28,8 @@ def remote_primaries(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> dict[int, MemberRecord]:
     """Return the remote primaries of the ports that the options add to this host."""
-    ports = {*up_options.plain_ports, *(each.port for each in up_options.memcached_ports or ())}
-    ports -= {*before.shared_ports}
+    ports = {*up_options.opened_shard_ports, *(each.port for each in up_options.memcached_ports or ())}
+    ports -= {*before.shared_ports, *before.plain_ports}
     if not ports or not has_other_hosts(directory):
         return {}
     cluster_map = load_cluster_map(directory)

@@ -54,8 +54,8 @@ def check_ports(
     """Raise `InputError` if the nodes that still have to start cannot listen on their ports.
 
     `advice` is appended to the error for node ports in use. `plain_advice` is appended to the error for a
-    plain, memcached or proxy port, with `{kind}` replaced by that word. `holder` names the process that
-    holds the ports, as ` by PROCESS`, if the caller knows it.
+    client port, with `{kind}` and `{option}` replaced by its `port_kind` and `port_option`. `holder` names
+    the process that holds the ports, as ` by PROCESS`, if the caller knows it.
     """
     alive = adoption.running_nodes(directory, config)
     taken = []
@@ -76,7 +76,7 @@ def check_ports(
         has_proxy = adoption.lock_holder(directory.proxy_pid_file) is not None
         for port in config.shared_ports if has_proxy else config.held_ports:
             if bind_errno(config.bind, port) == errno.EADDRINUSE:
-                advice = plain_advice.format(kind=config.port_kind(port))
+                advice = plain_advice.format(kind=config.port_kind(port), option=config.port_option(port))
                 raise InputError(f"port {port} is in use{port_owner_suffix(port)}{advice}")
 
 
@@ -137,6 +137,12 @@ def check_http_ports(before: ClusterConfig | None, config: ClusterConfig) -> Non
         _check_option_port("--metrics-port", config.bind, config.metrics_port)
     if before is None or config.console_port != before.console_port:
         _check_option_port("--console-port", config.console_bind or BIND_DEFAULT, config.console_port)
+
+
+def check_added_proxy_ports(before: ClusterConfig, config: ClusterConfig) -> None:
+    """Raise `InputError` if a new Redis port or cache port cannot be bound."""
+    for port in sorted({*config.redis_ports, *config.cache_ports} - {*before.held_ports}):
+        _check_option_port(config.port_option(port), config.bind, port)
 
 
 def _check_option_port(option: str, bind: str, port: int) -> None:

@@ -1,11 +1,14 @@
 """Adds, changes and removes the proxy ports of a cluster config."""
 
 from collections.abc import Collection
+from pathlib import Path
 
 import attrs
 
+from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.databases import DATABASES_DEFAULT, cluster_databases_count
 from pycluster.supervisor.provisioning.shared_ports import check_port_free
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
@@ -30,20 +33,22 @@ def with_proxy_ports(
     closes_all_memcached = memcached_ports is not None and not memcached_ports
     ports = {each.port: each for each in config.proxy_ports}
     for number in options.closed:
-        if number in config.shared_ports or (number in ports and ports[number].is_memcached):
+        if number in config.shared_ports or (number in ports and ports[number].kind != "proxy"):
             raise InputError(f"{PROXY_PORT_OPTION} {number}=0: that is a {config.port_kind(number)} port")
     for number in closed_memcached:
         if number in ports and not ports[number].is_memcached:
-            raise InputError(f"--memcached-port {number}=0: that is a proxy port, not a memcached port")
+            kind = ports[number].kind
+            raise InputError(f"--memcached-port {number}=0: that is a {kind} port, not a memcached port")
+    closes_all = {"memcached": closes_all_memcached, "proxy": options.closes_all}
     closed = {*options.closed, *closed_memcached}
     ports = {
         number: each
         for number, each in ports.items()
-        if number not in closed and not (closes_all_memcached if each.is_memcached else options.closes_all)
+        if number not in closed and not closes_all.get(each.kind)
     }
     for given in options.ports:
         before = ports.get(given.port)
-        if before is None or before.is_memcached != given.is_memcached:
+        if before is None or not _can_replace(before, given):
             check_port_free(
                 attrs.evolve(config, proxy_ports=(*ports.values(),)), given.port, option_of(given)
             )
@@ -51,12 +56,17 @@ def with_proxy_ports(
     return attrs.evolve(config, proxy_ports=tuple(ports.values()))
 
 
-def with_default_databases(config: ClusterConfig, options: ProxyPortOptions) -> ClusterConfig:
+def _can_replace(before: ProxyPort, given: ProxyPort) -> bool:
+    """Return whether `given` may replace a port. A cache port must keep serving the same data."""
+    return before.kind == given.kind or (before.kind, given.kind, given.plain_port) == ("cache", "proxy", 0)
+
+
+def with_default_databases(config: ClusterConfig) -> ClusterConfig:
     """Return a new cluster's `config` with a standalone server's databases, if the proxy serves its slots.
 
     The URLs of clients without cluster support often name a database.
     """
-    if CLUSTER_DATABASES in config.given or all(each.plain_port for each in options.ports):
+    if CLUSTER_DATABASES in config.given or all(each.plain_port for each in config.proxy_ports):
         return config
     return attrs.evolve(
         config,
@@ -65,14 +75,26 @@ def with_default_databases(config: ClusterConfig, options: ProxyPortOptions) -> 
     )
 
 
+def cache_database_warnings(path: Path, config: ClusterConfig) -> list[str]:
+    """Warn if the cache ports lack database 1, which frameworks select by default."""
+    if not config.cache_ports or cluster_databases_count(config.settings) > 1:
+        return []
+    command = format_command(f"up --{CLUSTER_DATABASES} {DATABASES_DEFAULT}", path)
+    return [
+        f"warning: cache port {config.cache_ports[0]} has only database 0, so clients that select another "
+        f"database fail. To add databases, run `{command}` on every host before clients use them"
+    ]
+
+
 def check_proxy_targets(config: ClusterConfig) -> None:
     """Raise `InputError` if a proxy port serves a plain port or a database that does not exist."""
+    targets = {0, *config.open_plain_ports, *config.redis_ports} - config.closing_ports
     for each in config.proxy_ports:
-        if each.plain_port and each.plain_port not in config.open_plain_ports:
+        if each.plain_port not in targets and each.purpose != "redis":
             if each.plain_port in config.plain_ports and each.plain_port not in config.memcached_only_ports:
                 raise InputError(
-                    f"--plain-port {each.plain_port}=0: proxy port {each.port} still serves this data; close "
-                    f"it with `{PROXY_PORT_OPTION} {each.port}=0`"
+                    f"{config.port_option(each.plain_port)} {each.plain_port}=0: proxy port {each.port} "
+                    f"still serves this data; close it with `{PROXY_PORT_OPTION} {each.port}=0`"
                 )
             available = join_with_and(list(map(str, config.open_plain_ports))) or "none"
             raise InputError(

@@ -1,4 +1,4 @@
-"""Adds and removes the client ports of shards without slots: plain ports and memcached ports."""
+"""Adds and removes the client ports of shards without slots: plain, Redis and memcached ports."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from types import MappingProxyType
@@ -38,8 +38,17 @@ def with_plain_ports(
     return config
 
 
+def with_redis_shards(config: ClusterConfig, remote_primaries: Mapping[int, str]) -> ClusterConfig:
+    """Return `config` with a shard for each Redis port that has none yet, as in `with_plain_ports`."""
+    for port in config.redis_ports:
+        if port not in config.plain_ports:
+            config = _with_shard(config, port, remote_primaries.get(port))
+    return config
+
+
 def without_plain_ports(config: ClusterConfig, ports: Collection[int]) -> ClusterConfig:
-    """Return `config` with the nodes of these plain ports marked for removal, which deletes their data.
+    """Return `config` with the nodes of these plain or Redis ports marked for removal, which deletes their
+    data.
 
     Raises:
         InputError: a port is a memcached port, or a memcached port serves its data.
@@ -49,8 +58,9 @@ def without_plain_ports(config: ClusterConfig, ports: Collection[int]) -> Cluste
             close_hint = " ".join(
                 f"{MEMCACHED_PORT_OPTION} {memcached_port}=0" for memcached_port in memcached
             )
+            option = "--redis-port" if port in config.redis_ports else "--plain-port"
             raise InputError(
-                f"--plain-port {port}=0: memcached clients still use this data; close their ports with "
+                f"{option} {port}=0: memcached clients still use this data; close their ports with "
                 f"`{close_hint}`"
             )
     return _without_shards(config, ports) if ports else config
@@ -131,16 +141,16 @@ def _check_memcached_targets(config: ClusterConfig) -> None:
     count = databases_count(config.settings)
     plain_ports = [port for port in config.plain_ports if port not in config.memcached_only_ports]
     for each in config.memcached_ports:
-        if not each.has_own_shard and each.plain_port in config.proxy_port_numbers:
+        if (target := config.find_proxy_port(each.plain_port)) and target.purpose != "redis":
             raise InputError(
-                f"{MEMCACHED_PORT_OPTION} {each}: port {each.plain_port} is a proxy port; serve all shards "
-                f"with `{MEMCACHED_PORT_OPTION} {each.port}=cluster`, or name a plain port"
+                f"{MEMCACHED_PORT_OPTION} {each}: port {each.plain_port} is a {target.kind} port; serve all "
+                f"shards with `{MEMCACHED_PORT_OPTION} {each.port}=cluster`, or name a Redis port"
             )
         if not each.has_own_shard and each.plain_port not in plain_ports:
             available = join_with_and(list(map(str, plain_ports))) or "none"
             raise InputError(
-                f"{MEMCACHED_PORT_OPTION} {each}: the cluster has no plain port {each.plain_port} "
-                f"(plain ports: {available})"
+                f"{MEMCACHED_PORT_OPTION} {each}: the cluster has no Redis or plain port {each.plain_port} "
+                f"(available: {available})"
             )
         if each.database >= count:
             raise InputError(
@@ -154,14 +164,14 @@ def check_port_free(config: ClusterConfig, port: int, option: str) -> None:
         kind = config.port_kind(port)
         advice = (
             f"close it first with `{option} {port}=0`"
-            if option == f"--{kind}-port"
+            if option == config.port_option(port)
             else f"choose another {option}"
         )
         raise InputError(f"port {port} is already a {kind} port; {advice}")
     if any(plan.port == port for plan in config.nodes):
         raise InputError(f"port {port} is already assigned to a node; choose another {option}")
     if len(config.held_ports) >= PORTS_MAX:
-        raise InputError(f"a cluster can have at most {PORTS_MAX} plain, memcached and proxy ports in total")
+        raise InputError(f"a cluster can have at most {PORTS_MAX} client ports in addition to its node ports")
 
 
 def _with_shard(config: ClusterConfig, plain_port: int, remote_primary: str | None) -> ClusterConfig:

@@ -7,7 +7,6 @@ import attrs
 
 from pycluster.cluster.plan import PlanError
 from pycluster.cluster.view import NODE_COUNT_MAX
-from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime.bind import main_host
 from pycluster.runtime.reporting import logs
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
@@ -24,13 +23,22 @@ from pycluster.supervisor.provisioning.proxy_ports import (
     with_default_databases,
     with_proxy_ports,
 )
+from pycluster.supervisor.provisioning.redis_cache_ports import (
+    check_closed_kind,
+    check_distinct_ports,
+    with_cache_ports,
+    with_redis_ports,
+    without_proxy_ports,
+)
 from pycluster.supervisor.provisioning.shared_ports import (
     with_memcached_ports,
     with_plain_ports,
+    with_redis_shards,
     without_plain_ports,
 )
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.proxy_ports import ProxyPortOptions
+from pycluster.supervisor.settings.redis_cache_ports import PortRequests
 from pycluster.supervisor.settings.settings import check_combination, check_settings
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.settings.users import check_password
@@ -48,6 +56,8 @@ class UpOptions:
     """The options that the user passed. An omitted option is None.
 
     Attributes:
+        redis_ports: Redis ports to open and close. Closing one deletes its data.
+        cache_ports: Cache ports to open and close.
         closed_ports: Plain ports to close, deleting their data.
         memcached_ports: Memcached ports to add. An empty tuple closes all of them.
         proxy_ports: Proxy ports to open and close, including new memcached ports that the proxy serves.
@@ -64,6 +74,8 @@ class UpOptions:
     port: int | None = None
     bind: str | None = None
     log_format: logs.LogFormat | None = None
+    redis_ports: PortRequests = attrs.field(factory=PortRequests)
+    cache_ports: PortRequests = attrs.field(factory=PortRequests)
     plain_ports: tuple[int, ...] = ()
     closed_ports: tuple[int, ...] = ()
     memcached_ports: tuple[MemcachedPort, ...] | None = None
@@ -103,7 +115,7 @@ class UpOptions:
         except ValueError as exc:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
-        config = with_default_databases(config, self.proxy_ports)
+        config = with_default_databases(self._with_proxy(config))
         config = self.hosts.applied_to(self.with_ports(self._with_memory_settings(config)))
         check_maxmemory_share(config)
         return with_http_ports(config, self.metrics_port, self.console)
@@ -122,6 +134,11 @@ class UpOptions:
         """Build the config of a host that is joining a cluster. Raises `InputError`."""
         if self.replicas is not None or self.plain_ports or self.memcached_ports:
             raise InputError("--replicas, --plain-port and --memcached-port cannot be combined with --join")
+        if unknown := sorted({*self.redis_ports.opened} - {*joiner.plain_ports}):
+            raise InputError(
+                f"--redis-port {unknown[0]}: the cluster has no such port. A joining host inherits the "
+                "cluster's ports; add a new port after joining"
+            )
         if self.nodes is not None and self.nodes < self.hosts.primaries:
             raise InputError(f"--primaries {self.hosts.primaries} cannot exceed --nodes {self.nodes}")
         self._check_settings()
@@ -139,7 +156,7 @@ class UpOptions:
             cache="" if "maxmemory" in self.settings else joiner.cluster.cache,
             port_settings=joiner.cluster.port_settings,
             memcached_ports=MemcachedPort.deserialize_all(joiner.cluster.memcached_ports) or (),
-            proxy_ports=ProxyPort.deserialize_all(joiner.cluster.proxy_ports),
+            proxy_ports=joiner.proxy_ports,
             proxy_workers=joiner.cluster.proxy_workers,
         )
         config = self._with_proxy(config)
@@ -194,26 +211,56 @@ class UpOptions:
         if self.bind is not None:
             changed = attrs.evolve(changed, bind=self.bind, host=main_host(self.bind))
         changed = self.hosts.applied_to(self.with_ports(changed, remote_primaries))
-        if self.cache or self.port_settings or self.plain_ports or self.memcached_ports:
+        if self.cache or self.port_settings or self.opened_shard_ports or self.memcached_ports:
             check_maxmemory_share(changed)
         return with_http_ports(changed, self.metrics_port, self.console)
 
     def with_ports(
         self, config: ClusterConfig, remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES
     ) -> ClusterConfig:
-        """Return `config` with these plain, memcached and proxy ports. `remote_primaries` maps ports to
-        primaries on other hosts.
+        """Return `config` with these client ports. `remote_primaries` maps ports to primaries on other
+        hosts.
         """
         # Proxy ports come first, so that new nodes do not take their numbers.
         config = with_plain_ports(self._with_proxy(config), self.plain_ports, remote_primaries)
+        config = with_redis_shards(config, remote_primaries)
         config = with_memcached_ports(config, self.memcached_ports, remote_primaries)
-        config = without_plain_ports(config, self.closed_ports)
+        config = without_plain_ports(config, self.closed_shard_ports)
         check_proxy_targets(config)
         return config
 
     def _with_proxy(self, config: ClusterConfig) -> ClusterConfig:
+        """Return `config` with the changes to the ports that the proxy serves. Adds no nodes."""
+        check_distinct_ports(self._ports_by_option())
+        check_closed_kind(config, {*self.closed_ports} & {*config.redis_ports, *config.cache_ports}, "plain")
         config = attrs.evolve(config, proxy_workers=self.proxy_workers or config.proxy_workers)
-        return with_proxy_ports(config, self.proxy_ports, self.memcached_ports)
+        config = without_proxy_ports(config, {*self.plain_ports} & {*config.redis_ports})
+        config = with_proxy_ports(config, self.proxy_ports, self.memcached_ports)
+        return with_cache_ports(with_redis_ports(config, self.redis_ports), self.cache_ports)
+
+    def _ports_by_option(self) -> dict[str, list[int]]:
+        proxied = self.proxy_ports.ports
+        memcached = [each.port for each in self.memcached_ports or ()]
+        return {
+            "--redis-port": [*self.redis_ports.opened, *self.redis_ports.closed],
+            "--cache-port": [*self.cache_ports.opened, *self.cache_ports.closed],
+            "--plain-port": [*self.plain_ports, *self.closed_ports],
+            "--memcached-port": [*memcached, *(each.port for each in proxied if each.is_memcached)],
+            "--proxy-port": [
+                *self.proxy_ports.closed,
+                *(each.port for each in proxied if not each.is_memcached),
+            ],
+        }
+
+    @property
+    def opened_shard_ports(self) -> tuple[int, ...]:
+        """The plain and Redis ports to open or change."""
+        return (*self.plain_ports, *self.redis_ports.opened)
+
+    @property
+    def closed_shard_ports(self) -> tuple[int, ...]:
+        """The plain and Redis ports to close, deleting their data."""
+        return (*self.closed_ports, *self.redis_ports.closed)
 
     def with_settings(self, config: ClusterConfig) -> ClusterConfig:
         """Return an existing `config` with the general, memory and certificate options applied."""
@@ -250,7 +297,7 @@ class UpOptions:
     def affects_memory(self) -> bool:
         """True if the options include a memory limit, an eviction policy or a port to open."""
         names_limit = self.cache is not None or bool(self.settings.keys() & {"maxmemory", "maxmemory-policy"})
-        return names_limit or bool(self.plain_ports or self.memcached_ports)
+        return names_limit or bool(self.opened_shard_ports or self.memcached_ports)
 
     def settings_for(self, plan: NodePlan) -> Mapping[str, str]:
         """Return the settings in these options that apply to one node."""

@@ -55,11 +55,12 @@ def connection_instructions(report: ClusterReport, credentials: Credentials, cli
             f'cluster = RedisCluster(host="{client_host}", port={port}{password}{tls_arguments})'
         )
     lines += [
-        f"plain     {plain_port_url(report.host, port, tls=files is not None)}" for port in report.redis_ports
+        f"plain     {plain_port_url(report.host, port, tls=files is not None)}"
+        for port in report.open_plain_ports
     ]
     for each in report.proxy_ports:
         address = proxy_address(report.host, each, tls=files is not None)
-        lines.append(address if each.is_memcached else f"proxy     {address}")
+        lines.append(address if each.is_memcached else f"{each.kind.lower():10}{address}")
     lines += [memcached_address(report.host, each) for each in report.memcached_ports]
     if files is not None and credentials.metrics_port:
         lines.append(f"metrics   https://{url_host(report.host)}:{credentials.metrics_port}/metrics")

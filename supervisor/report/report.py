@@ -250,8 +250,16 @@ class ClusterReport:
 
     @property
     def redis_ports(self) -> list[int]:
-        """The plain ports for Redis clients, excluding memcached-only ports."""
+        """The plain ports for Redis clients and the ports of `--redis-port`: one for each shard without
+        slots that Redis clients can use.
+        """
         return sorted(self.plain_ports - {each.port for each in self.memcached_ports})
+
+    @property
+    def open_plain_ports(self) -> list[int]:
+        """The ports of `--plain-port`."""
+        proxied = {each.port for each in self.proxy_ports}
+        return [port for port in self.redis_ports if port not in proxied]
 
     def to_plain(self) -> dict[str, Any]:
         """Convert to a dict that can be encoded as JSON or CBOR."""

@@ -97,4 +97,4 @@ def parse_timeout_ms(option: str, given: Mapping[str, str], *, known: str) -> in
 
 def option_of(port: ProxyPort) -> str:
     """Return the name of the option that configures a port."""
-    return "--memcached-port" if port.is_memcached else PROXY_PORT_OPTION
+    return f"--{port.kind.lower()}-port"

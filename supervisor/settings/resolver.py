@@ -44,7 +44,13 @@ def resolve_host(
 
 
 def resolve_shard(
-    host: Resolved, *, cache_share: str, is_plain: bool, is_memcached_only: bool, overrides: Mapping[str, str]
+    host: Resolved,
+    *,
+    cache_share: str,
+    is_plain: bool,
+    is_memcached_only: bool,
+    overrides: Mapping[str, str],
+    is_redis_port: bool = False,
 ) -> Resolved:
     """Resolve the settings that a host assigns to its nodes of one shard.
 
@@ -56,6 +62,7 @@ def resolve_shard(
         is_memcached_only: Whether the shard belongs to a memcached port. Such a shard is always a cache,
             regardless of the host's settings, and accepts writes even when saving fails.
         overrides: The settings of the shard's port.
+        is_redis_port: Whether the shard belongs to a Redis port, which never inherits an eviction policy.
     """
     cache = {"maxmemory": cache_share} if cache_share else {}
     if is_memcached_only:
@@ -72,4 +79,7 @@ def resolve_shard(
             del cache["maxmemory"]
         if is_plain or POLICY_SETTING not in host.values:
             cache[POLICY_SETTING] = NOEVICTION if is_plain else CACHE_POLICY_DEFAULT
-    return host.overridden(Source.CACHE, cache).overridden(Source.PORT, overrides)
+    host = host.overridden(Source.CACHE, cache)
+    if is_redis_port:
+        host = host.overridden(Source.DEFAULT, {POLICY_SETTING: NOEVICTION})
+    return host.overridden(Source.PORT, overrides)

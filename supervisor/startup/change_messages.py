@@ -84,7 +84,8 @@ def plain_port_addresses(config: ClusterConfig) -> dict[int, str]:
     has_tls = "tls-cert-file" in config.settings
     memcached = {each.port: memcached_address(config.host, each) for each in config.open_memcached_ports}
     plain = {port: plain_port_url(config.host, port, tls=has_tls) for port in config.open_plain_ports}
-    proxy = {each.port: proxy_address(config.host, each, tls=has_tls) for each in config.proxy_ports}
+    open_proxy_ports = (each for each in config.proxy_ports if each.port not in config.closing_ports)
+    proxy = {each.port: proxy_address(config.host, each, tls=has_tls) for each in open_proxy_ports}
     return plain | memcached | proxy
 
 

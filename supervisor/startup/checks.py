@@ -1,15 +1,24 @@
 """Validation that `up` performs before it changes anything."""
 
+import attrs
+
 from pycluster.supervisor.confirmation import confirm_impact
+from pycluster.supervisor.diagnostics.versions import check_port_purposes_supported
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.provisioning.databases import check_databases
+from pycluster.supervisor.provisioning.databases import DATABASES_DEFAULT, check_databases
 from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noeviction, remote_primaries
-from pycluster.supervisor.provisioning.ports import check_bus_port, check_http_ports, check_ports
+from pycluster.supervisor.provisioning.ports import (
+    check_added_proxy_ports,
+    check_bus_port,
+    check_http_ports,
+    check_ports,
+)
+from pycluster.supervisor.provisioning.proxy_ports import CLUSTER_DATABASES
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.wording import join_with_and
 
@@ -17,10 +26,16 @@ from pycluster.supervisor.wording import join_with_and
 def plan_change(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> tuple[ClusterConfig, UpOptions, list[int]]:
-    """Like `validated_config`, but first add the overrides that keep plain ports from starting to evict.
+    """Like `validated_config`, but first add the databases for a new cache port, and the overrides that keep
+    plain ports from starting to evict.
 
-    Returns the config, the options including those overrides, and the affected ports.
+    Returns the config, the options including those additions, and the ports with new overrides.
     """
+    adds_cache_port = {*up_options.cache_ports.opened} - {*before.cache_ports}
+    # All hosts must have the same number of databases, so one host cannot change it implicitly.
+    if adds_cache_port and CLUSTER_DATABASES not in before.settings and not has_other_hosts(directory):
+        settings = {CLUSTER_DATABASES: str(DATABASES_DEFAULT), **up_options.settings}
+        up_options = attrs.evolve(up_options, settings=settings)
     config = validated_config(directory, before, up_options)
     up_options, ports = preserve_noeviction(directory, before, config, up_options)
     return (validated_config(directory, before, up_options) if ports else config), up_options, ports
@@ -51,6 +66,9 @@ def validated_config(
         raise InputError(
             f"cannot close port {ports}: other hosts hold replicas of its data and still serve it"
         )
+    if {*config.redis_ports} - {*before.redis_ports} or {*config.cache_ports} - {*before.cache_ports}:
+        check_port_purposes_supported(directory, before)
+        check_added_proxy_ports(before, config)
     check_http_ports(before, config)
     check_databases(directory, before, config)
     return config
@@ -95,8 +113,8 @@ def confirm_data_loss(
     """Report the data that `up` would evict or delete; raises click.Abort if the user declines."""
     maxmemory = up_options.settings.get("maxmemory")
     is_running = adoption.running_supervisor(directory) is not None
-    # A stopped cluster refuses to close a plain port.
-    if (after == before and maxmemory is None) or (up_options.closed_ports and not is_running):
+    # A stopped cluster refuses to close a plain or Redis port.
+    if (after == before and maxmemory is None) or (up_options.closed_shard_ports and not is_running):
         return
     # Imported late, because a start without changes does not need these modules.
     from pycluster.supervisor.provisioning.cluster_wide_options import cluster_wide_setting_names

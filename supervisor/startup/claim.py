@@ -223,7 +223,7 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> Director
     joiner = up_options.contact_cluster()
     if joiner is None:
         config = up_options.new_config().with_tls_directory(directory.path)
-        plain_advice = "; choose another port with --{kind}-port"
+        plain_advice = "; choose another port with {option}"
     else:
         config = up_options.config_for_join(joiner).with_tls_directory(directory.path)
         config, notes = preserve_noeviction_on_join(config, joiner.cluster)
@@ -290,13 +290,13 @@ def _resume_cluster(
         )
     if config.nodes != before.nodes and has_other_hosts(directory):
         raise InputError(
-            "on a multi-host cluster, --plain-port and --memcached-port require this host to be "
-            "running; start it without them first"
+            "on a multi-host cluster, a port with its own nodes can only be added while this host is "
+            "running; start it without the new --redis-port, --memcached-port or --plain-port first"
         )
-    if before.open_plain_ports != config.open_plain_ports and up_options.closed_ports:
+    if closed := (config.closing_ports - before.closing_ports).intersection(up_options.closed_shard_ports):
         raise InputError(
-            "a plain port can only be closed while the cluster is running, because closing it deletes "
-            "its data"
+            f"a {config.port_kind(min(closed))} port can only be closed while the cluster is running, "
+            "because closing it deletes its data"
         )
     check_ports(directory, config)
     config = without_weak_secrets(directory, before, config, takes_guests=up_options.hosts.takes_guests)

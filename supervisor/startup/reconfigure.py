@@ -1,7 +1,6 @@
 """Handles `up` on a running cluster by sending the changes to its supervisor."""
 
-import attrs
-
+from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor, wait_until_up
 from pycluster.supervisor.diagnostics.versions import check_running_processes
@@ -47,10 +46,11 @@ def reconfigure_running_cluster(
         "log_format": config.log_format,
         "plain_ports": up_options.plain_ports,
         "closed_ports": up_options.closed_ports,
+        "closed_redis_ports": up_options.redis_ports.closed,
         "cache": up_options.cache,
         "port_settings": {str(port): dict(own) for port, own in up_options.port_settings.items()},
         "memcached_ports": MemcachedPort.serialize_all(up_options.memcached_ports),
-        "proxy_ports": [attrs.asdict(each) for each in config.proxy_ports],
+        "proxy_ports": ProxyPort.serialize_all(config.proxy_ports),
         "proxy_workers": config.proxy_workers,
         "bus_port": config.bus_port,
         "bus_secret": config.bus_secret,

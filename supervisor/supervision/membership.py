@@ -34,7 +34,6 @@ from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
 from pycluster.supervisor.provisioning.node_removal import node_names, plan_removal
 from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
-from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.shutdown.nodes import shutdown_nosave
 from pycluster.supervisor.state.convergence import wait_for_first_sync
 from pycluster.supervisor.supervision.process_tree import ProcessTree
@@ -126,12 +125,12 @@ class Membership:
         self,
         plans: Sequence[NodePlan],
         *,
-        memcached_ports: tuple[MemcachedPort, ...] | None = None,
+        ports_of: ClusterConfig | None = None,
         defers_shares: bool = False,
     ) -> None:
         """Add and start nodes, and wait until they serve.
 
-        `memcached_ports` replaces the cluster's memcached ports; None leaves them unchanged. With
+        The memcached and proxy ports of `ports_of` replace the cluster's in the same step. With
         `defers_shares`, existing nodes keep their share of `--cache` until the caller updates it.
 
         Raises:
@@ -139,8 +138,10 @@ class Membership:
         """
         before = self._tree.config
         after = before.with_nodes(plans)
-        if memcached_ports is not None:
-            after = attrs.evolve(after, memcached_ports=memcached_ports)
+        if ports_of is not None:
+            after = attrs.evolve(
+                after, memcached_ports=ports_of.memcached_ports, proxy_ports=ports_of.proxy_ports
+            )
         self._tree.open_ports(after)
         try:
             self._directory.write_config(after)
@@ -235,9 +236,10 @@ class Membership:
             config = config.without_shards(ports - {shard.plain_port for shard in cluster_map.shards})
         self._directory.write_config(config)
         self._tree.apply_config(config)
-        if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(config):
+        if before.held_ports != config.held_ports:
             # Close the sockets of the removed ports.
             self._tree.open_ports(config)
+        if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(config):
             await self._tree.restart_bus()
         await self._rebalance_memory(before)
 

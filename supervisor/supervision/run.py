@@ -44,6 +44,7 @@ from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+from pycluster.supervisor.settings.redis_cache_ports import PortRequests
 from pycluster.supervisor.startup.claim import DirectoryClaim
 from pycluster.supervisor.supervision.children import Child, ChildEvent
 from pycluster.supervisor.supervision.cluster_meet import meet
@@ -377,6 +378,7 @@ class SupervisorRun:
                 port_settings=request.get("port_settings", {}),
                 plain_ports=tuple(request.get("plain_ports", ())),
                 closed_ports=tuple(request.get("closed_ports", ())),
+                redis_ports=PortRequests(closed=tuple(request.get("closed_redis_ports", ()))),
                 memcached_ports=MemcachedPort.deserialize_all(request.get("memcached_ports")),
                 makes_certificates=request.get("makes_certificates", False),
                 tls_names=request.get("tls_names"),
@@ -429,15 +431,10 @@ class SupervisorRun:
             if added := [plan for plan in wanted.nodes if plan.node_id not in existing]:
                 # Counting both the new and the leaving nodes would evict more keys than the final shares
                 # require.
-                await self._membership.add(
-                    added, memcached_ports=wanted.memcached_ports, defers_shares=bool(leaving)
-                )
-            if self._config.proxy_ports != wanted.proxy_ports:
-                # These proxy ports serve the shards that have just been added.
-                self._commit_config(attrs.evolve(self._config, proxy_ports=wanted.proxy_ports))
-            failures += await self._tree.proxy.wait_applied_with_timeout()
+                await self._membership.add(added, ports_of=wanted, defers_shares=bool(leaving))
             if leaving:
-                await self._membership.remove(leaving, drops_data=bool(given.closed_ports))
+                await self._membership.remove(leaving, drops_data=bool(given.closed_shard_ports))
+            failures += await self._tree.proxy.wait_applied_with_timeout()
             if outcome is None:
                 # Use the current config, whose memory shares include the new nodes.
                 outcome = await trio.to_thread.run_sync(change, before, self._config)

@@ -70,7 +70,7 @@ class ChildLauncher:
             if self._directory.config_file.exists():
                 # The node's directory may have been deleted. The node then resyncs from its shard.
                 self._directory.node_directory(child.plan).mkdir(parents=True, exist_ok=True)
-            sockets = self._sockets.descriptors(config.client_ports(child.plan.plain_port))
+            sockets = self._sockets.descriptors(config.node_listener_ports(child.plan.plain_port))
             request = node_request(self._directory, config, child.plan, child.run_id, nodes_count=nodes_count)
             return await self._forker.fork(request, sockets)
         finally:

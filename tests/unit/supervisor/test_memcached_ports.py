@@ -111,8 +111,11 @@ def test_config_file_omits_memcached_ports_when_unused() -> None:
     [
         ("6379", "port 6379 is already a plain port; choose another --memcached-port"),
         ("7000", "port 7000 is already assigned to a node; choose another --memcached-port"),
-        ("11211=6380/1", "11211=6380/1: the cluster has no plain port 6380 (plain ports: 6379)"),
-        ("11211 11212=11211", "11212=11211/0: the cluster has no plain port 11211 (plain ports: 6379)"),
+        ("11211=6380/1", "11211=6380/1: the cluster has no Redis or plain port 6380 (available: 6379)"),
+        (
+            "11211 11212=11211",
+            "11212=11211/0: the cluster has no Redis or plain port 11211 (available: 6379)",
+        ),
         ("11211=6379/16", "11211=6379/16: the database must be between 0 and 15"),
     ],
 )

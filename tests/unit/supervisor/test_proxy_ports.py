@@ -68,7 +68,7 @@ def test_port_syntax() -> None:
         ({"proxy": "11211=0"}, "11211=0: that is a memcached port"),
         ({"proxy": "6390=6380"}, "the cluster has no plain port 6380 (plain ports: 6379)"),
         ({"proxy": "6390", "memcached": "6390=cluster"}, "port 6390 is already a proxy port"),
-        ({"proxy": " ".join(map(str, range(6390, 6401)))}, "at most 15 plain, memcached and proxy ports"),
+        ({"proxy": " ".join(map(str, range(6390, 6401)))}, "at most 15 client ports"),
         ({"plain_ports": (6380,)}, "port 6380 is already a proxy port; choose another --plain-port"),
         ({"memcached": "11212=0", "closed_ports": (6379,)}, "close it with `--proxy-port 6381=0`"),
         ({"memcached": "11213=6380"}, "port 6380 is a proxy port; serve all shards with"),
