@@ -756,8 +756,12 @@ class Proxy:
     def start(self) -> None:
         """Start accepting connections."""
 
-    def stats(self) -> dict[str, int]:
-        """Return the gauges and counters that `INFO proxy` reports."""
+    def stats(self) -> dict[str, Any]:
+        """Return the gauges and counters that `INFO proxy` reports.
+
+        A cache port adds `refused_clients`, which lists the clients that recently sent a command that needs a
+        Redis port. Each is a dict of `address`, `name`, `library`, `command`, `count` and `age_s`.
+        """
 
     def drain(self, timeout_s: float) -> None:
         """Stop accepting, close each client after its last reply, and join the threads. Releases the GIL."""

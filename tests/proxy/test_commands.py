@@ -282,7 +282,7 @@ def test_cross_slot_transaction_is_refused_and_changes_nothing(wire: Wire) -> No
     *transaction, size = raw_replies(wire, "MULTI", "SET a 1", "SET b 2", "EXEC", "DBSIZE")
     assert transaction[-1].startswith(b"-")
     assert any(
-        reply.startswith(b"-CROSSSLOT ") and b"transactions=per-shard" in reply for reply in transaction
+        reply.startswith(b"-CROSSSLOT ") and b"--redis-port" in reply and b"--cache-port" in reply for reply in transaction
     )
     assert size == b":0\r\n"
 
@@ -379,7 +379,7 @@ def test_script_cannot_mistake_one_shard_for_the_keyspace(wire: Wire, keys: list
     wire.exchange([(b"FUNCTION", b"LOAD", library), *commands("MSET a 1 b 2 c 3")])
     for reply in wire.exchange([(b"EVAL", body, *args), (b"FCALL", b"call", *args)]):
         assert reply.is_error
-        assert b"--proxy-port PORT=PLAINPORT" in reply.text or b"not allowed from script" in reply.text
+        assert b"--redis-port" in reply.text or b"not allowed from script" in reply.text
     assert wire.call(b"DBSIZE").text == b"3"
 
 

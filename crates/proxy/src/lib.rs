@@ -7,6 +7,7 @@
 
 mod acceptor;
 mod backend;
+mod cache_port;
 mod client;
 mod connection;
 mod memcached;
@@ -16,6 +17,7 @@ mod shared;
 mod table;
 mod worker;
 
+pub use cache_port::RefusedClient;
 pub use routes::NodeRoute;
 pub use shared::{PortOptions, Purpose};
 
@@ -96,8 +98,14 @@ impl Proxy {
     }
 
     /// Returns the gauges and counters, summed over the workers.
-    pub fn stats(&self) -> [(&'static str, u64); 8] {
+    pub fn stats(&self) -> [(&'static str, u64); 9] {
         self.shared.stats()
+    }
+
+    /// Returns the clients that recently sent a command that needs a Redis port, or `None` if this is no cache port.
+    pub fn refused_clients(&self) -> Option<Vec<RefusedClient>> {
+        (self.shared.options.purpose == Purpose::Cache)
+            .then(|| lock(&self.shared.refusals).recent_clients(monotonic_us()))
     }
 
     /// Returns the reason why a thread has stopped, if one has.

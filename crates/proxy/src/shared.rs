@@ -12,6 +12,7 @@ use pycluster_system::waker::Waker;
 use pycluster_tls::TlsSetup;
 
 use super::backend::ScriptCache;
+use super::cache_port::Refusals;
 use super::routes::Routes;
 
 /// The option that created a Redis-protocol port.
@@ -85,6 +86,7 @@ pub(crate) struct Shared {
     pub settings: Mutex<Arc<Settings>>,
     pub routes: Mutex<Arc<Routes>>,
     pub scripts: Mutex<ScriptCache>,
+    pub refusals: Mutex<Refusals>,
     pub workers: Vec<WorkerHandle>,
     pub(crate) acceptor_waker: Waker,
     /// The time at which a drain closes the remaining clients, or `u64::MAX` while the proxy is not draining.
@@ -125,6 +127,7 @@ impl Shared {
             settings: Mutex::default(),
             routes: Mutex::default(),
             scripts: Mutex::default(),
+            refusals: Mutex::default(),
             workers: (0..options.workers.max(1)).map(handle).collect::<io::Result<_>>()?,
             acceptor_waker: Waker::new()?,
             drain_deadline_us: AtomicU64::new(u64::MAX),
@@ -158,7 +161,7 @@ impl Shared {
         self.sum(|worker| &worker.clients)
     }
 
-    pub(crate) fn stats(&self) -> [(&'static str, u64); 8] {
+    pub(crate) fn stats(&self) -> [(&'static str, u64); 9] {
         [
             ("workers", self.workers.len() as u64),
             ("connected_clients", self.connected_clients()),
@@ -168,6 +171,7 @@ impl Shared {
             ("requests", self.sum(|worker| &worker.requests)),
             ("retries", self.sum(|worker| &worker.retries)),
             ("timeouts", self.sum(|worker| &worker.timeouts)),
+            ("refused_commands", lock(&self.refusals).total),
         ]
     }
 

@@ -18,7 +18,7 @@ use crate::call::{Call, CommandResult};
 const RETRY_PERIOD: Duration = Duration::from_secs(5);
 
 const IN_TRANSACTION_ERROR: CommandError = CommandError::from_static(
-    "ERR Search commands cover all shards, so they are not allowed in a transaction or script; use a plain port",
+    "ERR Search commands cover all shards, so they are not allowed in a transaction or script; use --redis-port",
 );
 const NO_SHARDS_ERROR: CommandError =
     CommandError::from_static("CLUSTERDOWN Search commands need all shards, but no shard owns slots");

@@ -4,7 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use pycluster_commands::command_tables;
-use pycluster_proxy::{self as proxy, NodeRoute, PortOptions, Purpose};
+use pycluster_proxy::{self as proxy, NodeRoute, PortOptions, Purpose, RefusedClient};
+use pycluster_system::clock::monotonic_us;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyDict};
@@ -74,7 +75,12 @@ impl Proxy {
     }
 
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        self.0.stats().into_py_dict(py)
+        let stats = self.0.stats().into_py_dict(py)?;
+        if let Some(clients) = self.0.refused_clients() {
+            let clients = clients.into_iter().map(|client| describe_refused_client(py, client));
+            stats.set_item("refused_clients", clients.collect::<PyResult<Vec<_>>>()?)?;
+        }
+        Ok(stats)
     }
 
     fn drain(&self, py: Python<'_>, timeout_s: f64) -> PyResult<()> {
@@ -93,6 +99,15 @@ impl Proxy {
     fn failure(&self) -> Option<String> {
         self.0.failure()
     }
+}
+
+fn describe_refused_client(py: Python<'_>, client: RefusedClient) -> PyResult<Bound<'_, PyDict>> {
+    let fields =
+        [("address", client.address), ("name", client.name), ("library", client.library)].into_py_dict(py)?;
+    fields.set_item("command", client.command)?;
+    fields.set_item("count", client.count)?;
+    fields.set_item("age_s", monotonic_us().saturating_sub(client.latest_us) / 1_000_000)?;
+    Ok(fields)
 }
 
 fn read_node(node: &Bound<'_, PyAny>) -> PyResult<NodeRoute> {

@@ -8,13 +8,14 @@ use pycluster_resp::slot::{SlotIndex, key_slot};
 use super::merge::Merge;
 use super::{Completion, blocking};
 use crate::backend::{Backend, Digest};
+use crate::cache_port::{self, refuse};
 use crate::client::{Batch, Client, Kind, Operation, Scope};
 use crate::routes::Route;
-use crate::shared::lock;
+use crate::shared::{Purpose, lock};
 
 pub(super) const CROSS_SLOT_ERROR: CommandError = CommandError::from_static(
     "CROSSSLOT Keys in request don't hash to the same slot. Give the keys a common hash tag, as in {user1}:a and \
-     {user1}:b, or use a proxy port for a plain port (--proxy-port PORT=PLAINPORT), which has no slots",
+     {user1}:b, or use --redis-port, where any keys combine",
 );
 
 /// The slots of a command's keys.
@@ -119,27 +120,57 @@ pub(super) fn push(
     spec: &'static CommandSpec,
     args: Args<'_>,
 ) -> Result<(), CommandError> {
+    check_for_queue(client, backend, spec, args)?;
+    let is_cache_port = backend.options.purpose == Purpose::Cache;
+    let runs_script = spec.flags.contains(Flags::NO_MANDATORY_KEYS);
+    if runs_script && is_cache_port && spec.name == "eval" && cache_port::push_tag_flush(client, args) {
+        return Ok(());
+    }
     let placement = Placement::of(spec, args);
     if placement == Placement::Several && backend.options.is_sharded {
-        return push_split(client, spec, args);
+        return push_split(client, backend, spec, args);
     }
     let mut operation = operation_for(backend, placement, kind_of(spec));
-    if !backend.options.is_sharded
-        && (spec.key_finder.is_some() || spec.flags.contains(Flags::NO_MANDATORY_KEYS))
-    {
-        // SORT and scripts can use keys that are not among their arguments.
+    // SORT and scripts can use keys that are not among their arguments.
+    let may_use_other_keys = runs_script || spec.key_finder.is_some();
+    if !backend.options.is_sharded && may_use_other_keys {
         operation.scope = Scope::All;
     }
     if spec.flags.contains(Flags::BLOCKING) {
         blocking::push(client, backend, spec, args, operation);
         return Ok(());
     }
-    if spec.flags.contains(Flags::NO_MANDATORY_KEYS) {
+    if runs_script {
         track_script(backend, spec, args, &mut operation);
         client.batch.is_closed |= operation.is_barrier;
     }
     client.batch.push_request(operation, args);
+    if may_use_other_keys && is_cache_port && (runs_script || spec.name.starts_with("sort")) {
+        let first = client.batch.operations.len() - 1;
+        client.batch.group_from(first, cache_port::Completion::Checked(spec.name).into());
+    }
     Ok(())
+}
+
+/// Refuses the commands and scripts of a job queue at a cache port.
+#[inline]
+pub(super) fn check_for_queue(
+    client: &Client,
+    backend: &Backend,
+    spec: &CommandSpec,
+    args: Args<'_>,
+) -> Result<(), CommandError> {
+    if spec.group == Group::String || backend.options.purpose != Purpose::Cache {
+        return Ok(());
+    }
+    let checked = match spec.name {
+        "eval" => cache_port::check_script(args.get(1)),
+        "script|load" => cache_port::check_script(args.get(2)),
+        _ => Ok(()),
+    };
+    checked
+        .and_then(|()| cache_port::check_command(spec, args))
+        .map_err(|error| refuse(client, backend, spec.name, error))
 }
 
 /// Creates the operation for a command or a transaction that runs on one node.
@@ -183,8 +214,20 @@ pub(super) fn remember_script(backend: &Backend, spec: &CommandSpec, args: Args<
 }
 
 #[inline(never)]
-fn push_split(client: &mut Client, spec: &CommandSpec, args: Args<'_>) -> Result<(), CommandError> {
-    let split = Split::of(spec, args).ok_or(CROSS_SLOT_ERROR)??;
+fn push_split(
+    client: &mut Client,
+    backend: &Backend,
+    spec: &CommandSpec,
+    args: Args<'_>,
+) -> Result<(), CommandError> {
+    if backend.options.purpose == Purpose::Cache
+        && spec.group == Group::Set
+        && cache_port::push_set_operation(&mut client.batch, spec, args)
+    {
+        return Ok(());
+    }
+    let split =
+        Split::of(spec, args).ok_or_else(|| refuse(client, backend, spec.name, CROSS_SLOT_ERROR))??;
     let batch = &mut client.batch;
     let first = batch.operations.len();
     for keys in split.parts.values() {

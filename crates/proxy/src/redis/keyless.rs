@@ -8,10 +8,11 @@ use pycluster_resp::Args;
 use pycluster_resp::frames::error_text;
 use pycluster_resp::slot::{SlotIndex, key_slot};
 
-use super::keyed::{kind_of, remember_script};
+use super::keyed::{check_for_queue, kind_of, remember_script};
 use super::merge::{self, Merge};
 use super::{Completion, blocking, pubsub, search, session, transaction, unsupported};
 use crate::backend::{Backend, Lane, ScriptCache};
+use crate::cache_port::refuse;
 use crate::client::{Client, Kind, Operation};
 use crate::routes::Route;
 use crate::shared::lock;
@@ -21,6 +22,29 @@ const CLUSTER_DISABLED_ERROR: CommandError =
 
 /// Adds the operations of a command that has no keys, or answers it locally.
 pub(super) fn push(
+    client: &mut Client,
+    backend: &mut Backend,
+    spec: &'static CommandSpec,
+    args: Args<'_>,
+) -> Result<(), CommandError> {
+    route(client, backend, spec, args).map_err(|error| {
+        // The Python client sends ONCE to find out whether it needs tokens.
+        if backend.options.is_sharded && spec.name != "once" && error == unsupported(spec.name) {
+            refuse(client, backend, spec.name, needs_one_shard(spec.name))
+        } else {
+            error
+        }
+    })
+}
+
+/// Returns the error for a command that a port for all shards does not support.
+pub(super) fn needs_one_shard(name: &str) -> CommandError {
+    CommandError::new(format!(
+        "ERR '{name}' is not supported at a proxy port for all shards; use --redis-port, or connect to a node"
+    ))
+}
+
+fn route(
     client: &mut Client,
     backend: &mut Backend,
     spec: &'static CommandSpec,
@@ -55,6 +79,7 @@ pub(super) fn push(
         "info" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::for_info(args)),
         // The proxy loads a script wherever it is used, so a shard that is down must not fail these commands.
         "script|load" | "script|exists" => {
+            check_for_queue(client, backend, spec, args)?;
             remember_script(backend, spec, args);
             let mut routes = backend.routes.all_shards();
             routes.retain(|route| backend.is_available(*route));

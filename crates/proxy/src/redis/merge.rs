@@ -8,6 +8,7 @@ use pycluster_resp::{Args, Reply};
 
 use super::info;
 use crate::backend::Backend;
+use crate::cache_port;
 use crate::client::{Client, NOT_EXECUTED};
 
 /// How replies are combined. An error in any of them is the result, unless stated otherwise.
@@ -32,6 +33,8 @@ pub(crate) enum Merge {
         has_proxy_section: bool,
         needs_sums: bool,
     },
+    /// A cache port handles the replies itself. Never used within a transaction.
+    CachePort(cache_port::Completion),
 }
 
 impl Merge {
@@ -58,19 +61,38 @@ impl Merge {
         }
     }
 
+    /// Writes the error of a command whose parts have these replies. Returns false if no part has failed.
+    pub(crate) fn write_error(replies: &[&[u8]], out: &mut Reply) -> bool {
+        let errors = || replies.iter().filter_map(|reply| error_text(reply));
+        // An uncertain outcome matters most. For KILL, a node without a script matters least.
+        let Some(error) =
+            errors().min_by_key(|error| (!error.starts_with(b"NOACK"), error.starts_with(b"NOTBUSY")))
+        else {
+            return false;
+        };
+        let cause =
+            error.strip_prefix(b"CLUSTERDOWN").and_then(|rest| rest.strip_suffix(NOT_EXECUTED.as_bytes()));
+        match cause.filter(|_| errors().count() < replies.len()) {
+            Some(cause) => out
+                .error_bytes(&[b"NOACK", cause, b"; the command was executed only on other shards"].concat()),
+            None => out.error_bytes(error),
+        }
+        true
+    }
+
     /// Writes the combination of `replies`.
     pub(super) fn write(&self, replies: &[&[u8]], backend: &mut Backend, out: &mut Reply) {
         let succeeded = || replies.iter().copied().filter(|reply| error_text(reply).is_none());
         let tolerates_errors = matches!(self, Self::OneSucceeded | Self::Info { needs_sums: false, .. })
             && succeeded().next().is_some();
-        if !tolerates_errors && write_error(replies, out) {
+        if !tolerates_errors && Self::write_error(replies, out) {
             return;
         }
         let Some(first) = succeeded().next() else {
             return out.error("TRYAGAIN All shards were replaced during the command");
         };
         match self {
-            Self::AllSucceeded | Self::OneSucceeded => out.raw(first),
+            Self::AllSucceeded | Self::OneSucceeded | Self::CachePort(_) => out.raw(first),
             Self::Sum => out.integer(succeeded().filter_map(integer).sum()),
             Self::Minimum if integer(first).is_some() => {
                 out.integer(succeeded().filter_map(integer).min().unwrap_or(0))
@@ -106,29 +128,12 @@ impl Merge {
 
 /// Writes the combination of a group's replies. An operation whose shard has left the cluster has no reply.
 pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: Range<usize>, merge: &Merge) {
+    if let Merge::CachePort(completion) = merge {
+        return cache_port::complete(client, backend, operations, completion);
+    }
     let replies: Vec<_> =
         operations.map(|index| client.batch.reply(index)).filter(|reply| !reply.is_empty()).collect();
     merge.write(&replies, backend, &mut client.output);
-}
-
-/// Writes the error of a command whose parts have these replies. Returns false if no part has failed.
-pub(super) fn write_error(replies: &[&[u8]], out: &mut Reply) -> bool {
-    let errors = || replies.iter().filter_map(|reply| error_text(reply));
-    // An uncertain outcome matters most. For KILL, a node without a script matters least.
-    let Some(error) =
-        errors().min_by_key(|error| (!error.starts_with(b"NOACK"), error.starts_with(b"NOTBUSY")))
-    else {
-        return false;
-    };
-    let cause =
-        error.strip_prefix(b"CLUSTERDOWN").and_then(|rest| rest.strip_suffix(NOT_EXECUTED.as_bytes()));
-    match cause.filter(|_| errors().count() < replies.len()) {
-        Some(cause) => {
-            out.error_bytes(&[b"NOACK", cause, b"; the command was executed only on other shards"].concat())
-        }
-        None => out.error_bytes(error),
-    }
-    true
 }
 
 /// Writes an aggregate like the first reply, with each integer combined with those at its position in the others.

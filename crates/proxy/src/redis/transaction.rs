@@ -10,20 +10,22 @@ use pycluster_resp::slot::{SLOT_COUNT, SlotIndex};
 use pycluster_resp::{ArgStore, Args, Reply, StoredArgs};
 
 use super::keyed::{
-    CROSS_SLOT_ERROR, Placement, Split, is_data_command, kind_of, operation_for, track_script,
+    CROSS_SLOT_ERROR, Placement, Split, check_for_queue, is_data_command, kind_of, operation_for,
+    track_script,
 };
-use super::keyless::{awaits_commit, covers_all_shards, is_stateless};
-use super::merge::{Merge, write_error};
+use super::keyless::{awaits_commit, covers_all_shards, is_stateless, needs_one_shard};
+use super::merge::Merge;
 use super::search::is_search_command;
 use super::{Completion, unsupported};
 use crate::backend::{Backend, Lane};
+use crate::cache_port::{check_split_transaction, refuse};
 use crate::client::{Batch, Client, Kind, Operation, Scope};
+use crate::shared::Purpose;
 use crate::table::Key;
 
 const CROSS_SLOT_TRANSACTION_ERROR: &str = "CROSSSLOT Keys in the transaction don't hash to the same slot. Give the keys a common \
-     hash tag, as in {user1}:a and {user1}:b. Job queues such as Celery need atomic transactions, so use a proxy port for a \
-     plain port (--proxy-port PORT=PLAINPORT). Only for a cache that uses MULTI just to batch commands, use \
-     --proxy-port PORT,transactions=per-shard, which gives up atomicity";
+     hash tag, as in {user1}:a and {user1}:b, or use --redis-port, where any keys combine. A cache that uses MULTI only to \
+     batch commands can use --cache-port, which gives up atomicity";
 
 /// The commands that a client has queued.
 #[derive(Default)]
@@ -101,15 +103,19 @@ pub(super) fn queue(
         || is_stateless(spec)
         || matches!(spec.name, "publish" | "spublish" | "unwatch");
     if !is_local_to_node && !is_shard_wide {
-        return Err(unsupported(&format!("{}' inside 'multi", spec.name)));
+        let name = format!("{}' inside 'multi", spec.name);
+        let error = if backend.options.is_sharded { needs_one_shard(&name) } else { unsupported(&name) };
+        return Err(refuse(client, backend, spec.name, error));
     }
     if !is_local_to_node && backend.options.is_sharded {
-        return Err(CommandError::new(format!(
+        let error = CommandError::new(format!(
             "ERR '{}' covers all shards, so it is not allowed inside a transaction at a proxy port; \
-             send it without MULTI (in redis-py, use pipeline(transaction=False))",
+             send it without MULTI (in redis-py, use pipeline(transaction=False)), or use --redis-port",
             spec.name
-        )));
+        ));
+        return Err(refuse(client, backend, spec.name, error));
     }
+    check_for_queue(client, backend, spec, args)?;
     if let Some(transaction) =
         client.state_mut().transaction.as_mut().filter(|transaction| !transaction.is_aborted)
     {
@@ -151,7 +157,9 @@ pub(super) fn complete_split(
     commands: &[SplitCommand],
 ) {
     let replies: Vec<_> = operations.map(|index| client.batch.reply(index)).collect();
-    if replies.iter().all(|reply| error_text(reply).is_some()) && write_error(&replies, &mut client.output) {
+    if replies.iter().all(|reply| error_text(reply).is_some())
+        && Merge::write_error(&replies, &mut client.output)
+    {
         return;
     }
     let mut remaining: Vec<_> = replies.iter().map(|reply| elements(reply)).collect();
@@ -179,7 +187,7 @@ fn push_watch(
 ) -> Result<(), CommandError> {
     let placement = Placement::of(spec, args).union(watched_placement(client.state_mut().watch));
     if placement == Placement::Several && backend.options.is_sharded {
-        return Err(CROSS_SLOT_ERROR);
+        return Err(refuse(client, backend, spec.name, CROSS_SLOT_ERROR));
     }
     let first = client.batch.operations.len();
     client.batch.push_request(
@@ -211,7 +219,10 @@ fn execute(client: &mut Client, backend: &mut Backend) {
     } else {
         Err(CommandError::from_static(CROSS_SLOT_TRANSACTION_ERROR))
     };
-    if let Err(error) = result {
+    if let Err(mut error) = result {
+        if error.as_bytes().starts_with(b"CROSSSLOT") {
+            error = refuse(client, backend, "exec", error);
+        }
         discard(client, backend);
         client.respond(|reply| reply.error_bytes(error.as_bytes()));
     }
@@ -254,6 +265,10 @@ fn push_split(batch: &mut Batch, backend: &Backend, transaction: &Transaction) -
             .enumerate()
             .for_each(|(part, slot)| by_slot.entry(*slot).or_default().push((index, part)));
         splits.push((slots, split));
+    }
+    if backend.options.purpose == Purpose::Cache {
+        let commands = transaction.commands.iter().zip(&splits);
+        check_split_transaction(commands.map(|((spec, ..), (slots, _))| (*spec, slots.as_slice())))?;
     }
     let first = batch.operations.len();
     for (slot, parts) in &by_slot {

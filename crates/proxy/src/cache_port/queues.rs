@@ -1,0 +1,110 @@
+//! Recognises job queues, which a cache port must refuse before it has accepted a job: their workers need atomic
+//! operations on unrelated keys, and a cache may evict their jobs.
+//!
+//! Lists and blocking pops alone prove nothing, because caches and rate limiters use them too.
+
+use memchr::memmem;
+use pycluster_protocol::{CommandError, CommandSpec, Flags, Group, for_each_key};
+use pycluster_resp::Args;
+
+/// The starts of key names that only one library uses.
+const KEY_PREFIXES: [(&str, &str); 6] = [
+    ("_kombu.binding", "Celery"),
+    ("rq:queue", "RQ"),
+    ("rq:job:", "RQ"),
+    ("rq:worker", "RQ"),
+    ("asgi:group:", "channels_redis"),
+    ("asgispecific.", "channels_redis"),
+];
+/// A script that has a key with each of these endings belongs to BullMQ, whatever its prefix is.
+const BULLMQ_KEY_SUFFIXES: [&str; 3] = [":meta", ":events", ":delayed"];
+/// A part of Dramatiq's script, which builds its keys from a configurable namespace.
+const DRAMATIQ_SCRIPT_PART: &[u8] = b":__acks__.";
+
+const MOVE_ERROR: CommandError = CommandError::from_static(
+    "CROSSSLOT The transaction takes elements from a list or a stream and writes to another slot, which a cache port \
+     cannot do atomically. Use --redis-port, where any keys combine",
+);
+
+/// Refuses a command that only a job queue sends. Reads and generic commands can still inspect and delete its keys.
+pub(crate) fn check_command(spec: &CommandSpec, args: Args<'_>) -> Result<(), CommandError> {
+    if spec.group == Group::Generic {
+        return Ok(());
+    }
+    library_of(spec, args).map_or(Ok(()), |library| Err(queue_error(library)))
+}
+
+/// Refuses the script of a job queue.
+pub(crate) fn check_script(source: &[u8]) -> Result<(), CommandError> {
+    memmem::find(source, DRAMATIQ_SCRIPT_PART).map_or(Ok(()), |_| Err(queue_error("Dramatiq")))
+}
+
+/// Refuses to split a transaction that consumes an element in one slot and writes in another, because a partial
+/// failure would lose or duplicate the element. Each command comes with its slots.
+pub(crate) fn check_split_transaction<'a>(
+    commands: impl Iterator<Item = (&'a CommandSpec, &'a [u16])>,
+) -> Result<(), CommandError> {
+    let (mut consuming_slots, mut writing_slots) = (Vec::<u16>::new(), Vec::<u16>::new());
+    for (spec, slots) in commands {
+        if is_consuming(spec) {
+            consuming_slots.extend(slots);
+        } else if spec.flags.contains(Flags::WRITE) && spec.group != Group::Generic {
+            writing_slots.extend(slots);
+        }
+    }
+    consuming_slots.sort_unstable();
+    let is_move = !consuming_slots.is_empty()
+        && writing_slots.iter().any(|slot| consuming_slots.binary_search(slot).is_err());
+    if is_move { Err(MOVE_ERROR) } else { Ok(()) }
+}
+
+fn is_consuming(spec: &CommandSpec) -> bool {
+    match spec.group {
+        Group::List => spec.name.contains("pop") || spec.name.contains("move"),
+        Group::Stream => matches!(spec.name, "xreadgroup" | "xack" | "xclaim" | "xautoclaim"),
+        _ => false,
+    }
+}
+
+fn library_of(spec: &CommandSpec, args: Args<'_>) -> Option<&'static str> {
+    let contains = |text: &[u8], part: &[u8]| memmem::find(text, part).is_some();
+    match spec.name {
+        // A producer that declares no queue sends only its messages.
+        "lpush" if args.get(2).starts_with(b"{\"body\":") && contains(args.get(2), b"\"delivery_tag\":") => {
+            return Some("Celery");
+        }
+        // Kombu's keys can have a prefix.
+        "sadd" if contains(args.get(1), b"_kombu.binding.") => return Some("Celery"),
+        // The capacity check that precedes each message to a named channel.
+        "zcount" if args.get(1).starts_with(b"asgi") && args.get(2) == b"-inf" && args.get(3) == b"+inf" => {
+            return Some("channels_redis");
+        }
+        // The script may have been loaded at another port.
+        "evalsha" if args.get(2) == b"1" && args.len() > 3 && args.get(3) == b"dramatiq" => {
+            return Some("Dramatiq");
+        }
+        _ if spec.flags.contains(Flags::READONLY) => return None,
+        _ => {}
+    }
+    let (mut library, mut has_suffix) = (None, [false; BULLMQ_KEY_SUFFIXES.len()]);
+    for_each_key(spec, args, |_, index| {
+        let key = args.get(index);
+        let known = KEY_PREFIXES.iter().find(|(prefix, _)| key.starts_with(prefix.as_bytes()));
+        library = library.or(known.map(|(_, library)| *library));
+        if spec.group == Group::Scripting {
+            for (found, suffix) in has_suffix.iter_mut().zip(BULLMQ_KEY_SUFFIXES) {
+                *found |= key.ends_with(suffix.as_bytes());
+            }
+        }
+    })
+    .ok()?;
+    library.or((!has_suffix.contains(&false)).then_some("BullMQ"))
+}
+
+#[cold]
+fn queue_error(library: &str) -> CommandError {
+    CommandError::new(format!(
+        "ERR {library} cannot use a cache port, which splits transactions and may evict queued messages. \
+         Connect it to a port that was opened with --redis-port"
+    ))
+}
