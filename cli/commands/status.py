@@ -23,6 +23,7 @@ from pycluster.supervisor.diagnostics.history import (
     with_history,
 )
 from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, lease_problem
+from pycluster.supervisor.diagnostics.refused_clients import describe_refused_clients
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
 from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
 from pycluster.supervisor.directory import adoption
@@ -221,6 +222,11 @@ def status_text(
     problems += [describe_crash(node) for node in report.nodes if node.died_in]
     problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes or node.unknown_losses]
     problems += [f"lost writes may be unreported, because {each}" for each in report.missing_history]
+    problems += [
+        f"cache port {port} {problem}"
+        for port, stats in report.proxy_stats.items()
+        if (problem := describe_refused_clients(stats))
+    ]
     problems += filter(None, (report.backup_problem, report.password_problem))
     problems += mixed_version_notes(report.versions)
     problems += notes

@@ -30,6 +30,7 @@ from pycluster.supervisor.diagnostics.process_checks import (
     check_proxy,
     recovery_remedies,
 )
+from pycluster.supervisor.diagnostics.refused_clients import check_refused_clients
 from pycluster.supervisor.diagnostics.rejected_settings import hosts_rejecting_settings
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
@@ -90,6 +91,7 @@ def run_checks(
     if files.is_up:
         findings += _check_running_cluster(host, cluster, supervisor)
         findings += check_proxy(host, format_cmd, supervisor)
+        findings += check_refused_clients(host.proxy_stats, format_cmd)
     return [
         attrs.evolve(each, remedy=each.remedy.preceded_by(supervisor))
         if supervisor is not None and each.remedy.needs_supervisor

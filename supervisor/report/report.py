@@ -203,7 +203,7 @@ class ClusterReport:
     missing_history: tuple[str, ...] = ()
     proxy_ports: tuple[ProxyPort, ...] = ()
     proxy: ProcessReport | None = None
-    proxy_stats: Mapping[str, Mapping[str, int]] = attrs.field(factory=dict)
+    proxy_stats: Mapping[str, Mapping[str, Any]] = attrs.field(factory=dict)
 
     @property
     def all_nodes(self) -> tuple[NodeReport, ...]:

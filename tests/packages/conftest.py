@@ -10,6 +10,7 @@ import os
 import pytest
 import redis
 from differential.server import SUBJECT_VARIABLE, start_subject
+from packages.cache_port import running_cache_port
 from packages.plain_port import PlainPort
 from support.tiers import RUN_ALL
 
@@ -27,6 +28,12 @@ def standalone_node(tmp_path_factory):
 def plain_port():
     with PlainPort() as plain_port:
         yield plain_port
+
+
+@pytest.fixture(scope="package")
+def cache_port():
+    with running_cache_port() as cache_port:
+        yield cache_port
 
 
 @pytest.fixture(scope="module", params=SERVERS)

@@ -282,7 +282,8 @@ def test_cross_slot_transaction_is_refused_and_changes_nothing(wire: Wire) -> No
     *transaction, size = raw_replies(wire, "MULTI", "SET a 1", "SET b 2", "EXEC", "DBSIZE")
     assert transaction[-1].startswith(b"-")
     assert any(
-        reply.startswith(b"-CROSSSLOT ") and b"--redis-port" in reply and b"--cache-port" in reply for reply in transaction
+        reply.startswith(b"-CROSSSLOT ") and b"--redis-port" in reply and b"--cache-port" in reply
+        for reply in transaction
     )
     assert size == b":0\r\n"
 

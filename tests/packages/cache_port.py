@@ -1,0 +1,33 @@
+"""A cluster with a cache port."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from proxy.clusters import HOST, ProxiedCluster, proxied_cluster
+from support.waiting import WAIT_TIMEOUT_S
+
+from pycluster.supervisor.provisioning.ports import find_free_port_range
+
+
+class CachePort:
+    """A cache port for two shards, which acknowledge a write once their replica has it.
+
+    Attributes:
+        cluster: The cluster, which also has proxy ports.
+        port: The cache port.
+    """
+
+    def __init__(self, cluster: ProxiedCluster) -> None:
+        self.cluster = cluster
+        self.port = find_free_port_range(1)
+        cluster.cli.succeed("up", "--detach", "--cache-port", f"{self.port},timeout={WAIT_TIMEOUT_S:.0f}")
+
+    def url(self, db: int = 0) -> str:
+        """Return the URL of a database. On a busy machine, a failover can outlast redis-py's timeout."""
+        return f"redis://{HOST}:{self.port}/{db}?socket_timeout=120"
+
+
+@contextmanager
+def running_cache_port() -> Iterator[CachePort]:
+    with proxied_cluster(nodes=4, replicas=1, settings={"consistency": "acknowledged"}) as cluster:
+        yield CachePort(cluster)

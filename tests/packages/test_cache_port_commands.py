@@ -1,0 +1,96 @@
+"""A cache port splits set operations. It refuses what it cannot split, and reports the clients."""
+
+import itertools
+
+import pytest
+import redis
+from differential.wire import Wire
+from proxy.clusters import connect
+
+from pycluster.supervisor.connections.proxy_control import query_proxy_stats
+
+SETS = {"a": {1, 2, 3, 4}, "b": {2, 3, 5}, "c": {3, 4, 6}, "missing": set()}
+OPERATIONS = {"sunion": set.union, "sinter": set.intersection, "sdiff": set.difference}
+
+
+@pytest.fixture
+def client(cache_port):
+    cache_port.cluster.flush()
+    with connect(cache_port.port) as client:
+        yield client
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize("name", OPERATIONS)
+def test_pipelined_set_operations_match_a_model(cache_port, client, name, protocol):
+    for key in "abc":
+        client.sadd(key, *SETS[key])
+    with connect(cache_port.port, protocol=protocol) as other:
+        for keys in itertools.chain(itertools.permutations(SETS, 2), ["abc", "aab"]):
+            expected = {b"%d" % member for member in OPERATIONS[name](*(SETS[key] for key in keys))}
+            pipeline = other.pipeline(transaction=False).set("result", "replaced", ex=600)
+            pipeline.execute_command(name.upper(), *keys)
+            pipeline.execute_command(f"{name.upper()}STORE", "result", *keys).smembers("result").ttl("result")
+            _, members, count, stored, ttl = pipeline.execute()
+            assert (set(members), count, set(stored)) == (expected, len(expected), expected)
+            assert ttl == (-1 if expected else -2)
+
+
+def test_set_operation_with_a_wrong_type_stores_nothing(client):
+    client.pipeline().sadd("a", 1).set("b", 1).set("result", "kept").execute()
+    with pytest.raises(redis.ResponseError, match="WRONGTYPE"):
+        client.sunionstore("result", "a", "b")
+    assert client.get("result") == b"kept"
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        "RENAME a b",
+        "SMOVE a b member",
+        "SUNIONSTORE a a b",
+        "BRPOP a b 1",
+        "WATCH a b",
+        "WATCH a, MULTI, SET b 1, EXEC",
+        "MULTI, RENAME a b, EXEC",
+        "MULTI, DBSIZE",
+        "MULTI, CLIENT ID",
+        "BGREWRITEAOF",
+        "SORT a BY weight:*",
+        "EVAL return 2 a b",
+        "EVAL return(redis.call('get','a')) 0",
+        "EVAL return(redis.call('keys','*')) 1 a",
+        "EVAL return(redis.call('mget','a','b')) 1 a",
+    ],
+)
+def test_refusal_names_the_redis_port_and_is_counted(cache_port, client, commands):
+    before = client.info("proxy")["proxy_refused_commands"]
+    with Wire(cache_port.port) as wire:
+        *_, reply = [wire.call(*command.encode().split()).raw for command in commands.split(", ")]
+    assert reply.startswith(b"-")
+    assert b"--redis-port" in reply
+    assert client.info("proxy")["proxy_refused_commands"] == before + 1
+
+
+def test_other_errors_are_not_counted(client):
+    before = client.info("proxy")["proxy_refused_commands"]
+    for command in ["ONCE", "NOSUCH", "CLUSTER INFO", "GET", "EVAL error() 1 a"]:
+        with pytest.raises(redis.ResponseError):
+            client.execute_command(*command.split())
+    assert client.info("proxy")["proxy_refused_commands"] == before
+
+
+def test_status_and_doctor_report_a_client_that_keeps_being_refused(cache_port):
+    for name in [*(f"visitor{number}" for number in range(40)), *["billing"] * 3]:
+        with connect(cache_port.port, client_name=name) as client, pytest.raises(redis.RedisError):
+            client.rename("a", "b")
+    cli = cache_port.cluster.cli
+    status, doctor = cli.run("status"), cli.run("doctor")
+    assert doctor.returncode == 1
+    for text in (status.stdout, doctor.stdout):
+        words = " ".join(text.split())
+        assert "refuses commands that need --redis-port: RENAME from 127.0.0.1:" in words
+        assert "(name billing, library redis-py, 3 times, last " in words
+        assert "visitor" not in words
+    stats = query_proxy_stats(cli.directory)[cache_port.port]
+    assert len(stats["refused_clients"]) == 32
