@@ -11,6 +11,7 @@ import hiredis
 
 from pycluster.client.address import Address
 from pycluster.client.connections import tcp
+from pycluster.client.connections.blocking_recv import RECEIVE_BYTES, BlockingRecv
 from pycluster.client.connections.readiness import READABLE, wait_ready
 from pycluster.client.connections.tcp import DONT_WAIT
 from pycluster.client.errors import (
@@ -23,9 +24,6 @@ from pycluster.client.errors import (
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.resp import INCOMPLETE, ReplyParser
-
-RECEIVE_BYTES: Final = 65_536
-"""Maximum number of bytes per `recv` call."""
 
 BUFFERED_PUSHES_MAX: Final = 100_000
 """Maximum number of buffered, unread push messages. Exceeding it closes the connection."""
@@ -42,7 +40,7 @@ _PUSH_TYPE: Final = hiredis.PushNotification
 
 
 class Channel:
-    """A connected socket with its reply parser. No method blocks, except ``receive`` with ``flags=0``.
+    """A connected socket with its reply parser. Only ``receive`` with a ``blocking_recv`` blocks.
 
     Attributes:
         address: The node's address.
@@ -84,11 +82,11 @@ class Channel:
         except OSError as exc:
             raise ConnectionFailedError(self.address, exc.strerror or str(exc)) from exc
 
-    def receive(self, flags: int = DONT_WAIT) -> None:
+    def receive(self, blocking_recv: BlockingRecv | None = None) -> None:
         """Feed any available data to the parser. Call :meth:`next_reply` to read the replies.
 
         Args:
-            flags: Pass 0 to block until data arrives or the socket's receive timeout expires.
+            blocking_recv: Blocks until data or a signal arrives, or the socket's receive timeout expires.
 
         Raises:
             ConnectionLostError: the connection failed or the server closed it.
@@ -98,7 +96,8 @@ class Channel:
             raise ConnectionLostError(self.address, "closed after an earlier failure")
         try:
             # No per-connection receive buffer: it would use more memory than the rest of the connection.
-            data = self._socket.recv(RECEIVE_BYTES, flags)
+            sock = self._socket
+            data = sock.recv(RECEIVE_BYTES, DONT_WAIT) if blocking_recv is None else blocking_recv(sock)
             self._parser.feed(data)
         except BlockingIOError:
             return

@@ -5,9 +5,11 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pycluster.client.address import Address
+from pycluster.client.connections.blocking_recv import BlockingRecv, load_blocking_recv
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
 from pycluster.client.connections.dialing import Dialer, resolution_error
 from pycluster.client.connections.gevent_support import is_gevent_patched
@@ -30,11 +32,10 @@ from pycluster.runtime import clock
 if TYPE_CHECKING:
     import ssl
 
-RECV_TIMEOUT_MS: Final = 2
-"""The value of ``SO_RCVTIMEO``. Longer waits continue with `poll`, whose overhead is negligible by then.
+    from pycluster.client.connections.tls import TlsSocket
 
-Every signal restarts this timeout, so with a longer one, an interval timer could block a receive forever.
-"""
+RECV_TIMEOUT_MS: Final = 2
+"""The value of ``SO_RCVTIMEO``. Longer waits continue with `poll`, whose overhead is negligible by then."""
 
 _TIMED_OUT: Final = "Connection timed out"
 
@@ -47,12 +48,14 @@ class Connection(Channel):
     command's latency.
     """
 
-    __slots__ = ("_recv_timeout_ms",)
+    __slots__ = ("_blocking_recv", "_recv_timeout_ms")
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         super().__init__(sock, address, options)
         # gevent sockets ignore SO_RCVTIMEO and would block forever.
-        if is_gevent_patched() or not CAN_MIX_BLOCKING_CALLS:
+        recv = load_blocking_recv() if CAN_MIX_BLOCKING_CALLS and not is_gevent_patched() else None
+        self._blocking_recv = recv if recv is None or sock is self.raw_socket else partial(_recv_tls, recv)
+        if recv is None:
             self._recv_timeout_ms = FOREVER_MS
             sock.settimeout(0.0)
             return
@@ -138,7 +141,7 @@ class Connection(Channel):
         if sent != len(payload):
             self._write_remaining(payload, sent, deadline_ms)
         if deadline_ms - now_ms >= self._recv_timeout_ms:
-            self.receive(0)  # safe to block: SO_RCVTIMEO expires no later than the deadline
+            self.receive(self._blocking_recv)  # SO_RCVTIMEO expires no later than the deadline
         reply = self.next_reply(binary)
         return self.read(binary=binary, deadline_ms=deadline_ms) if reply is INCOMPLETE else reply
 
@@ -205,7 +208,7 @@ class Connection(Channel):
         if self.next_replies(binary, replies):
             return
         if deadline_ms - clock.monotonic_ms() >= self._recv_timeout_ms:
-            self.receive(0)  # as in `call`: polling first would double the cost of waiting
+            self.receive(self._blocking_recv)  # polling first would double the cost of waiting
         late_count = 0
         while not self.next_replies(binary, replies):
             late_count = self._receive_until(deadline_ms, late_count)
@@ -234,6 +237,11 @@ class Connection(Channel):
             if remaining_ms <= REACHABILITY_CHECK_MS:
                 return False
             self.check_reachable()
+
+
+def _recv_tls(recv: BlockingRecv, sock: socket.socket) -> bytes:
+    tls = cast("TlsSocket", sock)
+    return tls.decrypt(recv(tls.raw_socket))
 
 
 def _start_tls(

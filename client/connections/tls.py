@@ -129,15 +129,14 @@ class TlsSocket:
             except ssl.SSLWantReadError:
                 self._flush()
                 try:
-                    self._fill_incoming(HANDSHAKE_CHUNK_BYTES, DONT_WAIT)
+                    self._fill_incoming(self.raw_socket.recv(HANDSHAKE_CHUNK_BYTES, DONT_WAIT))
                 except BlockingIOError:
                     return False
             else:
                 self._flush()
                 return True
 
-    def _fill_incoming(self, size: int, flags: int) -> None:
-        chunk = self.raw_socket.recv(size, flags)
+    def _fill_incoming(self, chunk: bytes) -> None:
         if chunk:
             self._incoming.write(chunk)
         else:
@@ -174,7 +173,11 @@ class TlsSocket:
 
         Raises BlockingIOError if no plaintext is available yet.
         """
-        self._fill_incoming(size, flags)
+        return self.decrypt(self.raw_socket.recv(size, flags))
+
+    def decrypt(self, ciphertext: bytes) -> bytes:
+        """Like :meth:`recv`, for bytes that were received from ``raw_socket``."""
+        self._fill_incoming(ciphertext)
         chunks = []
         try:
             while chunk := self._tls.read(RECORD_BYTES):

@@ -38,8 +38,8 @@ def test_periodic_signals_do_not_postpone_the_deadline(is_pipelined: bool) -> No
     has_timed_out = threading.Event()
 
     def interrupt() -> None:
-        for _ in range(1_500):
-            if has_timed_out.wait(0.02):
+        for _ in range(100_000):
+            if has_timed_out.wait(0.000_3):
                 return
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
 

@@ -1,0 +1,45 @@
+"""The blocking receive returns data, reports errors and ends at a signal."""
+
+import signal
+import socket
+import threading
+
+import pytest
+
+from pycluster.client.connections.blocking_recv import load_blocking_recv
+
+
+def test_data_end_of_stream_and_errors_are_reported_as_by_the_socket() -> None:
+    recv = load_blocking_recv()
+    assert recv is not None
+    near, far = socket.socketpair()
+    with near, far:
+        for data in (b"a\0longer", b"b"):
+            far.sendall(data)
+            assert recv(near) == data
+        near.sendall(b"unread")
+        far.close()
+        with pytest.raises(ConnectionResetError):
+            recv(near)
+        assert recv(near) == b""
+
+
+def test_signal_ends_a_receive_that_has_no_timeout() -> None:
+    recv, has_returned, receiver = load_blocking_recv(), threading.Event(), threading.get_ident()
+    assert recv is not None
+
+    def interrupt() -> None:
+        while not has_returned.wait(0.01):
+            signal.pthread_kill(receiver, signal.SIGUSR1)
+
+    interrupter = threading.Thread(target=interrupt)
+    handler = signal.signal(signal.SIGUSR1, lambda *_: None)
+    near, far = socket.socketpair()
+    interrupter.start()
+    try:
+        with near, far, pytest.raises(BlockingIOError):
+            recv(near)
+    finally:
+        has_returned.set()
+        interrupter.join()
+        signal.signal(signal.SIGUSR1, handler)
