@@ -192,10 +192,9 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         deletion = self._start_deletion(pattern)
         with self._suppress_outages():
             for key in self._scan(deletion.glob, itersize, type):
-                if deletion.add(key) and (keys := driver.run(deletion.take_batch())):
-                    deletion.count(driver.client.unlink(*keys), keys)
-            if keys := driver.run(deletion.take_batch()):
-                deletion.count(driver.client.unlink(*keys), keys)
+                if deletion.add(key):
+                    driver.run(deletion.delete_batch())
+            driver.run(deletion.delete_batch())
         return deletion.finish()
 
     async def _adelete_matching(
@@ -205,10 +204,9 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         deletion = self._start_deletion(pattern)
         with self._suppress_outages():
             async for key in self._ascan(deletion.glob, itersize, type):
-                if deletion.add(key) and (keys := await driver.run(deletion.take_batch())):
-                    deletion.count(await driver.client.unlink(*keys), keys)
-            if keys := await driver.run(deletion.take_batch()):
-                deletion.count(await driver.client.unlink(*keys), keys)
+                if deletion.add(key):
+                    await driver.run(deletion.delete_batch())
+            await driver.run(deletion.delete_batch())
         return deletion.finish()
 
 

@@ -6,17 +6,21 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from pycluster.client.errors import NoPermissionError, UsageError
+from pycluster.client.errors import NoPermissionError, TryAgainError, UsageError
 from pycluster.client.locks.plain_locking import MARKER_PREFIX, marker_key
 from pycluster.client.patterns.django.key_pattern import KeyPattern
 from pycluster.client.patterns.django.plain_values import PlainValues, is_encoded_value, is_integer
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
-from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
+from pycluster.client.patterns.steps.steps import SendAll, Sleep, Steps, read_request, write_request
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
+from pycluster.runtime import clock
 
 DELETE_BATCH_SIZE: Final = 1_000
 """Number of keys deleted per batch."""
+MIGRATION_WAIT_MS: Final = 30_000
+"""How long a batch waits for a key-by-key migration that separates a key from its lock marker."""
+_MIGRATION_POLL_MS: Final = 100
 _MATCH_FENCE_KEY: Final = re.compile(rb".*\{.+\}.*:fence", re.DOTALL).fullmatch
 _FENCING_TOKEN_DIGITS: Final = 16
 _MARKER_PREFIX: Final = MARKER_PREFIX.encode()
@@ -58,8 +62,19 @@ class KeyDeletion:
             self._unmatched.append(key)
         return len(self._matched) + len(self._unmatched) >= DELETE_BATCH_SIZE
 
-    def take_batch(self) -> Steps[list[Any]]:
-        """Return the keys to delete among those added since the previous batch."""
+    def delete_batch(self) -> Steps[None]:
+        """Delete the selected keys among those added since the previous batch."""
+        keys = yield from self._take_batch()
+        # A command with several keys would fail while their slot is migrated key by key.
+        requests = [write_request("UNLINK", key) for key in keys]
+        replies = (yield SendAll(requests, any_order=True)) if keys else []
+        for reply in replies:
+            if isinstance(reply, Exception):
+                raise reply
+        # The parts of large values do not count.
+        self._deleted += sum(count for key, count in zip(keys, replies, strict=True) if not is_part_key(key))
+
+    def _take_batch(self) -> Steps[list[Any]]:
         matched, unmatched, self._matched, self._unmatched = self._matched, self._unmatched, [], []
         keys = matched + unmatched
         starts = (yield from self._values.read_starts(keys)) if keys else []
@@ -84,10 +99,6 @@ class KeyDeletion:
                 return True
             self._ambiguous = name
         return False
-
-    def count(self, deleted: int, keys: list[Any]) -> None:
-        """Record that ``deleted`` of ``keys`` were deleted. The parts of large values do not count."""
-        self._deleted += max(0, deleted - sum(map(is_part_key, keys)))
 
     def finish(self) -> int:
         """Return the number of deleted values. Raises ``UsageError`` if a value may have been skipped."""
@@ -130,8 +141,18 @@ def _find_custom_locks(keys: Sequence[Any]) -> Steps[set[Any]]:
 
 def _read_pairs(command: str, pairs: Sequence[tuple[Any, bytes]]) -> Steps[dict[tuple[Any, bytes], Any]]:
     """Run ``command`` for each key and its marker. Omit the markers that an ACL denies."""
-    replies = (yield SendAll([read_request(command, *pair) for pair in pairs])) if pairs else []
-    for reply in replies:
-        if isinstance(reply, Exception) and not isinstance(reply, NoPermissionError):
-            raise reply
-    return {pair: one for pair, one in zip(pairs, replies, strict=True) if not isinstance(one, Exception)}
+    results: dict[tuple[Any, bytes], Any] = {}
+    deadline_ms = clock.monotonic_ms() + MIGRATION_WAIT_MS
+    while pairs:
+        replies = yield SendAll([read_request(command, *pair) for pair in pairs])
+        migrating = []
+        for pair, reply in zip(pairs, replies, strict=True):
+            if not isinstance(reply, Exception):
+                results[pair] = reply
+            elif isinstance(reply, TryAgainError) and clock.monotonic_ms() < deadline_ms:
+                migrating.append(pair)
+            elif not isinstance(reply, NoPermissionError):
+                raise reply
+        if pairs := migrating:
+            yield Sleep(_MIGRATION_POLL_MS)
+    return results

@@ -10,6 +10,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import anyio
@@ -26,9 +27,10 @@ from django.views.decorators.cache import cache_page
 from support.ports import free_port
 
 from pycluster.client import Cluster
-from pycluster.client.errors import ClusterError, ResponseError, UsageError
+from pycluster.client.errors import ClusterError, ResponseError, TryAgainError, UsageError
 from pycluster.client.patterns import Cache, LockTimeoutError, SerializationError
-from pycluster.client.patterns.django import ClusterCache
+from pycluster.client.patterns.django import ClusterCache, deletion
+from pycluster.client.patterns.steps.steps import Sleep
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 BACKEND = "pycluster.client.patterns.django.ClusterCache"
@@ -236,6 +238,23 @@ def test_clear_without_a_prefix_keeps_the_other_configured_caches(with_plain_por
         raw.clear()
     assert raw.get_many(["page", "user:7:visits"]) == {}
     assert sessions.get_many(["name", "visits"]) == {"name": "ada", "visits": 3}
+
+
+def test_clear_waits_a_limited_time_for_a_key_by_key_migration(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(deletion, "clock", SimpleNamespace(monotonic_ms=lambda: 0))
+    steps = deletion._find_custom_locks([b"counter", b"migrating"])
+    next(steps)
+    assert isinstance(steps.send([1, TryAgainError("TRYAGAIN")]), Sleep)
+    next(steps)
+    with pytest.raises(StopIteration) as finished:
+        steps.send([0])
+    assert finished.value.value == {b"migrating"}
+
+    monkeypatch.setattr(deletion, "MIGRATION_WAIT_MS", 0)
+    steps = deletion._find_custom_locks([b"migrating"])
+    next(steps)
+    with pytest.raises(TryAgainError):
+        steps.send([TryAgainError("TRYAGAIN")])
 
 
 def test_clear_raises_if_an_integer_may_be_foreign(with_plain_port: LocalCluster) -> None:
