@@ -54,6 +54,8 @@ class FailoverRecord:
         before_id, after_id: The node ids of the old and new primary, if the cluster has several hosts.
         before_at, after_at: Their addresses as `HOST:PORT`, if the cluster has several hosts.
         is_unconfirmed: The change was proposed, but it is unknown whether it was committed.
+        shard_id, map_version: The shard, and the version of the cluster map with the change.
+        before_run_id, after_run_id: The run ids of the old and new primary, which link a shard's records.
     """
 
     unix_ms: int
@@ -73,6 +75,10 @@ class FailoverRecord:
     before_at: str = attrs.field(default="", metadata={LATER: True})
     after_at: str = attrs.field(default="", metadata={LATER: True})
     is_unconfirmed: bool = attrs.field(default=False, metadata={LATER: True})
+    shard_id: str = attrs.field(default="", metadata={LATER: True})
+    map_version: int = attrs.field(default=0, metadata={LATER: True})
+    before_run_id: str = attrs.field(default="", metadata={LATER: True})
+    after_run_id: str = attrs.field(default="", metadata={LATER: True})
 
 
 def failover_record(
@@ -99,6 +105,10 @@ def failover_record(
         "decided_ms": decided_ms,
         "counted_ms": counted_ms,
         "waits_ms": waits_ms,
+        "shard_id": change.shard_id,
+        "map_version": cluster_map.version,
+        "before_run_id": "" if change.old_primary is None else change.old_primary.run_id,
+        "after_run_id": change.new_primary.run_id,
         **observed,
     }
     if len({member.host_id for member in cluster_map.members}) > 1:

@@ -16,6 +16,7 @@ from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.diagnostics.checks import run_checks
 from pycluster.supervisor.diagnostics.findings import Finding, persistent_findings
+from pycluster.supervisor.diagnostics.history_gaps import collect_gaps
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import prepare_state
@@ -63,7 +64,7 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
     repairs = repair(directory, config, findings) if fix else []
     if repairs:
         findings = _diagnose(directory, config)
-    notes = [each for each in findings if each.is_note]
+    notes = [each for each in findings if each.is_note] + _history_notes(directory)
     findings = [each for each in findings if not each.is_note]
     exposure = [
         _exposure_finding(each, partial(_format_command, directory.path))
@@ -82,6 +83,18 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
             # Most of these warnings already include a command.
             click.echo(escape_line(note.problem if "`" in note.problem else str(note)), err=True)
     sys.exit(1 if findings else 0)
+
+
+def _history_notes(directory: ClusterDirectory) -> list[Finding]:
+    """Report gaps in the failover history. They are notes, because no repair can fill them."""
+    try:
+        gaps = collect_gaps(directory)
+    except OSError as exc:
+        gaps = [f"cannot be read: {exc}"]
+    remedy = Remedy("search the logs of all hosts for `new primary of` and for disk errors")
+    return [
+        Finding(kind="history", where="history", problem=gap, remedy=remedy, is_note=True) for gap in gaps
+    ]
 
 
 def _exposure_finding(warning: str, format_cmd: CommandFormatter) -> Finding:

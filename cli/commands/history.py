@@ -16,6 +16,7 @@ from pycluster.shared_state.history import HISTORY_BYTES_MAX, FailoverRecord
 from pycluster.shared_state.history_text import describe_failover
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.diagnostics.history import collect_history
+from pycluster.supervisor.diagnostics.history_gaps import collect_gaps
 from pycluster.supervisor.directory.opening import open_cluster
 
 if TYPE_CHECKING:
@@ -63,7 +64,7 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
             click.echo(escape_line(line))
         if not records.failovers and not follow:
             click.echo("no failovers recorded")
-    for line in records.missing:
+    for line in records.missing or collect_gaps(directory):
         click.echo(escape_line(line), err=True)
     if follow:
         trio.run(_follow, watcher, records.failovers, as_json)

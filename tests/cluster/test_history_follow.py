@@ -14,7 +14,7 @@ from support.waiting import wait_until
 from pycluster.supervisor.directory import adoption
 
 
-def test_history_includes_a_switchover_that_no_write_has_followed(
+def test_history_includes_a_switchover_without_writes_and_reports_a_lost_record(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=1)
@@ -22,6 +22,15 @@ def test_history_includes_a_switchover_that_no_write_has_followed(
         replica.execute_command("CLUSTER FAILOVER")
         wait_until(lambda: replica.info("replication")["role"] == "master", "the switchover")
     assert f"{port} -> {port + 1}: handed over" in command_line.succeed("history")
+    assert not command_line.run("history").stderr
+    command_line.succeed("down")
+    file = command_line.path / "history.jsonl"
+    lines = file.read_text().splitlines(keepends=True)
+    file.write_text(min(lines, key=lambda line: json.loads(line)["map_version"]))
+    for suffix in (".pending", ".proposed"):
+        file.with_suffix(suffix).unlink(missing_ok=True)
+    assert "records are missing" in command_line.run("history").stderr
+    assert "records are missing" in command_line.succeed("doctor")
 
 
 def test_history_follow_reports_each_event_with_its_reason(
