@@ -65,6 +65,7 @@ if TYPE_CHECKING:
         RateLimitedError,
         SerializationError,
         StaleCacheError,
+        StaleRingWarning,
         UnreadableValueError,
         WriteBehindError,
     )
@@ -131,6 +132,7 @@ __all__ = [
     "SerializationError",
     "SlotNotCoveredError",
     "StaleCacheError",
+    "StaleRingWarning",
     "TlsError",
     "TooManyRedirectsError",
     "Transaction",
@@ -170,6 +172,7 @@ _MODULE_BY_NAME: Final = {
     "RateLimitedError": "patterns.errors",
     "SerializationError": "patterns.errors",
     "StaleCacheError": "patterns.errors",
+    "StaleRingWarning": "patterns.errors",
     "UnreadableValueError": "patterns.errors",
     "WriteBehindError": "patterns.errors",
 }

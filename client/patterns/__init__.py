@@ -18,6 +18,7 @@ from pycluster.client.patterns.errors import (
     RateLimitedError,
     SerializationError,
     StaleCacheError,
+    StaleRingWarning,
     UnreadableValueError,
     WriteBehindError,
 )
@@ -89,6 +90,7 @@ __all__ = [
     "SlidingWindow",
     "SpreadKeys",
     "StaleCacheError",
+    "StaleRingWarning",
     "TokenBucket",
     "UnreadableValueError",
     "WriteBehind",

@@ -154,3 +154,7 @@ class JournalFullError(PatternError):
             + (f": {cause!r}" if cause else "")
         )
         self.pending, self.cause = pending, cause
+
+
+class StaleRingWarning(RuntimeWarning):
+    """A ``RingClient`` may return old values. The message names the cause and the remedy."""

@@ -1,8 +1,11 @@
-"""Reserves the servers of a strict ring, so that no ring with another placement of keys uses them.
+"""Detects servers that another ring has used, or that have restored their data.
 
 Two rings map some keys to different servers, so a write through one ring leaves an old value in the other.
 Each server therefore holds a *membership record*: the set of rings that have used it since its last flush. A
-client that finds another ring in a record raises without registering, so the first ring keeps working.
+strict client that finds another ring in a record raises without registering, so the first ring keeps working.
+
+Each server also holds its own run ID. After a restart or a failover, a different ID shows that the data is
+from an earlier process, whose last writes may be missing.
 """
 
 from __future__ import annotations
@@ -12,15 +15,20 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pycluster.client.address import Address
-from pycluster.client.errors import ClusterError, NoNodeReachableError, ResponseError, UsageError
+from pycluster.client.commands import info
+from pycluster.client.errors import ClusterError, NoNodeReachableError, NoPermissionError, ResponseError
 from pycluster.client.patterns.spreading.missed_writes import LEASE_MS, UNREACHABLE_ERRORS
 from pycluster.client.patterns.spreading.ring import Ring
+from pycluster.client.patterns.spreading.stale_risks import StaleRisks
 from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
 RECORD_KEY: Final = "ring:missed:membership"
+RUN_ID_KEY: Final = "ring:missed:run-id"
+WARNING_CHECK_INTERVAL_MS: Final = 1_000
+"""The time between the checks of a client that only warns."""
 
 
 class Membership:
@@ -30,19 +38,83 @@ class Membership:
         ring: The servers.
         copies: How many servers store each key.
         execute: Runs a command on a server.
+        risks: Reports the findings.
     """
 
-    def __init__(self, ring: Ring[Address], copies: int, execute: Callable[..., Any]) -> None:
-        self._nodes, self._execute = sorted(ring.weights), execute
+    def __init__(
+        self, ring: Ring[Address], copies: int, execute: Callable[..., Any], risks: StaleRisks
+    ) -> None:
+        self._nodes, self._execute, self._risks = sorted(ring.weights), execute, risks
         servers = " ".join(f"{node}*{ring.weights[node]}" for node in self._nodes)
         self._member = encode(f"{servers} copies={copies}")
         self._lease_end_ms: int | None = None
 
     def check(self) -> None:
-        """Raise UsageError if another ring has used one of the servers. The result is cached for a lease."""
+        """Report each server that may hold old values. The result is cached for a lease."""
         now_ms = clock.monotonic_ms()
-        if self._lease_end_ms is not None and now_ms < self._lease_end_ms:
+        if self._risks.is_accepted or (self._lease_end_ms is not None and now_ms < self._lease_end_ms):
             return
+        if self._risks.is_strict:
+            self._reserve()
+            self._on_each_server(self._check_run_id)
+            self._lease_end_ms = now_ms + LEASE_MS
+        elif len(self._nodes) == 2:  # no check could rule out old values, so it stores no records
+            self._risks.report(
+                "two servers",
+                "a ring of two servers can return old values after an outage, a restart or a change of its "
+                "servers; use three or more servers",
+            )
+        else:
+            self._lease_end_ms = now_ms + WARNING_CHECK_INTERVAL_MS
+            self._on_each_server(self._join)
+            self._on_each_server(self._check_run_id)
+
+    def _on_each_server(self, check: Callable[[Address], None]) -> None:
+        for node in self._nodes:
+            try:
+                check(node)
+            except NoPermissionError as exc:
+                message = f"cannot check {node} for old values ({exc}); grant +info and ~ring:missed:*"
+                self._risks.report("denied", message, exc)
+            except (ClusterError, TimeoutError) as exc:
+                if self._risks.is_strict and not isinstance(exc, UNREACHABLE_ERRORS):
+                    raise
+                log.debug("cannot check %s until the next lease: %s", node, exc)
+
+    def _join(self, node: Address) -> None:
+        """Register on a server even if it lists another ring, so that the clients of that ring notice."""
+        members = self._read_record(node)
+        if self._member not in members and len(members) < 2:  # every ring differs from one of two members
+            self._try_write(node, "SADD", RECORD_KEY, self._member)
+        self._report_other_ring(node, members)
+
+    def _check_run_id(self, node: Address) -> None:
+        stored = self._execute(node, "GET", RUN_ID_KEY)
+        try:
+            run_id = encode(info.parse(self._execute(node, "INFO", "server")).get("run_id", ""))
+        except ResponseError as exc:
+            if exc.code != "ERR":
+                raise
+            run_id = b""
+        if not run_id:
+            self._risks.report("run ID", f"{node} has no run_id in INFO, so a restart may restore old values")
+        elif stored is None:
+            self._try_write(node, "SET", RUN_ID_KEY, run_id)
+        elif encode(stored) != run_id:
+            self._risks.report(
+                "restored",
+                f"{node} has the data of an earlier process, so values may be old; "
+                f"flush it, or delete {RUN_ID_KEY} if it has lost no writes",
+            )
+
+    def _try_write(self, node: Address, *command: str | bytes) -> None:
+        try:
+            self._execute(node, *command)
+        except (*UNREACHABLE_ERRORS, ResponseError) as exc:  # the next check tries again
+            log.debug("cannot write %s on %s: %s", command[1], node, exc)
+
+    def _reserve(self) -> None:
+        """Register on all servers. Raises UsageError if another ring has used one of them."""
         is_registered, failed = self._read_records()
         if not is_registered:
             raise NoNodeReachableError(failed)
@@ -50,11 +122,7 @@ class Membership:
             self._register(failed)
         else:
             for node in (node for node, has_record in is_registered.items() if not has_record):
-                try:
-                    self._execute(node, "SADD", RECORD_KEY, self._member)
-                except (*UNREACHABLE_ERRORS, ResponseError) as exc:  # the next check tries again
-                    log.debug("cannot restore the membership record of %s: %s", node, exc)
-        self._lease_end_ms = now_ms + LEASE_MS
+                self._try_write(node, "SADD", RECORD_KEY, self._member)
 
     def _register(self, failed: list[tuple[Address, Exception]]) -> None:
         """Register a new ring on all its servers. An unreachable server could belong to another ring."""
@@ -71,15 +139,22 @@ class Membership:
         is_registered, failed = {}, list[tuple[Address, Exception]]()
         for node in self._nodes:
             try:
-                members = set(map(encode, self._execute(node, "SMEMBERS", RECORD_KEY)))
+                members = self._read_record(node)
             except UNREACHABLE_ERRORS as exc:
                 failed.append((node, exc))
                 continue
-            if others := members - {self._member}:
-                other = min(others).decode(errors="replace")
-                raise UsageError(
-                    f"{node} belongs to another ring ({other}), so values may be old; "
-                    "use that ring, or stop its clients and flush all servers"
-                )
+            self._report_other_ring(node, members)
             is_registered[node] = bool(members)
         return is_registered, failed
+
+    def _read_record(self, node: Address) -> set[bytes]:
+        return set(map(encode, self._execute(node, "SMEMBERS", RECORD_KEY)))
+
+    def _report_other_ring(self, node: Address, members: set[bytes]) -> None:
+        if others := members - {self._member}:
+            other = min(others).decode(errors="replace")
+            self._risks.report(
+                "another ring",
+                f"{node} belongs to another ring ({other}), so values may be old; "
+                "use that ring, or stop its clients and flush all servers",
+            )

@@ -35,6 +35,7 @@ from pycluster.client.errors import (
     ResponseError,
 )
 from pycluster.client.patterns.spreading.ring import Ring
+from pycluster.client.patterns.spreading.stale_risks import StaleRisks
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
@@ -48,7 +49,6 @@ BATCHES_PER_CALL_MAX: Final = 4
 LOST_BATCH_KEYS: Final = 10_000
 KEEPERS_MAX: Final = 3
 MARKER_TTL_S: Final = 24 * 3_600
-WARNING_INTERVAL_MS: Final = 60_000
 SEAL: Final = b"ring:missed:seal"
 """The member of a set that has not been lost since its server last had no missed writes."""
 
@@ -61,7 +61,7 @@ class MissedWrites:
         copies: How many servers store each key.
         execute: Runs a command on a server.
         is_down: Returns whether a server is being skipped after a failure.
-        strict: Never use a server whose sets cannot be read.
+        risks: Reports the use of a server whose sets cannot be read.
     """
 
     def __init__(
@@ -70,16 +70,15 @@ class MissedWrites:
         copies: int,
         execute: Callable[..., Any],
         is_down: Callable[[Address], bool],
-        *,
-        strict: bool,
+        risks: StaleRisks,
     ) -> None:
         self._ring, self._copies, self._execute, self._is_down = ring, copies, execute, is_down
         nodes = sorted(ring.weights)
         self._keepers = {
             node: (nodes[index + 1 :] + nodes[:index])[:KEEPERS_MAX] for index, node in enumerate(nodes)
         }
-        self._strict = strict
-        self._needs_seal = strict or len(nodes) > 2
+        self._risks = risks
+        self._needs_seal = risks.is_strict or len(nodes) > 2
         self._lease_end_ms: dict[Address, int] = {}
         self._markers: dict[Address, tuple[str, int]] = {}
         """A member that this client added to a server's sets, and the time by which it was added."""
@@ -89,7 +88,6 @@ class MissedWrites:
         """The servers whose sets were not empty when this client last read them."""
         self._unsealed_until_ms: dict[Address, int] = {}
         """The servers without a sealed set, and the time at which each is checked again."""
-        self._next_warning_ms: dict[Address, int] = {}
 
     def is_recorded(self, nodes: list[Address], key: bytes) -> bool:
         """Return whether ``key`` is known to be in every set of each of ``nodes``."""
@@ -182,12 +180,8 @@ class MissedWrites:
 
     def _warn_unchecked(self, node: Address, cause: Exception) -> None:
         """Report that ``node`` is used although its sets cannot be read. A strict client raises ``cause``."""
-        if self._strict:
-            raise cause
-        now_ms = clock.monotonic_ms()
-        if now_ms >= self._next_warning_ms.get(node, now_ms):
-            self._next_warning_ms[node] = now_ms + WARNING_INTERVAL_MS
-            log.warning("%s may return old values, because its missed writes cannot be read: %s", node, cause)
+        message = f"{node} may return old values, because its missed writes cannot be read: {cause}"
+        self._risks.report("unreadable", message, cause)
 
     def _seal(self, node: Address, servers: list[Address]) -> None:
         """Seal the sets on ``servers``, and flag ``node`` if it is among them. It has no missed writes."""

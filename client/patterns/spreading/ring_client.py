@@ -13,6 +13,7 @@ from pycluster.client.options import Settings
 from pycluster.client.patterns.spreading.membership import Membership
 from pycluster.client.patterns.spreading.missed_writes import UNREACHABLE_ERRORS, MissedWrites
 from pycluster.client.patterns.spreading.ring import Ring
+from pycluster.client.patterns.spreading.stale_risks import StaleRisks
 from pycluster.client.protocol.command_table import Access, CommandTable
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
@@ -31,10 +32,13 @@ class RingClient:
     meantime are deleted (see :mod:`~pycluster.client.patterns.spreading.missed_writes`).
 
     Args:
-        nodes: The ``(host, port)`` addresses, or a mapping of addresses to weights. Unless ``strict`` is
-            set, changing them can expose old values.
+        nodes: The ``(host, port)`` addresses, or a mapping of addresses to weights. Changing them
+            without a flush can expose old values.
         copies: How many servers store each key. Reads try them in order until one has the key.
-        strict: Raise an error if another ring has used a server, and do not fail over in a ring of two.
+        strict: How to handle a risk of old values: another ring has used a server, a server has restarted
+            with its data, or the ring has only two servers. True raises an error (in a ring of two, during
+            an outage), and False accepts the risk. The default logs each cause once and emits a
+            ``StaleRingWarning``.
         settings: See :class:`~pycluster.client.options.ClientOptions`.
     """
 
@@ -43,7 +47,7 @@ class RingClient:
         nodes: Iterable[tuple[str, int]] | Mapping[tuple[str, int], int],
         *,
         copies: int = 1,
-        strict: bool = False,
+        strict: bool | None = None,
         **settings: Unpack[Settings],
     ) -> None:
         weights = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, 1)
@@ -59,8 +63,9 @@ class RingClient:
         self._closed = False
         self._down_until_ms: dict[Address, int] = {}
         self._commands = CommandTable()
-        self._missed = MissedWrites(self.ring, copies, self._execute_on, self._is_down, strict=strict)
-        self._membership = Membership(self.ring, copies, self._execute_unless_skipped) if strict else None
+        risks = StaleRisks(strict)
+        self._missed = MissedWrites(self.ring, copies, self._execute_on, self._is_down, risks)
+        self._membership = Membership(self.ring, copies, self._execute_unless_skipped, risks)
 
     def _new_clients(self) -> dict[Address, Cluster[bytes]]:
         return {node: Cluster(*node, **self._settings) for node in self.ring.weights}
@@ -177,9 +182,8 @@ class RingClient:
             raise NoNodeReachableError(list(zip(skipped, errors, strict=True))) from errors[-1]
 
     def _servers_of(self, key: Argument) -> list[Address]:
-        """Return all servers in the key's order. A strict client first checks that they are its own."""
-        if self._membership is not None:
-            self._membership.check()
+        """Return all servers in the key's order. First check that only this ring has used them."""
+        self._membership.check()
         return self.ring.nodes(encode(key), len(self.ring))
 
     def _is_down(self, node: Address) -> bool:

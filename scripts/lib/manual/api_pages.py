@@ -108,7 +108,7 @@ def _pages() -> dict[str, Page]:
             "[hot keys](../../guides/hot-keys.md) for examples.",
             {
                 PATTERNS: "WriteThrough AsyncWriteThrough WriteBehind AsyncWriteBehind "
-                "Change Changes AsyncChanges SpreadKeys AsyncSpreadKeys Ring RingClient"
+                "Change Changes AsyncChanges SpreadKeys AsyncSpreadKeys Ring RingClient StaleRingWarning"
             },
         ),
         "django.md": Page(

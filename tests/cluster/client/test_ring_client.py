@@ -194,7 +194,9 @@ def test_ring_of_two_warns_once_while_it_cannot_read_a_set(
     assert caplog.text.count(f"{servers[0]} may return old values") == 1
 
 
+@pytest.mark.filterwarnings("error::pycluster.client.StaleRingWarning")
 def test_ring_of_one_does_not_warn(servers: list[Address], caplog: pytest.LogCaptureFixture) -> None:
+    send_command(servers[0], "FLUSHALL")
     with RingClient(servers[:1]) as ring:
         assert ring.get("absent") is None
     assert "old values" not in caplog.text

@@ -1,6 +1,7 @@
 """`RingClient` returns a key's latest value or a miss, under random faults of in-memory servers."""
 
 import random
+import warnings
 from collections import Counter, defaultdict
 from functools import cache, partial
 from itertools import product
@@ -10,8 +11,14 @@ from typing import Any
 import pytest
 
 from pycluster.client import Address
-from pycluster.client.errors import ClusterError, ConnectionFailedError, NoNodeReachableError, UsageError
-from pycluster.client.patterns import Ring, RingClient
+from pycluster.client.errors import (
+    ClusterError,
+    ConnectionFailedError,
+    NoNodeReachableError,
+    NoPermissionError,
+    UsageError,
+)
+from pycluster.client.patterns import Ring, RingClient, StaleRingWarning
 from pycluster.client.patterns.spreading import missed_writes, ring_client
 from pycluster.client.patterns.spreading.membership import RECORD_KEY
 from pycluster.client.protocol.resp import Argument, encode
@@ -21,6 +28,9 @@ SEEDS = 12
 STEPS = 200
 KEYS = ["a", "b", "c"]
 SERVERS_MAX = 5
+NODES = [Address("host", port) for port in (1, 2, 3)]
+
+pytestmark = pytest.mark.filterwarnings("ignore::pycluster.client.StaleRingWarning")
 
 
 @cache
@@ -35,6 +45,8 @@ class Servers:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.data: defaultdict[Address, dict[bytes, Any]] = defaultdict(dict)
         self.down: set[Address] = set()
+        self.restarts: Counter[Address] = Counter()
+        self.denied_command = ""
         self.commands_until_outage = 0
         """If positive, the server that receives the last of these commands becomes unreachable."""
         self.now_ms = 0
@@ -55,8 +67,12 @@ class Servers:
             self.down.add(node)
         if node in self.down:
             raise ConnectionFailedError(node, "partitioned")
+        if name == self.denied_command:
+            raise NoPermissionError("NOPERM")
         data, (key, *rest) = self.data[node], map(encode, args)
         match name:
+            case "INFO":
+                return f"run_id:run-{self.restarts[node]}\r\n".encode()
             case "GET":
                 return data.get(key)
             case "SET":
@@ -288,3 +304,74 @@ def test_excluded_server_is_used_again_when_an_intact_set_returns(monkeypatch: p
     servers.down = set()
     servers.sleep(2)
     assert client.get("key") == b"value"
+
+
+def expose_old_value(servers: Servers, cause: str, strict: bool | None) -> RingClient:
+    """Return a client for which "key" has an old value."""
+    nodes = NODES[:2] if cause == "ring of two" else NODES
+    writer = RingClient(nodes, strict=strict)
+    owner, other = writer.ring.nodes("key", 2)
+    writer.set("key", "old")
+    if cause == "another ring":
+        RingClient([other], strict=strict).set("key", "new")
+    elif cause == "earlier process":
+        snapshot = servers.data[owner].copy()
+        writer.set("key", "new")
+        servers.data[owner] = snapshot
+        servers.restarts[owner] += 1
+    else:
+        servers.down = {owner}
+        writer.set("key", "new")
+        servers.data[other].clear()
+        servers.down = set()
+    servers.sleep(2)
+    return RingClient(nodes, strict=strict)
+
+
+@pytest.mark.parametrize("strict", [None, False])
+@pytest.mark.parametrize("cause", ["another ring", "earlier process", "ring of two"])
+def test_old_value_causes_one_warning_unless_accepted(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, cause: str, strict: bool | None
+) -> None:
+    servers = Servers(monkeypatch)
+    reader = expose_old_value(servers, cause, strict)
+    caplog.clear()
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        for _ in range(2):
+            assert reader.get("key") == b"old"
+            servers.sleep(2)
+    expected = [] if strict is False else [(StaleRingWarning, True)]
+    assert [(each.category, cause in str(each.message)) for each in caught] == expected
+    assert caplog.messages == [str(each.message) for each in caught]
+
+
+def test_strict_client_refuses_a_restored_server_until_it_is_flushed(monkeypatch: pytest.MonkeyPatch) -> None:
+    servers = Servers(monkeypatch)
+    reader = expose_old_value(servers, "earlier process", strict=True)
+    with pytest.raises(UsageError, match="earlier process"):
+        reader.get("key")
+    servers.data[reader.ring.node("key")].clear()
+    assert reader.get("key") is None
+
+
+def test_default_client_warns_if_it_may_not_check_for_restarts(monkeypatch: pytest.MonkeyPatch) -> None:
+    Servers(monkeypatch).denied_command = "INFO"
+    with pytest.warns(StaleRingWarning, match=r"grant \+info"):
+        assert RingClient(NODES).get("key") is None
+
+
+def test_outage_and_empty_restart_of_one_of_three_servers_cause_no_warning(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    servers = Servers(monkeypatch)
+    client = RingClient(NODES)
+    owner = client.ring.node("key")
+    with warnings.catch_warnings(action="error"):
+        client.set("key", "old")
+        servers.down = {owner}
+        client.set("key", "new")
+        servers.down = set()
+        servers.data[owner].clear()
+        servers.restarts[owner] += 1
+        servers.sleep(2)
+        assert client.get("key") is None
