@@ -83,13 +83,6 @@ def test_first_set_with_noreply_is_stored_although_it_resembles_a_login(
         assert cache.get(key) == value
 
 
-@pytest.mark.parametrize("key", ["login", "auth"])
-def test_first_set_is_stored_if_it_would_not_change_the_user(cluster: ProxiedCluster, key: str) -> None:
-    with closing(pymemcache.Client((HOST, cluster.memcached_port))) as cache:
-        assert cache.set(key, b"default layout", noreply=False)
-        assert cache.get(key) == b"default layout"
-
-
 def test_noreply_matches_memcached(wires: text.Wires) -> None:
     for request in (
         *("nosuch", "mn", "get", "mg k", "delete", "delete k", "delete k 0 0", "incr k", "incr k 1"),

@@ -51,7 +51,7 @@ pub fn run_memcached(
     let is_silence_an_answer = verb.is_some_and(|verb| verb.kind == Kind::Meta);
     let start = ReplyStart { empty_reply_is_result: is_silence_an_answer, ..ReplyStart::of(reply) };
     let outcome = if core.server.access.is_unauthenticated(session)
-        || (session.is_before_first_request && is_login(core, session, args))
+        || (session.is_before_first_request && is_login(core, args))
     {
         log_in(core, session, reply, args)
     } else {

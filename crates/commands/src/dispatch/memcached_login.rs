@@ -1,7 +1,7 @@
 //! Logins in memcached's text protocol: `set KEY FLAGS EXPTIME BYTES` with `USER PASSWORD` as its value.
 
-use pycluster_protocol::CommandError;
 use pycluster_protocol::memcached::{is_noreply, parse_credentials};
+use pycluster_protocol::{CommandError, DEFAULT_USER};
 use pycluster_resp::{Arg, Args, Reply};
 use pycluster_server::Core;
 use pycluster_server::clients::Session;
@@ -15,10 +15,10 @@ use crate::{Outcome, handler, registry};
 ///
 /// The protocol cannot distinguish a login from a `set`. A request counts as a login if its value holds a user's
 /// password. A request also counts if it has no expiry and its key is one that clients use for logins: `auth` with
-/// an existing user name, or `login` with any two words. Such a request must either switch users or get an
-/// error reply. Otherwise it is stored, as in memcached, because its value would be dropped unnoticed.
+/// an existing user name, or `login` with any two words. With `noreply`, it must also switch to another user,
+/// because a login that fails or changes nothing would drop the value unnoticed.
 #[cold]
-pub(super) fn is_login(core: &Core, session: &Session, args: Args<'_>) -> bool {
+pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
     let Some((name, password)) = parse_credentials(args).filter(|_| args.get(0) == b"set") else {
         return false;
     };
@@ -31,12 +31,11 @@ pub(super) fn is_login(core: &Core, session: &Session, args: Args<'_>) -> bool {
         b"login" => users.get(name).is_some() || (is_name && is_word(password)),
         _ => false,
     };
-    let looks_like_login = looks_like_login && args.get(4) == b"0";
-    match users.authenticate(name, password) {
-        Some(user) if user.needs_no_password() => looks_like_login && name != session.user.name(),
-        Some(_) => true,
-        None => looks_like_login && !is_noreply(find(b"set").map(|verb| &verb.spec), args),
-    }
+    let user = users.authenticate(name, password);
+    let is_noticed =
+        !is_noreply(find(b"set").map(|verb| &verb.spec), args) || (user.is_some() && name != DEFAULT_USER);
+    (looks_like_login && args.get(4) == b"0" && is_noticed)
+        || user.is_some_and(|user| !user.needs_no_password())
 }
 
 /// Runs a login, which is the only request that an unauthenticated client may send.

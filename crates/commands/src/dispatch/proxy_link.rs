@@ -89,7 +89,7 @@ pub(super) fn run_memcached(
     let (kind, args) = (wrapped.get(1), wrapped.skip(2));
     let needs_login = core.server.access.is_unauthenticated(session);
     if kind == IS_LOGIN {
-        reply.integer(i64::from(needs_login || is_login(core, session, args)));
+        reply.integer(i64::from(needs_login || is_login(core, args)));
         return Outcome::Done;
     }
     let header = kind.starts_with(BINARY).then(|| Header::read(args.get(0)).unwrap_or_default());

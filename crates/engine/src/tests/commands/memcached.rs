@@ -363,13 +363,13 @@ fn write_only_user_cannot_read_a_value() {
 }
 
 #[test]
-fn first_set_is_stored_unless_it_logs_in_or_fails_when_auth_is_disabled() {
+fn login_request_is_not_stored_as_a_key_when_auth_is_disabled() {
     let mut host = TestServer::standalone();
     let mut redis = host.connect();
     host.run(&mut redis, "ACL SETUSER app on >secret ~* +@all");
     for (key, seconds, value, answer, is_stored) in [
-        ("login", 0, "default secret", "STORED\n", true),
-        ("auth", 0, "default two words", "STORED\n", true),
+        ("login", 0, "default secret", "STORED\n", false),
+        ("auth", 0, "default two words", "STORED\n", false),
         ("login", 0, "unknown secret", "CLIENT_ERROR authentication failure\n", false),
         ("any", 0, "app secret", "STORED\n", false),
         ("auth", 0, "Bearer abc123", "STORED\n", true),
