@@ -16,6 +16,7 @@ class FailoverRules:
             orphaned shard.
         accepts_loss: An operator has forced a failover: promote an available node even if others have more
             data.
+        zone: The host's availability zone, which the coordinator records in the cluster map.
     """
 
     ack_replicas: int = 0
@@ -23,3 +24,4 @@ class FailoverRules:
     node_timeout_ms: int
     min_replicas_kept: int = 1
     accepts_loss: bool = False
+    zone: str = ""

@@ -15,6 +15,7 @@ from pycluster.cluster.controller.shard_controller import PrimaryChange, ShardCo
 from pycluster.cluster.controller.switchover import Switchover
 from pycluster.cluster.map.changes import Change, ChangeMemberAddress
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
+from pycluster.cluster.map.host_changes import SetHostZone
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules
@@ -37,6 +38,7 @@ class Controller:
         self._shard_controllers: dict[ShardId, ShardController] = {}
         self._dirty_shards: set[ShardId] = set()
         self._changed_nodes: set[NodeId] = set()
+        self._zones_may_differ = False
         self._cluster_map: ClusterMap | None = None
         self._replica_balancer = ReplicaBalancer()
         self._migrations = MigrationScheduler()
@@ -47,7 +49,9 @@ class Controller:
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """Adopt a newly committed cluster map, and mark the shards that it changes for reconciliation."""
         before, self._cluster_map = self._cluster_map, cluster_map
-        known = {} if before is None else before.shards_by_id
+        self._zones_may_differ = True
+        # The in-sync sets depend on the zones.
+        known = {} if before is None or _zones(before) != _zones(cluster_map) else before.shards_by_id
         for shard in cluster_map.shards:
             if known.get(shard.shard_id) != shard:
                 self._dirty_shards.add(shard.shard_id)
@@ -65,6 +69,7 @@ class Controller:
         host.
         """
         bus_incarnation = self.incarnations.bus_incarnation(host_id)
+        self._zones_may_differ |= report.zone != self.incarnations.reported_zone(host_id)
         changed = self.incarnations.handle_report(host_id, report)
         if self.incarnations.bus_incarnation(host_id) != bus_incarnation:
             self._mark_hosts_dirty({host_id})
@@ -139,6 +144,7 @@ class Controller:
             if shard_controller.wake_ms is not None and shard_controller.wake_ms <= now_ms
         }
         changes: list[Change] = list(self._update_addresses(self._cluster_map))
+        changes += self._update_zones(self._cluster_map)
         directives: list[NodeDirective | ExportDirective] = []
         for shard_id in sorted(self._dirty_shards | due):
             shard = self._cluster_map.shards_by_id.get(shard_id)
@@ -187,6 +193,23 @@ class Controller:
                 yield ChangeMemberAddress(member=attrs.evolve(member, host=report.host, port=report.port))
         self._changed_nodes.clear()
 
+    def _update_zones(self, cluster_map: ClusterMap) -> list[SetHostZone]:
+        """Return a change for each host whose reported zone differs from the one in the cluster map.
+
+        The first zone is recorded only when every host has shown that its release supports zones.
+        """
+        if not self._zones_may_differ:
+            return []
+        self._zones_may_differ = False
+        zones = {host.host_id: self.incarnations.reported_zone(host.host_id) for host in cluster_map.hosts}
+        if None in zones.values() and not cluster_map.has_zones:
+            return []
+        return [
+            SetHostZone(host_id=host_id, zone=zone)
+            for host_id, zone in zones.items()
+            if zone is not None and zone != cluster_map.hosts_by_id[host_id].zone
+        ]
+
     def _record_primary_change(self, shard: ShardRecord, before: ClusterMap | None) -> None:
         known = None if before is None else before.shards_by_id.get(shard.shard_id)
         shard_controller = self._shard_controllers.get(shard.shard_id)
@@ -209,6 +232,10 @@ class Controller:
             for node_id in nodes:
                 if (shard := self._cluster_map.shard_of(node_id)) is not None:
                     self._dirty_shards.add(shard.shard_id)
+
+
+def _zones(cluster_map: ClusterMap) -> dict[HostId, str]:
+    return {host.host_id: host.zone for host in cluster_map.hosts if host.zone}
 
 
 def _is_due(deadline_ms: int | None, now_ms: int) -> bool:

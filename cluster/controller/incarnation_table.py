@@ -19,6 +19,7 @@ class _HostEntry:
     exited: frozenset[Incarnation]
     ack_replicas: int | None = None
     fsync_always: bool | None = None
+    zone: str | None = None
 
 
 class IncarnationTable:
@@ -53,6 +54,7 @@ class IncarnationTable:
             exited,
             ack_replicas=report.ack_replicas,
             fsync_always=report.fsync_always,
+            zone=report.zone,
         )
         self._final_positions.update({end.incarnation.node_id: end for end in report.final_positions})
         self.record_up_to_date_replicas(
@@ -98,6 +100,13 @@ class IncarnationTable:
         if known is None or known.ack_replicas is None or known.fsync_always is None:
             return rules
         return attrs.evolve(rules, ack_replicas=known.ack_replicas, fsync_always=known.fsync_always)
+
+    def reported_zone(self, host_id: HostId) -> str | None:
+        """Return the zone that a host has reported. None if it has not reported, or runs a release before
+        0.5.0.
+        """
+        known = self._hosts.get(host_id)
+        return None if known is None else known.zone
 
     def live_report(self, incarnation: Incarnation) -> IncarnationReport | None:
         """Return the report on exactly this incarnation, if it is alive and connected to its bus."""

@@ -67,6 +67,7 @@ class HostReporter:
             exited=exited,
             ack_replicas=self._rules.ack_replicas,
             fsync_always=self._rules.fsync_always,
+            zone=self._rules.zone,
             final_positions=tuple(
                 end for incarnation in exited if (end := nodes.final_position_of(incarnation)) is not None
             ),

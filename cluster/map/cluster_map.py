@@ -13,7 +13,7 @@ from types import MappingProxyType
 
 import attrs
 import cbor2
-from attrs.validators import instance_of, optional
+from attrs.validators import and_, instance_of, max_len, optional
 
 from pycluster.cluster.map.cluster_settings import NO_SETTINGS, ClusterSettings
 from pycluster.cluster.slots import SlotRange, are_normalized, first_overlap, is_subset
@@ -32,9 +32,12 @@ from pycluster.cluster.wire import LATER, to_plain, wire_names
 
 VOTERS_MAX = 5
 DIGEST_BYTES = 8
+ZONE_CHARS_MAX = 255
 
 HostId = str
 RunId = str
+
+is_zone = and_(instance_of(str), max_len(ZONE_CHARS_MAX))
 
 
 @attrs.frozen(kw_only=True, order=True)
@@ -66,6 +69,7 @@ class HostRecord(_Record):
         is_fenced: The host is fenced: no voter renews its lease, so that its primaries can be replaced.
         fence_changed_version: The map version that last changed `is_fenced`. The host gets no lease until it
             has applied this version.
+        zone: The host's availability zone; empty if it has no label.
     """
 
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -73,6 +77,7 @@ class HostRecord(_Record):
     bus_port: int = attrs.field(default=0, validator=is_port)
     is_fenced: bool = False
     fence_changed_version: int = attrs.field(default=0, validator=is_counter)
+    zone: str = attrs.field(default="", validator=is_zone, metadata={LATER: True})
 
 
 @attrs.frozen(kw_only=True)
@@ -261,6 +266,11 @@ class ClusterMap:
         return self.settings.version > 0
 
     @cached_property
+    def has_zones(self) -> bool:
+        """Whether any host has a zone. The hosts without a label then count as one more zone."""
+        return any(host.zone for host in self.hosts)
+
+    @cached_property
     def hosts_by_id(self) -> Mapping[HostId, HostRecord]:
         return MappingProxyType({host.host_id: host for host in self.hosts})
 
@@ -289,6 +299,10 @@ class ClusterMap:
         """Return a member's shard, or None if the node is not a member."""
         member = self.members_by_id.get(node_id)
         return None if member is None else self.shards_by_id[member.shard_id]
+
+    def zone_of(self, node_id: NodeId) -> str:
+        """Return the zone of a member's host."""
+        return self.hosts_by_id[self.members_by_id[node_id].host_id].zone
 
     def has_quorum(self, hosts: frozenset[HostId] | set[HostId]) -> bool:
         """Whether `hosts` form a joint quorum: a majority of both the current and the previous voters."""

@@ -1,9 +1,9 @@
-"""Cluster map changes that remove a host or update its address."""
+"""Cluster map changes that remove a host or update its address or zone."""
 
 import attrs
 
 from pycluster.cluster.map.changes import ChangeRejectedError
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, is_zone
 from pycluster.cluster.view import is_host, is_port
 
 
@@ -21,6 +21,25 @@ class ChangeHostAddress:
             raise ChangeRejectedError(f"host {self.host_id} is not part of the cluster")
         moved = attrs.evolve(host, bus_host=self.bus_host, bus_port=self.bus_port)
         return attrs.evolve(draft, hosts=tuple(moved if each is host else each for each in draft.hosts))
+
+
+@attrs.frozen(kw_only=True)
+class SetHostZone:
+    """Set a host's zone, or remove its label if `zone` is empty.
+
+    Propose this only if every host runs release 0.5.0 or later. Earlier releases drop the zone, and so
+    compute a different digest.
+    """
+
+    host_id: HostId
+    zone: str = attrs.field(validator=is_zone)
+
+    def apply(self, draft: ClusterMap) -> ClusterMap:
+        host = draft.hosts_by_id.get(self.host_id)
+        if host is None:
+            raise ChangeRejectedError(f"host {self.host_id} is not part of the cluster")
+        labelled = attrs.evolve(host, zone=self.zone)
+        return attrs.evolve(draft, hosts=tuple(labelled if each is host else each for each in draft.hosts))
 
 
 @attrs.frozen(kw_only=True)

@@ -5,7 +5,7 @@ from functools import cached_property
 
 import attrs
 
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, RunId
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, RunId, is_zone
 from pycluster.cluster.map.delta import MapDelta
 from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
 from pycluster.cluster.messages.local import PROTOCOL_VERSION, VERSION_WITH_SETTINGS, message_class
@@ -267,6 +267,7 @@ class HostReport:
         copies, fsync_always: The host's durability settings, as in :class:`~pycluster.cluster.rules.Rules`.
         None if the host runs an earlier release that does not report them.
         final_positions: The final stream positions of the exited incarnations, where known.
+        zone: The host's zone; empty if it has no label. None if the host runs a release before 0.5.0.
     """
 
     wire_name = "HostReport"
@@ -277,6 +278,9 @@ class HostReport:
     ack_replicas: int | None = attrs.field(default=None, metadata={LATER: True})
     fsync_always: bool | None = attrs.field(default=None, metadata={LATER: True})
     final_positions: tuple[FinalPosition, ...] = attrs.field(default=(), metadata={LATER: True})
+    zone: str | None = attrs.field(
+        default=None, validator=attrs.validators.optional(is_zone), metadata={LATER: True}
+    )
 
 
 @message_class
