@@ -15,16 +15,18 @@ class CachePort:
     Attributes:
         cluster: The cluster, which also has proxy ports.
         port: The cache port.
+        bare_url: The port's URL without a database or options.
     """
 
     def __init__(self, cluster: ProxiedCluster) -> None:
         self.cluster = cluster
         self.port = find_free_port_range(1)
+        self.bare_url = f"redis://{HOST}:{self.port}"
         cluster.cli.succeed("up", "--detach", "--cache-port", f"{self.port},timeout={WAIT_TIMEOUT_S:.0f}")
 
     def url(self, db: int = 0) -> str:
         """Return the URL of a database. On a busy machine, a failover can outlast redis-py's timeout."""
-        return f"redis://{HOST}:{self.port}/{db}?socket_timeout=120"
+        return f"{self.bare_url}/{db}?socket_timeout=120"
 
 
 @contextmanager

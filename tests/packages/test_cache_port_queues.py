@@ -15,7 +15,7 @@ from celery import Celery
 from channels_redis.core import RedisChannelLayer
 from channels_redis.pubsub import RedisPubSubChannelLayer
 from dramatiq.brokers.redis import RedisBroker
-from proxy.clusters import HOST, connect
+from proxy.clusters import connect
 
 
 @pytest.fixture
@@ -160,7 +160,7 @@ def test_huey_runs_a_task(cache_port):
 @pytest.mark.usefixtures("client")
 def test_celery_stores_results(cache_port):
     task_id = str(uuid.uuid4())
-    with Celery(backend=f"redis://{HOST}:{cache_port.port}", set_as_current=False) as app:
+    with Celery(backend=cache_port.bare_url, set_as_current=False) as app:
         app.backend.mark_as_done(task_id, 42)
         assert app.backend.get_result(task_id) == 42
 

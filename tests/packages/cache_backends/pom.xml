@@ -1,0 +1,19 @@
+<!-- The dependencies of Spring.java, which runs as a source file. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>pycluster.tests</groupId>
+  <artifactId>spring-cache</artifactId>
+  <version>0</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.springframework.data</groupId>
+      <artifactId>spring-data-redis</artifactId>
+      <version>3.4.5</version>
+    </dependency>
+    <dependency>
+      <groupId>io.lettuce</groupId>
+      <artifactId>lettuce-core</artifactId>
+      <version>6.4.2.RELEASE</version>
+    </dependency>
+  </dependencies>
+</project>
