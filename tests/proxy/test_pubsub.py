@@ -1,7 +1,9 @@
 """Subscribers at a proxy port receive the same messages as from a standalone Valkey."""
 
 import time
+import uuid
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 from differential.conversations import check_conversation
@@ -161,19 +163,45 @@ def test_message_published_in_a_transaction_arrives_from_any_shard(
 
 
 @pytest.mark.parametrize("subscription", ["SUBSCRIBE counted", "PSUBSCRIBE count*", "PSUBSCRIBE *counted"])
-def test_script_counts_the_receiver_of_its_message_on_any_shard(
+def test_script_and_transaction_count_all_receivers_on_any_shard(
     cluster: ProxiedCluster, subscription: str
 ) -> None:
     script = "return redis.call('PUBLISH', 'counted', 'hello')"
     keys = cluster.key_per_shard("k")
-    with Wire(cluster.port) as subscriber, connect(cluster.port) as client:
+    with ExitStack() as subscribers, connect(cluster.port) as client:
 
         def counts() -> set[int]:
-            return {client.eval(script, 1, key) for key in keys}
+            found = {client.pipeline().get(key).publish("counted", "hello").execute()[1] for key in keys}
+            return found | {client.eval(script, 1, key) for key in keys}
 
-        wait_until(lambda: counts() == {0}, "the nodes to forget earlier subscriptions")
-        subscriber.exchange(commands(subscription))
-        wait_until(lambda: counts() == {1}, "every shard to count the subscriber")
+        def wait_for_count(expected: int) -> None:
+            wait_until(lambda: counts() == {expected}, f"every shard to count {expected} receivers")
+
+        wait_for_count(0)
+        subscribers.enter_context(Wire(cluster.port)).exchange(commands("SUBSCRIBE counted"))
+        with ExitStack() as temporary:
+            for count in range(1, 8):
+                owner = temporary if count > 2 else subscribers
+                owner.enter_context(Wire(cluster.port)).exchange(commands(subscription))
+                wait_for_count(1 + count)
+        wait_for_count(3)
+
+
+@pytest.mark.parametrize("publish", [b"PUBLISH", b"SPUBLISH"])
+def test_script_that_may_have_run_publishes_nothing(cluster: ProxiedCluster, publish: bytes) -> None:
+    session = b"%012x7%s" % (int(time.time() * 1_000), uuid.uuid4().hex[:19].encode())
+    script = b"redis.call('SET', KEYS[1], ARGV[2]) return redis.call(ARGV[1], KEYS[1], ARGV[2])"
+    port = cluster.primary_of("k").port
+    with Wire(port) as subscriber, Wire(port) as wire:
+
+        def run(number: bytes) -> bytes:
+            return wire.call(b"ONCE", session, number, b"0", b"EVAL", script, b"1", b"k", publish, number).raw
+
+        subscriber.call(b"SSUBSCRIBE" if publish == b"SPUBLISH" else b"SUBSCRIBE", b"k")
+        assert wire.call(b"ONCE", b"RETRIED").raw == b"+OK\r\n"
+        assert (run(b"1"), wire.call(b"GET", b"k").text) == (b":0\r\n", b"1")
+        assert run(b"2") != b":0\r\n"
+        assert subscriber.frames(1)[0].items[2].text == b"2"
 
 
 @pytest.mark.parametrize("resp", [2, 3])

@@ -103,12 +103,17 @@ pub(super) fn apply_message(call: &mut Call<'_>, message: &[u8]) -> bool {
 /// milliseconds.
 ///
 /// ONCE REROUTED: declares that the connection's next token may have been executed on another shard.
+///
+/// ONCE RETRIED: declares that it may have been executed by a primary whose writes were lost.
 fn once(call: &mut Call<'_>) -> CommandResult {
     if call.is_unauthenticated() {
         return Err(CommandError::NO_AUTH);
     }
-    if call.args.len() == 2 && call.is_keyword(1, "REROUTED") {
-        call.session.flags.insert(SessionFlags::REROUTED_TOKEN);
+    let notices = [("REROUTED", SessionFlags::REROUTED_TOKEN), ("RETRIED", SessionFlags::RETRIED_TOKEN)];
+    if let Some((_, flag)) =
+        notices.into_iter().find(|(name, _)| call.args.len() == 2 && call.is_keyword(1, name))
+    {
+        call.session.flags.insert(flag);
         call.reply.ok();
         return Ok(());
     }

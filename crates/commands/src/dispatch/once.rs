@@ -41,7 +41,7 @@ pub(super) fn run_with_token(
 ) -> Outcome {
     let outcome = run_attempt(core, session, reply, wrapped, prepared);
     if outcome != Outcome::Postponed {
-        session.flags.remove(SessionFlags::REROUTED_TOKEN);
+        session.flags.remove(SessionFlags::REROUTED_TOKEN | SessionFlags::RETRIED_TOKEN);
     }
     outcome
 }

@@ -12,6 +12,10 @@ use crate::call::{Call, CommandResult};
 fn publish(call: &mut Call<'_>) -> CommandResult {
     let (channel, message) = (call.args.get(1), call.args.get(2));
     check_size(call, SubscriptionKind::Channel)?;
+    if may_be_duplicate(call) {
+        call.reply.integer(0);
+        return Ok(());
+    }
     let mut count = call.server.publish(channel, message);
     // A proxy sends scripts and transactions to the shard of their keys, but its subscribers are on the home shard.
     // A subscription to keyspace events is on every shard, so a sum could count it twice.
@@ -19,7 +23,7 @@ fn publish(call: &mut Call<'_>) -> CommandResult {
     if flags.contains(SessionFlags::PROXY_SCRIPT)
         || flags.contains(SessionFlags::PROXY_LINK | SessionFlags::IN_EXEC)
     {
-        count = count.max(call.server.peers.receivers_min(channel));
+        count = count.max(call.server.peers.receivers_max(channel));
     }
     call.server.peers.publish(SubscriptionKind::Channel, channel, message);
     call.replicate_message();
@@ -31,11 +35,21 @@ fn publish(call: &mut Call<'_>) -> CommandResult {
 fn spublish(call: &mut Call<'_>) -> CommandResult {
     let (channel, message) = (call.args.get(1), call.args.get(2));
     check_size(call, SubscriptionKind::Shard)?;
+    if may_be_duplicate(call) {
+        call.reply.integer(0);
+        return Ok(());
+    }
     let count = call.server.publish_in_shard(channel, message);
     call.server.peers.publish(SubscriptionKind::Shard, channel, message);
     call.replicate_message();
     call.reply.integer(count as i64);
     Ok(())
+}
+
+/// Returns whether an earlier attempt of the running script may have published the message. A failover undoes
+/// the writes of that attempt, but not its messages.
+fn may_be_duplicate(call: &Call<'_>) -> bool {
+    call.session.is_script && call.session.flags.contains(SessionFlags::RETRIED_TOKEN)
 }
 
 /// Rejects a message that subscribers on other nodes could not receive.

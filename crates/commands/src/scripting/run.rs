@@ -139,8 +139,10 @@ pub(crate) fn parse_numkeys(
 /// Returns the session in which a script's commands run.
 fn script_session(call: &mut Call<'_>) -> Box<Session> {
     /// The session flags that a script's commands inherit from the client.
-    const INHERITED_FLAGS: SessionFlags =
-        SessionFlags::NO_TOUCH.union(SessionFlags::IMPORT_SOURCE).union(SessionFlags::PRIMARY);
+    const INHERITED_FLAGS: SessionFlags = SessionFlags::NO_TOUCH
+        .union(SessionFlags::IMPORT_SOURCE)
+        .union(SessionFlags::PRIMARY)
+        .union(SessionFlags::RETRIED_TOKEN);
     let client = &*call.session;
     let mut session = call.server.scripting.scripts.session.take().unwrap_or_else(|| {
         let session = Session::new(client.id, client.key, -1, String::new(), String::new(), call.now);

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use pycluster_protocol::SubscriptionKind;
 use pycluster_store::keyspace::KeyHasher;
 
+use super::CountMarkers;
 use crate::cluster::links::{NameTable, SEGMENT_COUNT, name_hasher};
 
 /// Target number of names per batch. A batch may exceed it, because a partition of the name table is never
@@ -109,6 +110,23 @@ impl Announcements {
         } else if self.has_bus {
             self.changed.push_back((topic, name.into()));
             self.needs_wakeup = true;
+        }
+    }
+
+    /// Records that a name has reached `count` subscribers, or has dropped below that number.
+    pub(super) fn record_count(
+        &mut self,
+        topic: SubscriptionKind,
+        name: &[u8],
+        count: u32,
+        is_reached: bool,
+    ) {
+        if self.is_cluster {
+            self.record_change(
+                SubscriptionKind::Channel,
+                &CountMarkers::new(topic, name).marker(count),
+                is_reached,
+            );
         }
     }
 

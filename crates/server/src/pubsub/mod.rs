@@ -3,9 +3,11 @@
 //! Messages that arrive during a client's own command are sent after its reply.
 
 mod announcements;
+mod count_markers;
 
 pub(crate) use announcements::Announcements;
 pub use announcements::{AnnouncementBatch, NAME_BYTES_MAX, TopicChanges};
+pub(crate) use count_markers::CountMarkers;
 
 use std::sync::Arc;
 
@@ -23,6 +25,8 @@ use crate::clients::{ChannelName, ClientKey, Session, SessionFlags};
 struct Subscribers {
     name: ChannelName,
     clients: IndexSet<ClientKey>,
+    /// The number that the count markers announce. It is 0 until a proxy subscribes, and no markers are announced.
+    announced_count: u32,
 }
 
 impl Hashed for Subscribers {
@@ -133,10 +137,21 @@ impl PubSub {
         let (subscribers, is_first) = self.table_mut(topic).find_or_insert(
             hash,
             |subscribers| *subscribers.name.bytes == *name,
-            || Subscribers { name: ChannelName { bytes: name.into(), hash }, clients: IndexSet::new() },
+            || Subscribers {
+                name: ChannelName { bytes: name.into(), hash },
+                clients: IndexSet::new(),
+                announced_count: 0,
+            },
         );
         subscribers.clients.insert(session.key);
         let own = subscribers.name.clone();
+        let previous_count = subscribers.announced_count;
+        if previous_count > 0
+            || (session.flags.contains(SessionFlags::PROXY_LINK) && topic != SubscriptionKind::Shard)
+        {
+            subscribers.announced_count = subscribers.clients.len() as u32;
+        }
+        let added_counts = previous_count.max(1) + 1..=subscribers.announced_count;
         subscriptions.names_bytes += name.len();
         subscriptions.table_for_mut(topic).find_or_insert(hash, |_| false, || own);
         if !session.flags.contains(SessionFlags::SUBSCRIBED) {
@@ -146,6 +161,7 @@ impl PubSub {
         if is_first {
             self.announcements.record_change(topic, name, true);
         }
+        added_counts.for_each(|count| self.announcements.record_count(topic, name, count, true));
         true
     }
 
@@ -185,10 +201,12 @@ impl PubSub {
     fn end_subscription(&mut self, session: &mut Session, topic: SubscriptionKind, name: &ChannelName) {
         let is_match = |subscribers: &Subscribers| Arc::ptr_eq(&subscribers.name.bytes, &name.bytes);
         let table = self.table_mut(topic);
-        let mut was_last = false;
+        let (mut was_last, mut removed_count) = (false, 0);
         if let Some(subscribers) = table.find_mut(name.hash, is_match) {
             subscribers.clients.swap_remove(&session.key);
             was_last = subscribers.clients.is_empty();
+            removed_count = subscribers.announced_count;
+            subscribers.announced_count = removed_count.saturating_sub(1);
         }
         if was_last {
             table.remove(name.hash, is_match);
@@ -203,6 +221,8 @@ impl PubSub {
         }
         if was_last {
             self.announcements.record_change(topic, &name.bytes, false);
+        } else if removed_count > 1 {
+            self.announcements.record_count(topic, &name.bytes, removed_count, false);
         }
     }
 

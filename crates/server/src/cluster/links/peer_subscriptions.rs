@@ -2,9 +2,11 @@
 
 use indexmap::IndexMap;
 use pycluster_resp::glob;
+use pycluster_store::keyspace::KeyHasher;
 
 use super::NameTable;
 use super::name_table::SEGMENT_COUNT;
+use crate::pubsub::CountMarkers;
 
 pub(super) use pycluster_protocol::SubscriptionKind;
 
@@ -38,10 +40,14 @@ impl PeerSubscriptions {
         }
     }
 
-    /// Returns the number of channel names and patterns that match a channel.
-    pub(super) fn count_matches(&self, hash: u64, channel: &[u8]) -> usize {
+    /// Returns the number of receivers of a channel's message. A name to which no proxy subscribes counts as one.
+    pub(super) fn count_receivers(&self, hasher: &KeyHasher, channel: &[u8]) -> usize {
+        let is_announced = |name: &[u8]| self.channels.get(hasher.hash(name), name).is_some();
         let patterns = self.patterns.keys().filter(|pattern| glob::matches(pattern, channel, false));
-        usize::from(self.channels.get(hash, channel).is_some()) + patterns.count()
+        let names = patterns
+            .map(|pattern| (SubscriptionKind::Pattern, &**pattern))
+            .chain(is_announced(channel).then_some((SubscriptionKind::Channel, channel)));
+        names.map(|(topic, name)| CountMarkers::new(topic, name).count(is_announced)).sum()
     }
 
     /// Adds a subscription.

@@ -163,12 +163,10 @@ impl Peers {
             .any(|peer| peer.subscriptions.matches(topic, hash, channel))
     }
 
-    /// Returns a lower bound for the receivers of a channel's message on the peers, which announce the names of
-    /// their subscriptions but not the number of subscribers.
-    pub fn receivers_min(&self, channel: &[u8]) -> usize {
-        let hash = self.hasher.hash(channel);
+    /// Returns the largest number of receivers that a channel's message has on one peer.
+    pub fn receivers_max(&self, channel: &[u8]) -> usize {
         let peers = self.links.iter().flat_map(|link| &link.peers);
-        peers.map(|peer| peer.subscriptions.count_matches(hash, channel)).max().unwrap_or(0)
+        peers.map(|peer| peer.subscriptions.count_receivers(&self.hasher, channel)).max().unwrap_or(0)
     }
 
     /// Queues a message for the peers that subscribe to it.
