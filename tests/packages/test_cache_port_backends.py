@@ -80,6 +80,7 @@ def program(*args):
     with running(args, cwd=PROGRAMS, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
 
         def step(number):
+            assert process.stdout is not None
             print(file=process.stdin, flush=True)
             assert process.stdout.readline() == f"{number}\n"
 

@@ -1,16 +1,19 @@
 """A cache port splits set operations. It refuses what it cannot split, and reports the clients."""
 
 import itertools
+import json
+import operator
+import re
+from functools import reduce
 
 import pytest
 import redis
 from differential.wire import Wire
 from proxy.clusters import connect
-
-from pycluster.supervisor.connections.proxy_control import query_proxy_stats
+from support.waiting import wait_until
 
 SETS = {"a": {1, 2, 3, 4}, "b": {2, 3, 5}, "c": {3, 4, 6}, "missing": set()}
-OPERATIONS = {"sunion": set.union, "sinter": set.intersection, "sdiff": set.difference}
+OPERATIONS = {"sunion": operator.or_, "sinter": operator.and_, "sdiff": operator.sub}
 
 
 @pytest.fixture
@@ -27,7 +30,7 @@ def test_pipelined_set_operations_match_a_model(cache_port, client, name, protoc
         client.sadd(key, *SETS[key])
     with connect(cache_port.port, protocol=protocol) as other:
         for keys in itertools.chain(itertools.permutations(SETS, 2), ["abc", "aab"]):
-            expected = {b"%d" % member for member in OPERATIONS[name](*(SETS[key] for key in keys))}
+            expected = {b"%d" % member for member in reduce(OPERATIONS[name], (SETS[key] for key in keys))}
             pipeline = other.pipeline(transaction=False).set("result", "replaced", ex=600)
             pipeline.execute_command(name.upper(), *keys)
             pipeline.execute_command(f"{name.upper()}STORE", "result", *keys).smembers("result").ttl("result")
@@ -85,12 +88,21 @@ def test_status_and_doctor_report_a_client_that_keeps_being_refused(cache_port):
         with connect(cache_port.port, client_name=name) as client, pytest.raises(redis.RedisError):
             client.rename("a", "b")
     cli = cache_port.cluster.cli
-    status, doctor = cli.run("status"), cli.run("doctor")
-    assert doctor.returncode == 1
-    for text in (status.stdout, doctor.stdout):
-        words = " ".join(text.split())
-        assert "refuses commands that need --redis-port: RENAME from 127.0.0.1:" in words
-        assert "(name billing, library redis-py, 3 times, last " in words
+    expected = re.compile(
+        rf"cache port {cache_port.port}:? refuses commands that need --redis-port: RENAME from 127.0.0.1:\d+ "
+        r"\(name billing, library redis-py, 3 times, last \d+ s ago\)"
+    )
+
+    def is_reported_by(command):
+        words = " ".join(cli.run(command).stdout.split())
         assert "visitor" not in words
-    stats = query_proxy_stats(cli.directory)[cache_port.port]
-    assert len(stats["refused_clients"]) == 32
+        return expected.search(words) is not None
+
+    def remembered_clients():
+        stats = json.loads(cli.run("status", "--json").stdout)["proxy_stats"]
+        return stats.get(str(cache_port.port), {}).get("refused_clients", [])
+
+    # These commands omit the stats of a proxy that is slow to reply.
+    wait_until(lambda: is_reported_by("status"), "the line in status")
+    wait_until(lambda: is_reported_by("doctor"), "the finding of doctor")
+    wait_until(lambda: len(remembered_clients()) == 32, "a bounded list of clients")

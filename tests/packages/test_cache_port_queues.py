@@ -7,7 +7,6 @@ import uuid
 import bullmq
 import dramatiq
 import huey
-import kombu
 import pytest
 import redis
 import rq
@@ -15,6 +14,7 @@ from celery import Celery
 from channels_redis.core import RedisChannelLayer
 from channels_redis.pubsub import RedisPubSubChannelLayer
 from dramatiq.brokers.redis import RedisBroker
+from kombu.connection import Connection
 from proxy.clusters import connect
 
 
@@ -25,19 +25,23 @@ def client(cache_port):
         yield client
 
 
+def without_options(url):
+    return url.partition("?")[0]
+
+
 def celery_task(url):
-    with Celery(broker=url.partition("?")[0], set_as_current=False) as app:
+    with Celery(broker=without_options(url), set_as_current=False) as app:
         app.send_task("mail", retry=False)
 
 
 def kombu_message_without_a_declared_queue(url):
-    with kombu.Connection(url.partition("?")[0]) as connection:
+    with Connection(without_options(url)) as connection:
         connection.Producer().publish("hello", routing_key="mail")
 
 
 def kombu_consumer_with_a_key_prefix(url):
     options = {"global_keyprefix": "{shop}"}
-    with kombu.Connection(url.partition("?")[0], transport_options=options) as connection:
+    with Connection(without_options(url), transport_options=options) as connection:
         connection.SimpleQueue("mail")
 
 
@@ -53,7 +57,9 @@ def rq_worker(url):
 
 def dramatiq_message(url, namespace="dramatiq"):
     with redis.Redis.from_url(url) as connection:
-        message = dramatiq.Message(queue_name="default", actor_name="mail", args=(), kwargs={}, options={})
+        message: dramatiq.Message[None] = dramatiq.Message(
+            queue_name="default", actor_name="mail", args=(), kwargs={}, options={}
+        )
         RedisBroker(client=connection, namespace=namespace, middleware=[]).enqueue(message)
 
 
