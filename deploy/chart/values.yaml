@@ -65,14 +65,36 @@ service:
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
 
-# A sharded keyspace for Redis Cluster clients. It is separate from the data served at service.port.
+# Makes service.port a Redis port: a drop-in for one Redis server that also hides failovers. The port keeps its data when
+# this is turned on or off. Leave it off for clients that use the port as their Sentinel.
+redisPort:
+  enabled: false
+  # How many seconds a request waits for an unavailable primary.
+  timeout: 5
+
+# The Service RELEASE-cache: all shards as one server, for caches, sessions and rate limits. It requires cluster.enabled.
+# For an existing release, also add `cluster-databases 16` to extraConfig if clients select a database.
+cachePort:
+  enabled: false
+  port: 6380
+  timeout: 5
+
+# The Service RELEASE-memcached: all shards for memcached clients. It requires cluster.enabled.
+memcachedPort:
+  enabled: false
+  port: 11211
+  timeout: 5
+
+# A sharded keyspace for Redis Cluster clients, cachePort and memcachedPort. It is separate from the data at service.port.
 cluster:
   enabled: false
   port: 7000
   # The initial number of primaries. Add more later with `pycluster add-node`.
   shards: 3
+  # The eviction policy of the shards, such as allkeys-lru for a cache. If empty, maxmemoryPolicy applies.
+  maxmemoryPolicy: ""
 
-# A port that looks like one Redis server to any client, and hides failovers. See docs/guides/proxy.md.
+# A general proxy port. Prefer redisPort and cachePort.
 proxy:
   enabled: false
   port: 6380
@@ -82,7 +104,7 @@ proxy:
   transactions: atomic
   # How many seconds a request waits for an unavailable shard.
   timeout: 5
-  # The number of threads in each pod.
+  # The number of threads per port in each pod. It also applies to redisPort, cachePort and memcachedPort.
   workers: 1
 
 tls:

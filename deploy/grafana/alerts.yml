@@ -57,7 +57,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "the proxy does not serve {{ $labels.instance }}"
+          summary: "the proxy does not serve {{ $labels.instance }}: clients of this Redis, cache, memcached or proxy port get no replies"
       - alert: PyclusterPrimaryAlone
         # Fires only if the cluster has at least one connected replica.
         expr: >

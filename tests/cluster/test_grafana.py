@@ -33,10 +33,11 @@ def program(name: str) -> str:
 def query(command_line: CommandLine, tmp_path: Path) -> Iterator[Callable[[str], list[Any]]]:
     """A function that queries a Prometheus server which scrapes a primary and its replica."""
     prometheus = program("prometheus")
-    port = find_free_port_range(4)
+    port = find_free_port_range(5)
     metrics_port, web_port = port + 2, port + 3
     command_line.succeed(
-        *("up", "--detach", "--nodes", "2", "--port", str(port), "--metrics-port", str(metrics_port))
+        *("up", "--detach", "--nodes", "2", "--port", str(port), "--metrics-port", str(metrics_port)),
+        *("--cache-port", str(port + 4)),
     )
     targets = [{"targets": [f"127.0.0.1:{metrics_port}"]}]
     config = {

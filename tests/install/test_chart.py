@@ -14,7 +14,7 @@ from support.chart import CHART, ROOT, Objects, helm, render, render_error
 EVERYTHING = (
     "cluster.enabled=true,tls.enabled=true,tls.certManager.enabled=true,metrics.podMonitor.enabled=true,"
     "metrics.prometheusRule.enabled=true,backup.enabled=true,backup.restore=monday,networkPolicy.enabled=true,"
-    "proxy.enabled=true"
+    "proxy.enabled=true,redisPort.enabled=true,cachePort.enabled=true,memcachedPort.enabled=true"
 )
 
 
@@ -69,6 +69,7 @@ def references(found: Any) -> list[tuple[str, str]]:
         ("maxmemory=20gb", "maxmemory: 20gb does not fit into resources.limits.memory, which is 1Gi"),
         ("maxmemory=2GiB,resources.limits.memory=2.1G", "maxmemory: 2GiB does not fit"),
         ("maxmemory=2GB,resources.limits.memory=2.1G", "maxmemory: 2GB does not fit"),
+        ("cachePort.enabled=true", "cachePort: there are no shards to serve"),
         ("proxy.enabled=true", "proxy: there are no shards to serve"),
         ("proxy.enabled=true,proxy.target=plain,proxy.port=6379", "proxy.port must differ from service.port"),
         ("persistence.enabled=false", "persistence: a pod needs a volume"),
@@ -103,6 +104,15 @@ def test_proxy_values_become_the_proxy_port_option(values: str, option: str) -> 
     assert {"name": "proxy", "containerPort": 6380} in container["ports"]
     ports = objects["Service", "pycluster"]["spec"]["ports"]
     assert {"name": "proxy", "port": 16380, "targetPort": "proxy"} in ports
+
+
+def test_cache_and_memcached_ports_have_a_service_and_a_certificate_name_each(everything: Objects) -> None:
+    for name, port in (("cache", 6380), ("memcached", 11211)):
+        ports = everything["Service", f"pycluster-{name}"]["spec"]["ports"]
+        assert ports == [{"name": name, "port": port, "targetPort": name}]
+        assert f"pycluster-{name}.default.svc" in everything["Certificate", "pycluster"]["spec"]["dnsNames"]
+        assert {"port": name} in everything["NetworkPolicy", "pycluster"]["spec"]["ingress"][0]["ports"]
+    assert [name for kind, name in render() if kind == "Service"] == ["pycluster", "pycluster-pods"]
 
 
 def test_schema_lists_the_same_eviction_policies_as_the_engine() -> None:

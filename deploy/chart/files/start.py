@@ -16,6 +16,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 PLAIN_PORT, PROXY_PORT, BUS_PORT = 6379, 6380, 17000
+CACHE_PORT, MEMCACHED_PORT = 16380, 16381
+"""These differ from the Services' ports, which `proxy` and `extraConfig` may already use in the pod."""
 EMPTY_VOLUME_SIGNAL_PORT = 17001
 """A pod listens on this port to signal that its volume is empty."""
 CONFIG_FILES = ("pycluster.conf", "users.json", "acl.conf")
@@ -74,12 +76,22 @@ def config_options(config: Path, *, has_cluster: bool) -> list[str]:
 
 
 def proxy_options(cluster_file: Path) -> list[str]:
-    """Return the options that open the proxy port, or that close it if an earlier start has opened it."""
-    if port := os.environ.get("PROXY_PORT"):
-        return ["--proxy-port", port, "--proxy-workers", os.environ["PROXY_WORKERS"]]
+    """Return the options that open the enabled cache, memcached and proxy ports, and that close the disabled
+    ones if an earlier start has opened them.
+    """
     stored = json.loads(cluster_file.read_text()) if cluster_file.exists() else {}
-    is_open = any(each["port"] == PROXY_PORT for each in stored.get("proxy_ports", ()))
-    return ["--proxy-port", f"{PROXY_PORT}=0"] if is_open else []
+    open_ports = {each["port"] for each in stored.get("proxy_ports", ())}
+    cache, memcached = (os.environ.get(f"{name}_PORT_TIMEOUT") for name in ("CACHE", "MEMCACHED"))
+    workers = os.environ.get("PROXY_WORKERS")
+    options = ["--proxy-workers", workers] if workers else []
+    for option, port, value in (
+        ("--cache-port", CACHE_PORT, cache and f"{CACHE_PORT},timeout={cache}"),
+        ("--memcached-port", MEMCACHED_PORT, memcached and f"{MEMCACHED_PORT}=cluster,timeout={memcached}"),
+        ("--proxy-port", PROXY_PORT, os.environ.get("PROXY_PORT")),
+    ):
+        if value or port in open_ports:
+            options += [option, value or f"{port}=0"]
+    return options
 
 
 def user_lines(config: Path) -> Iterator[str]:
@@ -97,7 +109,7 @@ def user_lines(config: Path) -> Iterator[str]:
 
 
 def memory_options(nodes: int) -> tuple[list[str], list[str]]:
-    """Return the memory options for all nodes of this pod, and the `--plain-port` option."""
+    """Return the memory options for all nodes of this pod, and the option for the standalone port."""
     cluster_enabled = os.environ["CLUSTER_ENABLED"] == "true"
     policy, maxmemory = os.environ["MAXMEMORY_POLICY"], os.environ["MAXMEMORY"]
     if not maxmemory:
@@ -112,12 +124,14 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
             sys.exit(f"resources.limits.memory: {limit_mib} MiB is not enough for the {nodes} nodes of a pod")
         maxmemory = f"{maxmemory_mib}mb"
     # With cluster mode disabled, the cluster nodes get little memory and never evict any keys they do hold.
-    shared_options = (maxmemory, policy) if cluster_enabled else (f"{UNUSED_NODE_MIB}mb", "noeviction")
+    shards_policy = os.environ.get("SHARDS_POLICY") or policy
+    shared_options = (maxmemory, shards_policy) if cluster_enabled else (f"{UNUSED_NODE_MIB}mb", "noeviction")
     plain_port = f"{PLAIN_PORT},maxmemory={maxmemory},maxmemory-policy={policy}"
-    return ["--maxmemory", shared_options[0], "--maxmemory-policy", shared_options[1]], [
-        "--plain-port",
-        plain_port,
-    ]
+    timeout = os.environ.get("REDIS_PORT_TIMEOUT")
+    port_option = (
+        ["--redis-port", f"{plain_port},timeout={timeout}"] if timeout else ["--plain-port", plain_port]
+    )
+    return ["--maxmemory", shared_options[0], "--maxmemory-policy", shared_options[1]], port_option
 
 
 def wait_for_member(pods: int) -> str:

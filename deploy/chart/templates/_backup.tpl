@@ -37,7 +37,7 @@ spec:
         - {name: KEEP, value: {{ $values.backup.keep | quote }}}
         - {name: RESTORE, value: {{ $values.backup.restore | quote }}}
         - {name: TMPDIR, value: /tmp}
-        # The plain port and the cluster port serve separate keyspaces, so each is backed up to its own directory.
+        # service.port and the cluster port serve separate keyspaces, so each is backed up to its own directory.
         - {name: SERVER, value: {{ printf "%s://%s:%v%s" (include "pycluster.scheme" .root) $address $values.service.port $options | quote }}}
         {{- if $values.cluster.enabled }}
         - {name: CLUSTER, value: {{ printf "%s://%s:%v%s" (include "pycluster.scheme" .root) $address $values.cluster.port $options | quote }}}

@@ -16,6 +16,11 @@
 {{- if and .Values.tls.certManager.enabled (not .Values.tls.enabled) -}}
   {{- fail "tls.certManager requires tls.enabled" -}}
 {{- end -}}
+{{- range $port, $_ := include "pycluster.shardedPorts" . | fromYaml -}}
+  {{- if not $.Values.cluster.enabled -}}
+    {{- fail (printf "%sPort: there are no shards to serve: set cluster.enabled=true" $port) -}}
+  {{- end -}}
+{{- end -}}
 {{- if .Values.proxy.enabled -}}
   {{- if and (eq .Values.proxy.target "cluster") (not .Values.cluster.enabled) -}}
     {{- fail "proxy: there are no shards to serve: set cluster.enabled=true, or set proxy.target=plain to serve the data at service.port" -}}
@@ -32,7 +37,7 @@
     {{- fail (printf "maxmemory: %s does not fit into resources.limits.memory, which is %v: raise the limit, or leave maxmemory empty" .Values.maxmemory $limit) -}}
   {{- end -}}
 {{- end -}}
-{{- $elsewhere := dict "maxmemory" "maxmemory" "maxmemory-policy" "maxmemoryPolicy" "user" "auth.aclConfig" "requirepass" "auth.aclUsers.default.password" "plain-port" "service.port" "proxy-port" "proxy.enabled" "proxy-workers" "proxy.workers" "nodes" "cluster.shards" "replicas" "replicas" -}}
+{{- $elsewhere := dict "maxmemory" "maxmemory" "maxmemory-policy" "maxmemoryPolicy" "user" "auth.aclConfig" "requirepass" "auth.aclUsers.default.password" "plain-port" "service.port" "redis-port" "redisPort.enabled" "cache-port" "cachePort.enabled" "proxy-port" "proxy.enabled" "proxy-workers" "proxy.workers" "nodes" "cluster.shards" "replicas" "replicas" -}}
 {{- range $setting, $value := $elsewhere -}}
   {{- if regexMatch (printf "(?mi)^\\s*%s\\s" $setting) $.Values.extraConfig -}}
     {{- fail (printf "extraConfig: %s cannot be set here: use the chart value %s" $setting $value) -}}

@@ -62,6 +62,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- define "pycluster.address" -}}
 {{ include "pycluster.fullname" . }}.{{ .Release.Namespace }}.svc
 {{- end -}}
+{{/* The enabled ports that serve all shards and have a Service of their own, as YAML: the Service's port by name. */}}
+{{- define "pycluster.shardedPorts" -}}
+{{- if .Values.cachePort.enabled }}
+cache: {{ .Values.cachePort.port }}
+{{- end }}
+{{- if .Values.memcachedPort.enabled }}
+memcached: {{ .Values.memcachedPort.port }}
+{{- end }}
+{{- end -}}
 {{- define "pycluster.scheme" -}}
 {{ ternary "rediss" "redis" .Values.tls.enabled }}
 {{- end -}}

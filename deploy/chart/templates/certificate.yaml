@@ -49,7 +49,11 @@ spec:
   usages: [digital signature, server auth, client auth]
   dnsNames:
     - localhost
-    {{- range $service := list $name (printf "*.%s-pods" $name) }}
+    {{- $services := list $name (printf "*.%s-pods" $name) }}
+    {{- range $port, $_ := include "pycluster.shardedPorts" $ | fromYaml }}
+    {{- $services = append $services (printf "%s-%s" $name $port) }}
+    {{- end }}
+    {{- range $service := $services }}
     - {{ $service | quote }}
     - {{ printf "%s.%s" $service $.Release.Namespace | quote }}
     - {{ printf "%s.%s.svc" $service $.Release.Namespace | quote }}

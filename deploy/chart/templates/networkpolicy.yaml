@@ -13,6 +13,9 @@ spec:
     - ports:
         - port: redis
         - port: metrics
+        {{- range $name, $_ := include "pycluster.shardedPorts" . | fromYaml }}
+        - port: {{ $name }}
+        {{- end }}
         {{- if .Values.proxy.enabled }}
         - port: proxy
         {{- end }}

@@ -34,6 +34,18 @@ spec:
       port: {{ .Values.proxy.port }}
       targetPort: proxy
     {{- end }}
+{{- range $name, $port := include "pycluster.shardedPorts" . | fromYaml }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "pycluster.fullname" $ }}-{{ $name }}
+  labels: {{- include "pycluster.labels" $ | nindent 4 }}
+spec:
+  selector: {{- include "pycluster.selector" $ | nindent 4 }}
+  ports:
+    - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
+{{- end }}
 ---
 apiVersion: v1
 kind: Service

@@ -79,6 +79,12 @@ spec:
             - {name: cluster, containerPort: 7000}
             - {name: metrics, containerPort: 9121}
             - {name: bus, containerPort: 17000}
+            {{- if .Values.cachePort.enabled }}
+            - {name: cache, containerPort: 16380}
+            {{- end }}
+            {{- if .Values.memcachedPort.enabled }}
+            - {name: memcached, containerPort: 16381}
+            {{- end }}
             {{- if .Values.proxy.enabled }}
             - {name: proxy, containerPort: 6380}
             {{- end }}
@@ -92,14 +98,18 @@ spec:
               valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}
             - {name: MAXMEMORY, value: {{ .Values.maxmemory | quote }}}
             - {name: MAXMEMORY_POLICY, value: {{ .Values.maxmemoryPolicy | quote }}}
+            - {name: SHARDS_POLICY, value: {{ .Values.cluster.maxmemoryPolicy | quote }}}
             - {name: CLUSTER_ENABLED, value: {{ .Values.cluster.enabled | quote }}}
             - {name: SHARDS, value: {{ ternary .Values.cluster.shards 1 .Values.cluster.enabled | quote }}}
             {{- with .Values.proxy }}
             {{- if .enabled }}
             {{- $target := ternary "=6379" (printf ",transactions=%s" .transactions) (eq .target "plain") }}
             - {name: PROXY_PORT, value: {{ printf "6380%s,timeout=%v" $target .timeout | quote }}}
+            {{- end }}
             - {name: PROXY_WORKERS, value: {{ .workers | quote }}}
             {{- end }}
+            {{- range $name, $port := dict "REDIS" .Values.redisPort "CACHE" .Values.cachePort "MEMCACHED" .Values.memcachedPort }}
+            - {name: {{ $name }}_PORT_TIMEOUT, value: {{ ternary $port.timeout "" $port.enabled | quote }}}
             {{- end }}
             # This is also where `pycluster status` looks by default.
             - {name: DIRECTORY, value: /data/pycluster-data}
