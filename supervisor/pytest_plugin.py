@@ -60,8 +60,31 @@ def pycluster_server_url(pycluster_server: "LocalServer") -> str:
 @pytest.fixture(scope="session")
 def pycluster_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalCluster]":
     """A running cluster shared by the whole session."""
-    with _sized_cluster(pytestconfig, proxy_port=None) as cluster:
+    with _sized_cluster(pytestconfig) as cluster:
         yield cluster
+
+
+@pytest.fixture(scope="session")
+def pycluster_ports_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalCluster]":
+    """A running cluster with a Redis port and a cache port, shared by the whole session. It keeps earlier
+    tests' data.
+    """
+    with _sized_cluster(pytestconfig, redis_port=0, cache_port=0) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def pycluster_redis_url(pycluster_ports_cluster: "LocalCluster") -> str:
+    """The URL of the Redis port of `pycluster_ports_cluster`, which is flushed before the test."""
+    _flush(pycluster_ports_cluster.redis_address)
+    return pycluster_ports_cluster.redis_url
+
+
+@pytest.fixture
+def pycluster_cache_url(pycluster_ports_cluster: "LocalCluster") -> str:
+    """The URL of the cache port of `pycluster_ports_cluster`, which is flushed before the test."""
+    _flush(pycluster_ports_cluster.cache_address)
+    return pycluster_ports_cluster.cache_url
 
 
 @pytest.fixture(scope="session")
@@ -74,21 +97,31 @@ def pycluster_proxy_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalClust
 @pytest.fixture
 def pycluster_proxy_url(pycluster_proxy_cluster: "LocalCluster") -> str:
     """The URL that serves `pycluster_proxy_cluster` as one server, which is flushed before the test."""
-    from pycluster.supervisor.connections.probe import Target, execute
-
-    [reply] = execute(
-        Target(*pycluster_proxy_cluster.proxy_address), [("FLUSHALL",)], timeout_s=FLUSH_TIMEOUT_S
-    )
-    if reply != "OK":
-        pytest.fail(f"cannot flush the cluster: {reply}")
+    _flush(pycluster_proxy_cluster.proxy_address)
     return pycluster_proxy_cluster.proxy_url
 
 
-def _sized_cluster(config: pytest.Config, *, proxy_port: int | None) -> "LocalCluster":
+def _flush(address: tuple[str, int]) -> None:
+    from pycluster.supervisor.connections.probe import Target, execute
+
+    [reply] = execute(Target(*address), [("FLUSHALL",)], timeout_s=FLUSH_TIMEOUT_S)
+    if reply != "OK":
+        pytest.fail(f"cannot flush the cluster: {reply}")
+
+
+def _sized_cluster(
+    config: pytest.Config,
+    *,
+    redis_port: int | None = None,
+    cache_port: int | None = None,
+    proxy_port: int | None = None,
+) -> "LocalCluster":
     from pycluster.supervisor.testing.local_cluster import LocalCluster
 
     nodes, replicas = int(config.getini("pycluster_nodes")), int(config.getini("pycluster_replicas"))
-    return LocalCluster(nodes=nodes, replicas=replicas, proxy_port=proxy_port)
+    return LocalCluster(
+        nodes=nodes, replicas=replicas, redis_port=redis_port, cache_port=cache_port, proxy_port=proxy_port
+    )
 
 
 @pytest.fixture

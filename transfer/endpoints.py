@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.errors import SupervisorError
 from pycluster.transfer.errors import StaleDataError, TransferError
 
 if TYPE_CHECKING:
     from pycluster.client import Cluster
+    from pycluster.supervisor.directory.cluster_config import ClusterConfig
     from pycluster.supervisor.directory.layout import ClusterDirectory
 
 TLS_URL_EXAMPLE = "rediss://HOST:PORT?ssl_ca_certs=FILE"
@@ -73,11 +75,17 @@ def endpoints_by_port(path: Path) -> dict[int, Endpoint]:
     seeds, settings = cluster_endpoint(path)
     endpoints: dict[int, Endpoint] = {0: (seeds, settings)} if seeds else {}
     for port in config.plain_ports:
-        # No node serves RESP at a Redis port or a memcached-only port, so connect to the primary's own port.
-        is_shared = port not in (*config.redis_ports, *config.memcached_only_ports)
-        target = Target.from_bind(*((config.host, port) if is_shared else _primary_address(directory, port)))
+        target = Target.from_bind(*shard_address(directory, config, port))
         endpoints[port] = ([(target.host, target.port)], settings)
     return endpoints
+
+
+def shard_address(directory: "ClusterDirectory", config: "ClusterConfig", plain_port: int) -> tuple[str, int]:
+    """Return the host and port at which the primary of a shard without slots accepts the cluster secret."""
+    if plain_port in (*config.redis_ports, *config.memcached_only_ports):
+        # No node serves the Redis protocol at these ports.
+        return _primary_address(directory, plain_port)
+    return config.host, plain_port
 
 
 def all_endpoints(path: Path) -> dict[int, Endpoint]:
@@ -119,7 +127,9 @@ def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[st
     from pycluster.supervisor.directory.bus_state import load_cluster_map
 
     cluster_map = load_cluster_map(directory)
-    shard = next(shard for shard in cluster_map.shards if shard.plain_port == plain_port)
+    shard = next((shard for shard in cluster_map.shards if shard.plain_port == plain_port), None)
+    if shard is None:
+        raise SupervisorError(f"port {plain_port} is being opened or closed; try again")
     member = cluster_map.members_by_id[shard.primary_id]
     host = cluster_map.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
     return host, member.port
@@ -143,7 +153,7 @@ def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
         database = settings.get("database", 0)
         return (
             f"the {side} has no database {database}: start it with --cluster-databases {database + 1} or "
-            "more (--databases for a plain port or standalone server)"
+            "more (--databases for a Redis port or standalone server)"
         )
     if "CERTIFICATE_VERIFY_FAILED" in reasons and "ssl_ca_certs" not in settings:
         reasons += f"; pass the CA certificate with {TLS_URL_EXAMPLE} (after `up --tls`, it is tls/ca.crt)"

@@ -1,4 +1,5 @@
-"""``pycluster import --plain-port``: imports a standalone server, with all its databases, into a plain port.
+"""``pycluster import --redis-port``: imports a standalone server, with all its databases, into a Redis port
+or a plain port.
 
 The port's primary becomes a replica of the source, so no commands need translating. It is promoted again once
 it has caught up.
@@ -100,6 +101,8 @@ class Server:
 class PlainPortImportPlan:
     """The import options. See :class:`pycluster.transfer.run.ImportPlan`."""
 
+    port: int
+    """The Redis port or plain port that receives the data."""
     replace: bool
     cut_over: bool
     pause_ms: int
@@ -115,7 +118,7 @@ def import_into_plain_port(
     Raises:
         TransferError: the import is not possible or failed. The source is unchanged.
     """
-    primary_node = _preflight(source, target, replace=plan.replace)
+    primary_node = _preflight(source, target, plan)
     if result := source.check_sentinels():
         report(result)
     with _temporary_replication(source, primary_node):
@@ -164,20 +167,20 @@ def _copy_indexes(source: Server, primary_node: Server, report: Callable[[str], 
         raise VerificationError(f"all keys were copied, but {copier.failure_reason}; {MISSING_INDEX_HINT}")
 
 
-def _preflight(source: Server, target: Server, *, replace: bool) -> Server:
+def _preflight(source: Server, target: Server, plan: PlainPortImportPlan) -> Server:
     """Run the preflight checks. Return the plain port's primary, addressed by its own node port."""
     source_info, target_info = source.info(), target.info()
     reject_proxy_source(source_info)
     if source_info.get("cluster_enabled") == "1":
-        raise SourceError("the source is a cluster: omit --plain-port to import it into the cluster's slots")
+        raise SourceError("the source is a cluster: omit --redis-port to import it into the cluster's slots")
     if source_info.get("role") == "slave":
         primary = f"{source_info.get('master_host')}:{source_info.get('master_port')}"
         raise SourceError(f"the source is a replica: import from its primary, {primary}")
     if source_info.get("run_id") == target_info.get("run_id"):
         raise TargetError("source and target are the same server")
-    if (keys := sum(keys_by_database(target_info).values())) and not replace:
+    if (keys := sum(keys_by_database(target_info).values())) and not plan.replace:
         raise TargetError(
-            f"port {target.port} already has data (keys: {keys}): use --replace to replace it with "
+            f"port {plan.port} already has data (keys: {keys}): use --replace to replace it with "
             "the source's data"
         )
     source.verify(FreshnessVerifier.check_primary)
@@ -218,7 +221,7 @@ def _wait_for_sync(primary_node: Server, report: Callable[[str], None]) -> None:
     lost_s, reported = time.monotonic(), False
     while (state := primary_node.info()).get("master_link_status") != "up":
         if state.get("role") != "slave":
-            raise TargetError("the plain port failed over to another node: run the import again")
+            raise TargetError("the port failed over to another node: run the import again")
         if state.get("master_sync_in_progress") == "1":
             lost_s = time.monotonic()
             if not reported:

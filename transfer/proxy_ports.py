@@ -15,7 +15,7 @@ def reject_proxy_source(fields: Mapping[str, str]) -> None:
     if is_proxy(fields):
         raise SourceError(
             "the source is a proxy port, which provides no snapshot or replication stream: use a node's "
-            "port or a plain port"
+            "port, or run `backup` with --dir"
         )
 
 
@@ -30,6 +30,6 @@ def proxy_history_id(fields: Mapping[str, str]) -> str:
     if "proxy_history_id" not in fields:
         raise TargetError(
             "the target is a proxy port of pycluster 0.4.0, which hides the loss of keys in a failover: use "
-            "a node's port or a plain port"
+            "a node's port"
         )
     return fields["proxy_history_id"]

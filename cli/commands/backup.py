@@ -126,7 +126,7 @@ def _cluster_sources(
 
     Endpoints are keyed by plain port. Port 0 stands for the sharded keyspace.
     """
-    from pycluster.transfer.backup.saved_settings import portable_settings
+    from pycluster.transfer.backup.saved_settings import port_settings_of, portable_settings
 
     _directory, config = open_running_cluster(path)
     cluster_fields = {
@@ -136,7 +136,7 @@ def _cluster_sources(
     }
     port_fields = {
         port: {
-            "settings": config.port_settings.get(port, {}),
+            "settings": port_settings_of(config, port),
             "is_memcached": port in config.memcached_only_ports,
         }
         for port in config.plain_ports

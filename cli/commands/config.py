@@ -48,7 +48,7 @@ def config(
     `get` shows the settings that match a pattern, and any nodes whose value differs.
 
     `set` applies a change to all nodes of all hosts or to none; offline nodes apply it when they return.
-    `unset` removes the cluster-wide value, and any set with CONFIG SET at a plain port or a proxy port, so
+    `unset` removes the cluster-wide value, and any set with CONFIG SET at a port other than a node port, so
     that each host reverts to the value given to its `up`. It also works on a stopped cluster, in case a value
     prevents the start.
 

@@ -21,6 +21,7 @@ from pycluster.transfer.endpoints import (
     Endpoint,
     cluster_endpoint,
     endpoint_from_url,
+    shard_address,
     translate_tls_file_errors,
     unreachable_message,
 )
@@ -47,9 +48,12 @@ PAUSE_S_MAX = 600.0
 )
 @directory_option
 @click.option(
+    "--redis-port",
     "--plain-port",
+    "plain_port",
     type=int,
-    help="Import a standalone server, with all its databases, into this plain port of the cluster in --dir.",
+    help="Import a standalone server, with all its databases, into this Redis or plain port of the cluster "
+    "in --dir.",
 )
 @click.option(
     "--replace",
@@ -94,7 +98,7 @@ def import_command(
     Examples:
       pycluster import redis://10.0.0.5:6379
       pycluster import redis://10.0.0.5:6379 --follow --cut-over
-      pycluster import redis://10.0.0.5:6379 --plain-port 6379
+      pycluster import redis://10.0.0.5:6379 --redis-port 6379
     """
     # Keep importing even if the progress output is no longer being read.
     enable_output_dropping()
@@ -141,29 +145,33 @@ def _import_to_plain_port(
     cut_over: bool,
     pause_ms: int,
 ) -> None:
-    """Import an entire standalone server into a plain port."""
+    """Import an entire standalone server into a Redis port or a plain port."""
     from pycluster.client.errors import UsageError
     from pycluster.supervisor.connections.probe import Target
     from pycluster.transfer.errors import TransferError
     from pycluster.transfer.plain_port import PlainPortImportPlan, Server, import_into_plain_port
 
     if target is not None:
-        raise InputError("--plain-port cannot be used with --to: it refers to the cluster in --dir")
-    _directory, config = open_cluster(path)
+        raise InputError("--redis-port cannot be used with --to: it refers to the cluster in --dir")
+    directory, config = open_cluster(path)
     plain_ports = [port for port in config.plain_ports if port not in config.memcached_only_ports]
     if plain_port not in plain_ports:
         ports = ", ".join(map(str, plain_ports)) or "none"
-        raise InputError(f"the cluster has no plain port {plain_port}; it has {ports}")
+        raise InputError(f"the cluster has no Redis or plain port {plain_port}; it has {ports}")
     try:
         [(host, port), *_others], settings = endpoint_from_url(source, password)
     except (UsageError, ValueError) as exc:
         raise InputError(str(exc)) from exc
     if settings.get("ssl"):
-        raise InputError("--plain-port does not support a TLS source: enable a plaintext port on the source")
-    local_address = Target.from_bind(config.host, plain_port)
+        raise InputError("--redis-port does not support a TLS source: enable a plaintext port on the source")
+    local_address = Target.from_bind(*shard_address(directory, config, plain_port))
     login = tuple(settings[name] for name in ("username", "password") if settings.get(name))
     plan = PlainPortImportPlan(
-        replace=replace, cut_over=cut_over, pause_ms=pause_ms, follow=_wait_for_interrupt if follow else None
+        port=plain_port,
+        replace=replace,
+        cut_over=cut_over,
+        pause_ms=pause_ms,
+        follow=_wait_for_interrupt if follow else None,
     )
     local_server = Server(host=local_address.host, port=local_address.port, secret=config.secret)
     try:

@@ -34,12 +34,18 @@ if TYPE_CHECKING:
     type=click.Path(dir_okay=False),
     help="Read the password for --to from this file.  [default: $REDISCLI_AUTH]",
 )
-@click.option("--plain-port", type=int, help="Restore into this plain port of the cluster in --dir.")
+@click.option(
+    "--redis-port",
+    "--plain-port",
+    "plain_port",
+    type=int,
+    help="Restore into this Redis or plain port of the cluster in --dir.",
+)
 @click.option(
     "--only",
     metavar="slots|PORT",
     multiple=True,
-    help="If the backup has plain ports, restore only this data set. Can be repeated.",
+    help="If the backup has several data sets, restore only this one. Can be repeated.",
 )
 @click.option(
     "--match",
@@ -94,7 +100,7 @@ def restore(
         raise InputError("--replace and --missing are mutually exclusive")
     if url is not None and (plain_port is not None or settings):
         raise InputError(
-            "--plain-port and --settings cannot be used with --to: they apply to the cluster in --dir"
+            "--redis-port and --settings cannot be used with --to: they apply to the cluster in --dir"
         )
     where = "standard input" if place == "-" else place
     # Treat SIGTERM from a service manager like Ctrl-C, so that partial progress is reported.

@@ -7,7 +7,7 @@ import click
 from pycluster.supervisor.errors import InputError
 
 _URL = re.compile(r"rediss?://")
-_ENDPOINT_OPTIONS = frozenset({"--from", "--to", "--dir", "--plain-port"})
+_ENDPOINT_OPTIONS = frozenset({"--from", "--to", "--dir", "--redis-port", "--plain-port"})
 
 
 class SingleEndpointCommand(click.Command):
@@ -22,8 +22,9 @@ class SingleEndpointCommand(click.Command):
                 raise click.UsageError("Got an unexpected extra argument, which is a URL")
             for option in given:
                 if (names := _ENDPOINT_OPTIONS.intersection(option.opts)) and given.count(option) > 1:
+                    name = " or ".join(sorted(names, reverse=True))
                     raise click.UsageError(
-                        f"{min(names)} can only be given once: run {self.name} separately for each value"
+                        f"{name} can only be given once: run {self.name} separately for each value"
                     )
         return super().parse_args(ctx, args)
 

@@ -60,7 +60,8 @@ class ShellCommand(click.Command):
     "-p",
     "--port",
     type=click.IntRange(1, 65_535),
-    help="Use this plain or proxy port, or send commands without a key to the node on this port.",
+    help="Use this Redis, cache, plain or proxy port, or send commands without a key to the node on "
+    "this port.",
 )
 @click.option(
     "-u",
@@ -148,7 +149,9 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
     from pycluster.supervisor.directory.opening import open_running_cluster
 
     _directory, config = open_running_cluster(path)
-    plans = [plan for plan in config.nodes if port in (None, plan.port, plan.plain_port)]
+    proxied = config.find_proxy_port(port or 0)
+    target = port if proxied is None else proxied.plain_port
+    plans = [plan for plan in config.nodes if target in (None, plan.port, plan.plain_port)]
     if not plans:
         raise InputError(f"this host has no node{f' on port {port}' if port else 's'}")
     errors, is_killed = [], False
@@ -202,11 +205,11 @@ def _proxy_password(directory: "ClusterDirectory", config: "ClusterConfig", port
     if password is not None or not stored:
         return password
     is_current = not find_default_user_line(config.settings) or accepts_password(config.settings, stored)
-    problem = f"port {port} is a proxy port, which needs the password in REDISCLI_AUTH"
+    problem = f"port {port} is a {config.port_kind(port)} port, which needs the password in REDISCLI_AUTH"
     if not is_current:
         raise InputError(
             f"{problem}: only a hash of the current password is stored, as after `acl set` or "
-            "CONFIG SET requirepass; other ports need no password"
+            "CONFIG SET requirepass; node ports need no password"
         )
     # The supervisor holds the listening socket. Without it, another program could have bound the port.
     if running_supervisor(directory) is None:

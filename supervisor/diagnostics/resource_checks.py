@@ -70,8 +70,7 @@ def _raise_memory_limit_remedy(
         return Remedy(f"{action} undo the CONFIG SET that lowered this node's limit", command)
     size, options = _format_size(suggested), []
     if plan.plain_port:
-        kind = "memcached" if plan.plain_port in config.memcached_only_ports else "plain"
-        options.append(f"--{kind}-port {plan.plain_port},maxmemory={size}")
+        options.append(f"{config.port_option(plan.plain_port)} {plan.plain_port},maxmemory={size}")
         grown = [each for each in config.active_nodes if each.plain_port == plan.plain_port]
     else:
         grown = [each for each in config.active_nodes if not port_overrides(config, each).get("maxmemory")]

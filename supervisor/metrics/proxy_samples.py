@@ -26,6 +26,8 @@ def add_proxy_metrics(page: MetricsPage, sample: Sample[NodeInfo]) -> None:
         port = page.series(instance=instance_label(sample.config.public_host, each.port))
         stats = sample.proxy_stats.get(each.port)
         port.gauge("pycluster_proxy_up", "Whether the proxy serves the port", int(stats is not None))
+        kind = port.with_labels(kind=each.kind.lower())
+        kind.gauge("pycluster_proxy_port_info", "The kind of port: redis, cache, memcached or proxy", 1)
         for name, value in (stats or {}).items():
             if name in GAUGES:
                 port.gauge(f"pycluster_proxy_{name}", GAUGES[name], value)

@@ -45,7 +45,7 @@ class Readiness:
 
     async def _check_proxy(self, ports: Collection[int]) -> list[str]:
         served = await trio.to_thread.run_sync(query_proxy_stats, self._directory) if ports else {}
-        return [f"proxy port {port} is not served" for port in ports if port not in served]
+        return [f"the proxy does not serve port {port}" for port in ports if port not in served]
 
     async def _check(self, local_ids: Collection[NodeId]) -> Sequence[str]:
         try:

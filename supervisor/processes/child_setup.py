@@ -64,7 +64,7 @@ def _disable_core_dumps() -> None:
 def _describe(kind: str, spec: Mapping[str, Any]) -> str:
     """Return a process's role and ports. The proxy and the metrics process add their ports themselves."""
     if kind == "node":
-        plain_port = f" for plain port {spec['plain_port']}" if spec["plain_port"] else ""
+        plain_port = f" for port {spec['plain_port']}" if spec["plain_port"] else ""
         return f"node {spec['port']}{plain_port}"
     return f"bus {spec['bus_port']}" if kind == "bus" and spec["bus_port"] else kind
 

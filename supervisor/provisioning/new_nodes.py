@@ -5,12 +5,13 @@ from typing import Any, Self
 import attrs
 
 from pycluster.bus.spec import spec_fields_from_settings
-from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.member_names import find_member
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning.eviction_policies import replica_ports_needing_noeviction
 from pycluster.supervisor.provisioning.ports import (
     bind_errno,
     check_port_range,
@@ -62,7 +63,7 @@ class AddNodesOptions:
                     "--replicas cannot be combined with --replica-of; it only applies to new primaries"
                 )
             shard = cluster_map.shards_by_id[find_member(self.replica_of, config, cluster_map).shard_id]
-            return tuple(
+            plans = tuple(
                 NodePlan(
                     node_id=clock.new_node_id(),
                     port=port,
@@ -71,6 +72,10 @@ class AddNodesOptions:
                 )
                 for port in self._choose_ports(config, self.count)
             )
+            if shard.plain_port and shard.plain_port not in config.plain_ports:
+                primary = cluster_map.members_by_id[shard.primary_id]
+                _check_replica_policy(config.with_nodes(plans), shard.plain_port, primary)
+            return plans
         required = spec_fields_from_settings(config.settings)["ack_replicas"]
         replicas = max(config.replicas, required) if self.replicas is None else self.replicas
         # Other hosts can add the replicas later; slots do not move to the new shard until the replicas exist.
@@ -100,3 +105,12 @@ class AddNodesOptions:
         if in_use := [str(port) for port in ports if port in taken or bind_errno(config.bind, port)]:
             raise InputError(f"{describe_ports_in_use(in_use)}; choose other ports with --port")
         return ports
+
+
+def _check_replica_policy(config: ClusterConfig, port: int, primary: MemberRecord) -> None:
+    """Raise `InputError` if this host's first replica of a port would evict although its primary does not."""
+    if replica_ports_needing_noeviction(config, {port: primary}):
+        raise InputError(
+            f"port {port} evicts nothing, but a replica on this host would evict after a failover; add the "
+            f"replica with the port's own option instead, such as `up --redis-port {port}`"
+        )

@@ -89,7 +89,8 @@ def with_memcached_ports(
         if given.is_close_request:
             if given.port in config.plain_ports and before is None:
                 raise InputError(
-                    f"{MEMCACHED_PORT_OPTION} {given}: that is a plain port, not a memcached port"
+                    f"{MEMCACHED_PORT_OPTION} {given}: that is a {config.port_kind(given.port)} port, not a "
+                    "memcached port"
                 )
             config = _without_memcached(config, [given.port])
             continue

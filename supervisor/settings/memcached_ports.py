@@ -20,7 +20,7 @@ from pycluster.supervisor.settings.proxy_ports import parse_timeout_ms
 
 MEMCACHED_PORT_OPTION = "--memcached-port"
 SYNTAX_HINT = (
-    "expected PORT, PORT,maxmemory=2gb, PORT=PLAINPORT/DATABASE or PORT=cluster[/DATABASE]; PORT=0 closes "
+    "expected PORT, PORT,maxmemory=2gb, PORT=REDISPORT/DATABASE or PORT=cluster[/DATABASE]; PORT=0 closes "
     "one port, and 0 closes all"
 )
 
@@ -99,7 +99,7 @@ def parse_memcached_ports(values: Sequence[str]) -> MemcachedPortOptions:
         if given and not each.has_own_shard:
             raise InputError(
                 f"{MEMCACHED_PORT_OPTION} {text!r}: this port shares the data and memory of port "
-                f"{each.plain_port}; change the setting with --plain-port "
+                f"{each.plain_port}; change the setting with that port's option, such as --redis-port "
                 f"{each.plain_port},{next(iter(given))}=..."
             )
         _add_port(ports, each)

@@ -90,19 +90,24 @@ def plain_port_addresses(config: ClusterConfig) -> dict[int, str]:
 
 
 def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> list[str]:
-    """Return a warning if this change can make this host's failover settings differ from those of the other
-    hosts.
+    """Return warnings if this change can make this host's failover settings, Redis ports or cache ports
+    differ from those of the other hosts.
     """
     old, new = (
         (spec_fields_from_settings(each.settings), cluster_databases_count(each.settings))
         for each in (before, after)
     )
-    if old == new or not has_other_hosts(directory):
-        return []
-    return [
-        "apply the same settings on all hosts: a primary uses its own host's settings, and a failover "
-        "can move it to another host"
+    advice = [
+        f"ports are configured per host: run `up {after.port_option(port)} {port}` on every host"
+        for port in (*after.redis_ports, *after.cache_ports)
+        if before.port_kind(port) != after.port_kind(port)
     ]
+    if old != new:
+        advice.append(
+            "apply the same settings on all hosts: a primary uses its own host's settings, and a failover "
+            "can move it to another host"
+        )
+    return advice if advice and has_other_hosts(directory) else []
 
 
 def describe_overridden_options(

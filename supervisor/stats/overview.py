@@ -75,7 +75,7 @@ def _format_count(number: float | None) -> str:
 
 PROXY_COLUMNS: tuple[Column[ProxyRow], ...] = (
     Column("proxy", lambda row: str(row.port)),
-    Column("protocol", lambda row: row.protocol, 5),
+    Column("kind", lambda row: row.kind, 5),
     Column("data", lambda row: f"port {row.plain_port}" if row.plain_port else "cluster", 4),
     Column("requests/s", lambda row: _format_count(row.requests_per_s)),
     Column("clients", lambda row: _format_count(row.clients), 1),

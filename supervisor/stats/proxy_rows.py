@@ -12,10 +12,11 @@ from pycluster.supervisor.state.sample import Sample
 class ProxyRow:
     """One proxy port. Unknown values are None. `retries` and `timeouts` count from the start of the port.
 
-    `plain_port` is the plain port whose shard it serves, or 0 for all slots.
+    `plain_port` is the plain port whose shard it serves, or 0 for all slots. `kind` is its `ProxyPort.kind`.
     """
 
     port: int
+    kind: str
     protocol: str
     plain_port: int
     is_serving: bool
@@ -27,7 +28,7 @@ class ProxyRow:
     @property
     def problem(self) -> str:
         """A sentence that reports that the port is not served; empty if it is."""
-        return "" if self.is_serving else f"proxy port {self.port} is not served"
+        return "" if self.is_serving else f"{self.kind} port {self.port} is not served"
 
 
 def proxy_rows(
@@ -44,6 +45,7 @@ def proxy_rows(
         rows.append(
             ProxyRow(
                 port=each.port,
+                kind=each.kind,
                 protocol="memcached" if each.is_memcached else "redis",
                 plain_port=each.plain_port,
                 is_serving=bool(stats),

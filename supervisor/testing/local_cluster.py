@@ -41,6 +41,9 @@ class LocalCluster:
         port: The port of the first node; the rest use consecutive ports. 0 picks a free range.
         directory: The cluster directory. None uses a temporary directory, which is removed on exit.
         maxmemory: The memory limit per node, such as `100mb`. None means no limit.
+        redis_port: A drop-in for one Redis server, served by a dedicated shard. 0 picks a free port; None
+            disables it.
+        cache_port: A port that serves all shards as a cache. 0 picks a free port; None disables it.
         plain_port: A port for clients without cluster support, served by a dedicated shard. 0 picks a free
             port; None disables it.
         memcached_port: A port for memcached clients, served by a dedicated cache. 0 picks a free port; None
@@ -67,6 +70,8 @@ class LocalCluster:
         directory: str | os.PathLike[str] | None = None,
         maxmemory: str | None = None,
         settings: Mapping[str, str] | None = None,
+        redis_port: int | None = None,
+        cache_port: int | None = None,
         plain_port: int | None = None,
         memcached_port: int | None = None,
         proxy_port: int | None = None,
@@ -76,6 +81,8 @@ class LocalCluster:
     ) -> None:
         # The benchmarks set this to run the cluster of another installation.
         self._interpreter: str | None = None
+        self._redis_port = redis_port
+        self._cache_port = cache_port
         self._proxy_port = proxy_port
         self._proxy_transactions = proxy_transactions
         self._memcached_proxy_port = memcached_proxy_port
@@ -118,15 +125,35 @@ class LocalCluster:
         return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
 
     @property
+    def redis_address(self) -> tuple[str, int]:
+        """The host and port of the Redis port. Raises `SupervisorError` if the cluster has none."""
+        return self._find_proxy_port("redis_port", "Redis")
+
+    @property
+    def redis_url(self) -> str:
+        """The URL of `redis_address`, such as `redis://127.0.0.1:6379`."""
+        return self._url_of(*self.redis_address)
+
+    @property
+    def cache_address(self) -> tuple[str, int]:
+        """The host and port of the cache port. Raises `SupervisorError` if the cluster has none."""
+        return self._find_proxy_port("cache_port", "cache")
+
+    @property
+    def cache_url(self) -> str:
+        """The URL of `cache_address`, such as `redis://127.0.0.1:6380`."""
+        return self._url_of(*self.cache_address)
+
+    @property
     def plain_url(self) -> str:
         """The URL for clients without cluster support, such as `redis://127.0.0.1:6379/0`.
 
         Raises `SupervisorError` if the cluster has no plain port.
         """
         report = self._require_started()
-        if not report.redis_ports:
+        if not report.open_plain_ports:
             raise SupervisorError("this cluster has no plain port: pass plain_port=0 to create one")
-        return plain_port_url(report.host, report.redis_ports[0], tls=self._uses_tls)
+        return plain_port_url(report.host, report.open_plain_ports[0], tls=self._uses_tls)
 
     @property
     def memcached_address(self) -> tuple[str, int]:
@@ -143,25 +170,27 @@ class LocalCluster:
         """The host and port that serve all shards as one Redis server. Raises `SupervisorError` if the
         cluster has no proxy port.
         """
-        return self._find_proxy_port("proxy_port", is_memcached=False)
+        return self._find_proxy_port("proxy_port", "proxy")
 
     @property
     def proxy_url(self) -> str:
         """The URL of `proxy_address`, such as `redis://127.0.0.1:6379`."""
-        host, port = self.proxy_address
-        return f"{'rediss' if self._uses_tls else 'redis'}://{url_host(host)}:{port}"
+        return self._url_of(*self.proxy_address)
 
     @property
     def memcached_proxy_address(self) -> tuple[str, int]:
         """The host and port that serve all shards to memcached clients. Raises `SupervisorError` if the
         cluster has no such port.
         """
-        return self._find_proxy_port("memcached_proxy_port", is_memcached=True)
+        return self._find_proxy_port("memcached_proxy_port", "memcached")
 
-    def _find_proxy_port(self, argument: str, *, is_memcached: bool) -> tuple[str, int]:
+    def _url_of(self, host: str, port: int) -> str:
+        return f"{'rediss' if self._uses_tls else 'redis'}://{url_host(host)}:{port}"
+
+    def _find_proxy_port(self, argument: str, kind: str) -> tuple[str, int]:
         report = self._require_started()
         for each in report.proxy_ports:
-            if each.is_memcached == is_memcached and not each.plain_port:
+            if each.kind == kind and each.plain_port in (0, each.port):
                 return report.host, each.port
         raise SupervisorError(f"this cluster has no such proxy port: pass {argument}=0 to create one")
 
@@ -261,9 +290,10 @@ class LocalCluster:
 
     def _start_with_port_retries(self) -> None:
         retries = PortRetries(is_port_fixed=bool(self._port))
-        # A plain or memcached port adds a shard, whose nodes listen on the ports after the other nodes'
-        # ports.
-        extra_shards = sum(port is not None for port in (self._plain_port, self._memcached_port))
+        # Each of these ports adds a shard, whose nodes listen on the ports after the other nodes' ports.
+        extra_shards = sum(
+            port is not None for port in (self._redis_port, self._plain_port, self._memcached_port)
+        )
         node_count = self._nodes + extra_shards * (1 + self._replicas)
         while True:
             try:
@@ -289,6 +319,8 @@ class LocalCluster:
             lambda lifeline: [
                 *("pycluster.supervisor", "up", "--dir", str(directory.path), "--lifeline", lifeline),
                 *("--nodes", str(self._nodes), "--replicas", str(self._replicas), "--port", str(port)),
+                *_port_args("--redis-port", self._redis_port),
+                *_port_args("--cache-port", self._cache_port),
                 *_port_args("--plain-port", self._plain_port),
                 *_port_args("--memcached-port", self._memcached_port),
                 *_port_args("--proxy-port", self._proxy_port, f",transactions={self._proxy_transactions}"),

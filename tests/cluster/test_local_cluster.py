@@ -133,8 +133,9 @@ def test_fixtures_share_one_cluster_of_the_configured_size(pytester: pytest.Pyte
             assert redis.RedisCluster.from_url(pycluster_url).get("key") == b"value"
 
         @pytest.mark.parametrize("run", range(2))
-        def test_proxy_starts_empty(pycluster_proxy_url, run):
-            assert redis.Redis.from_url(pycluster_proxy_url).incr("key") == 1
+        def test_ports_start_empty(pycluster_proxy_url, pycluster_redis_url, pycluster_cache_url, run):
+            for url in (pycluster_proxy_url, pycluster_redis_url, pycluster_cache_url):
+                assert redis.Redis.from_url(url).incr("key") == 1
         """
     )
     pytester.runpytest_subprocess("-p", "no:cacheprovider").assert_outcomes(passed=4)

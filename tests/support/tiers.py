@@ -52,6 +52,7 @@ SECOND_TIER = (
     "cluster/test_probabilistic_transfer.py",
     "cluster/test_process_crashes.py",
     "cluster/test_proxy_supervision.py",
+    "cluster/test_redis_cache_ports.py",
     "cluster/test_repeated_switchovers.py",
     "cluster/test_reply_delivery.py",
     "cluster/test_restore_edge_cases.py",

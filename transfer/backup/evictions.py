@@ -38,7 +38,7 @@ def eviction_exposure_error(
     else:
         return ""
     subject = f"port {port} has" if port else "the cluster's slots have"
-    option = f"--plain-port {port},{name}={value}" if port else f"--{name} {value}"
+    option = f"{before.port_option(port)} {port},{name}={value}" if port else f"--{name} {value}"
     return (
         f"{subject} data, and the backup's settings would start evicting keys {detail}: omit "
         f"--settings, or allow this first with `up {option}`. Nothing has changed"

@@ -8,7 +8,7 @@ from pycluster.node.settings.layers import Source
 from pycluster.runtime.setting_scopes import PER_HOST_SETTINGS, PER_NODE_SETTINGS, SECRET_SETTINGS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.memory import POLICY_SETTING
+from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
 from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 
@@ -56,12 +56,20 @@ def portable_settings(config: ClusterConfig) -> dict[str, str]:
     }
 
 
+def port_settings_of(config: ClusterConfig, port: int) -> dict[str, str]:
+    """Return a port's own settings. A Redis port's default policy is included, because a plain port that
+    receives its data would otherwise inherit the cluster's policy.
+    """
+    defaults = {POLICY_SETTING: NOEVICTION} if port in config.redis_ports else {}
+    return defaults | config.port_settings.get(port, {})
+
+
 def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable[DataSet]) -> Settings:
     """Return the backup's settings that are missing or different in the cluster. ``data`` is what will be
     restored.
     """
     by_port = {
-        each.plain_port: _diff_settings(each.settings, config.port_settings.get(each.plain_port, {}))
+        each.plain_port: _diff_settings(each.settings, port_settings_of(config, each.plain_port))
         for each in data
         if each.plain_port
     }

@@ -35,7 +35,7 @@ def resolve_targets(
     if plain_port is not None:
         if plain_port not in config.plain_ports:
             ports = join_with_and(list(map(str, config.plain_ports))) or "none"
-            raise InputError(f"the cluster has no plain port {plain_port}; it has {ports}")
+            raise InputError(f"the cluster has no Redis or plain port {plain_port}; it has {ports}")
         data = [attrs.evolve(single_data_set(data, f"port {plain_port}"), plain_port=plain_port)]
     endpoints = endpoints_by_port(path)
     if unmapped := [each for each in data if each.plain_port not in endpoints and not each.is_empty]:
@@ -52,7 +52,7 @@ def missing_target_message(data: Sequence[DataSet], up: str) -> str:
     if not all(each.plain_port for each in data):
         return "the backup has keys in slots, but this host has no node that serves slots"
     options = " ".join(
-        f"--{'memcached' if each.is_memcached else 'plain'}-port {each.plain_port}" for each in data
+        f"--{'memcached' if each.is_memcached else 'redis'}-port {each.plain_port}" for each in data
     )
     names = [each.name for each in data]
     if len(data) == 1:
@@ -61,7 +61,7 @@ def missing_target_message(data: Sequence[DataSet], up: str) -> str:
         ports, them, only, one = "ports", "them", "PORT", "one"
     return (
         f"the backup has data for {ports} {join_with_and(names)}, which this cluster does not have: run "
-        f"`{up} {options}` to add {them}, use --only {only} --plain-port PORT to restore {one} to "
+        f"`{up} {options}` to add {them}, use --only {only} --redis-port PORT to restore {one} to "
         "another port, or use --only slots to restore the rest"
     )
 

@@ -41,7 +41,7 @@ def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
     [
         (
             "abc",
-            "'abc': expected PORT, PORT,maxmemory=2gb, PORT=PLAINPORT/DATABASE or PORT=cluster",
+            "'abc': expected PORT, PORT,maxmemory=2gb, PORT=REDISPORT/DATABASE or PORT=cluster",
         ),
         ("70000", "expected PORT"),
         ("11211=", "expected PORT"),
@@ -56,7 +56,7 @@ def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
         ),
         ("11211,maxmemory=1mb", "11211: maxmemory 1mb is too small, as a node needs at least 16mb"),
         ("11211,appendonly=yes", "11211: appendonly cannot be set per port"),
-        ("11211=6379,maxmemory=1gb", "with --plain-port 6379,maxmemory=..."),
+        ("11211=6379,maxmemory=1gb", "such as --redis-port 6379,maxmemory=..."),
         ("0 11211", "cannot be combined with other values"),
         ("11211=6379 11211=6380", "more than once with different targets"),
     ],

@@ -1,0 +1,200 @@
+"""`--redis-port` and `--cache-port`: parsing, conversions, and their effect on the cluster config."""
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+
+import attrs
+import pytest
+from unit.cluster.plans import HOST_ID, planned_cluster_map
+
+from pycluster.bus.peers.handshake import PeerIdentity
+from pycluster.cluster.messages.join import ClusterInfoReply
+from pycluster.node.proxy.spec import ProxyPort
+from pycluster.supervisor.diagnostics import versions
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import eviction_policy
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.processes.proxy import proxy_config
+from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget
+from pycluster.supervisor.provisioning.proxy_ports import cache_database_warnings
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.settings.memory import parse_plain_ports, split_closed_ports
+from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
+from pycluster.supervisor.settings.redis_cache_ports import parse_cache_ports, parse_redis_ports
+from pycluster.supervisor.startup.checks import plan_change
+from pycluster.transfer.backup.saved_settings import port_settings_of
+
+Change = Callable[[str], ClusterConfig]
+
+
+def options(text: str) -> UpOptions:
+    """Parse values such as `redis:6379 cache:6380`, which stand for the port options of `up`."""
+    given = [each.split(":") for each in text.split()]
+    redis, cache, plain, proxy, memcached = (
+        [value for name, value in given if name == kind]
+        for kind in ("redis", "cache", "plain", "proxy", "memcached")
+    )
+    opened, closed = split_closed_ports(plain)
+    redis_ports, plain_ports = parse_redis_ports(redis), parse_plain_ports(opened)
+    proxy_ports, memcached_ports = parse_proxy_ports(proxy), parse_memcached_ports(memcached)
+    return UpOptions(
+        redis_ports=redis_ports,
+        cache_ports=parse_cache_ports(cache),
+        plain_ports=(*plain_ports,),
+        closed_ports=closed,
+        proxy_ports=attrs.evolve(proxy_ports, ports=(*proxy_ports.ports, *memcached_ports.proxied)),
+        memcached_ports=memcached_ports.ports,
+        port_settings={**plain_ports, **redis_ports.settings},
+    )
+
+
+@pytest.fixture
+def config() -> ClusterConfig:
+    """An evicting cluster with every kind of port."""
+    given = options("redis:6379,timeout=2 cache:6380 plain:6381 proxy:6382=6381 proxy:6383 memcached:11211")
+    return attrs.evolve(given, nodes=2, settings={"maxmemory-policy": "allkeys-lru"}).new_config()
+
+
+@pytest.fixture
+def change(config: ClusterConfig, tmp_path: Path) -> Change:
+    """A function that plans a later `up` with these port options."""
+    return lambda text: plan_change(ClusterDirectory(tmp_path), config, options(text))[0]
+
+
+def test_only_the_proxy_listens_on_a_redis_port(config: ClusterConfig) -> None:
+    assert ProxyPort(port=6379, plain_port=6379, timeout_ms=2_000, purpose="redis") in config.proxy_ports
+    assert ProxyPort(port=6380, splits_transactions=True, purpose="cache") in config.proxy_ports
+    assert sum(plan.plain_port == 6379 for plan in config.nodes) == 2
+    assert config.shared_ports == (6381, 11211)
+    assert config.node_listener_ports(6379) == ()
+    assert config.held_ports.count(6379) == 1
+    assert config.settings["cluster-databases"] == "16"
+
+
+def test_repeated_options_change_only_the_given_values(config: ClusterConfig, change: Change) -> None:
+    assert change("redis:6379 cache:6380 redis:6390=0 cache:6391=0") == config
+    changed = change("redis:6379,maxmemory=1gb")
+    assert (changed.proxy_ports, changed.port_settings) == (config.proxy_ports, {6379: {"maxmemory": "1gb"}})
+    assert change("cache:6380,timeout=1").find_proxy_port(6380) == ProxyPort.for_cache(6380, 1_000)
+
+
+def test_redis_port_evicts_only_under_its_own_policy(config: ClusterConfig, change: Change) -> None:
+    cluster_wide = config.with_cluster_wide_change({"maxmemory-policy": "allkeys-lfu"})
+    for each in (config, config.with_cache_budget("1gb"), cluster_wide):
+        assert eviction_policy(each, 6379) == "noeviction" != eviction_policy(each, 0)
+    assert eviction_policy(change("redis:6379,maxmemory-policy=volatile-lru"), 6379) == "volatile-lru"
+    assert port_settings_of(config, 6379) == {"maxmemory-policy": "noeviction"}, "a backup must record it"
+
+
+@pytest.mark.parametrize(
+    ("text", "port", "kind"),
+    [
+        ("redis:6381", 6381, "Redis"),
+        ("plain:6379", 6379, "plain"),
+        ("cache:6383", 6383, "cache"),
+        ("proxy:6380", 6380, "proxy"),
+    ],
+)
+def test_conversion_keeps_the_nodes_and_starts_no_eviction(
+    config: ClusterConfig, change: Change, text: str, port: int, kind: str
+) -> None:
+    changed = change(text)
+    assert changed.port_kind(port) == kind
+    assert (changed.nodes, sorted(changed.held_ports)) == (config.nodes, sorted(config.held_ports))
+    assert eviction_policy(changed, 6379) == "noeviction"
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("redis:0", "--redis-port '0': expected PORT or PORT,maxmemory=2gb"),
+        ("redis:6390=6381", "expected PORT"),
+        ("redis:6390=0,timeout=1", "expected PORT"),
+        ("redis:6390,timeout=0", "timeout must be between"),
+        ("redis:6390,appendonly=yes", "appendonly cannot be set per port"),
+        ("cache:6390,maxmemory=1gb", "unknown option maxmemory; the only option is timeout"),
+        ("redis:6379 redis:6379=0", "6379 cannot be both opened and closed"),
+        ("redis:6390 cache:6390", "port 6390 was given to both --redis-port and --cache-port"),
+        ("redis:6381 plain:6381=0", "given to both --redis-port and --plain-port"),
+        ("redis:6382 proxy:6382=0", "given to both --redis-port and --proxy-port"),
+        ("cache:6390 memcached:6390=cluster", "given to both --cache-port and --memcached-port"),
+        ("redis:7000", "port 7000 is already assigned to a node"),
+        ("redis:11211", "port 11211 is already a memcached port"),
+        ("redis:6382", "To keep the data, use `--redis-port 6381`"),
+        ("redis:6383", "that proxy port serves the data of all shards"),
+        ("redis:6380", "close it first with `--cache-port 6380=0`"),
+        ("cache:6379", "port 6379 is already a Redis port"),
+        ("cache:6381", "port 6381 is already a plain port"),
+        ("cache:6382", "port 6382 is already a proxy port"),
+        ("proxy:6379", "port 6379 is already a Redis port"),
+        ("proxy:6380=6381", "port 6380 is already a cache port"),
+        ("plain:6380", "port 6380 is already a cache port"),
+        ("plain:6379=0", "that is a Redis port; close it with `--redis-port 6379=0`"),
+        ("redis:6381=0", "that is a plain port; close it with `--plain-port 6381=0`"),
+        ("cache:6379=0", "that is a Redis port"),
+        ("proxy:6379=0", "that is a Redis port"),
+        ("memcached:6379=0", "that is a Redis port"),
+        ("redis:6379=0 proxy:6390=6379", "--redis-port 6379=0: proxy port 6390 still serves this data"),
+        ("redis:6379=0 memcached:11212=6379/1", "--redis-port 6379=0: memcached clients still use this data"),
+        ("memcached:11212=6380", "port 6380 is a cache port; serve all shards with"),
+    ],
+)
+def test_invalid_change_is_rejected(change: Change, text: str, problem: str) -> None:
+    with pytest.raises(InputError) as refused:
+        change(text)
+    assert problem in str(refused.value)
+
+
+def test_closing_all_proxy_ports_keeps_redis_and_cache_ports(change: Change) -> None:
+    assert change("proxy:0").proxy_port_numbers == (6379, 6380)
+
+
+def test_nodes_of_a_redis_port_hold_its_memcached_port(change: Change) -> None:
+    assert change("memcached:11212=6379/1").node_listener_ports(6379) == (11212,)
+
+
+def test_default_purpose_is_omitted_for_release_0_4(config: ClusterConfig) -> None:
+    stored = json.loads(json.dumps(to_plain(config)))
+    for ports in (stored["proxy_ports"], proxy_config(config).to_plain()["ports"]):
+        assert [each["port"] for each in ports if "purpose" in each] == [6379, 6380]
+    assert from_plain(stored) == config
+
+
+def test_older_process_or_host_prevents_new_ports(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(versions, "known_versions", lambda _host: {"bus": "0.5.0", "host b": "0.4.0"})
+    for text in ("redis:6381", "cache:6383"):
+        with pytest.raises(InputError, match=r"need pycluster 0\.5\.0 in every process.* runs in host b;"):
+            change(text)
+
+
+def test_single_database_gets_a_remedy(config: ClusterConfig) -> None:
+    assert cache_database_warnings(Path("data"), config) == []
+    [warning] = cache_database_warnings(Path("data"), config.with_settings({"cluster-databases": "1"}))
+    assert "up --cluster-databases 16" in warning
+
+
+def test_joining_host_inherits_both_ports() -> None:
+    cluster_map = planned_cluster_map()
+    *sharded, last = cluster_map.shards
+    reply = ClusterInfoReply(
+        cluster_map=attrs.evolve(
+            cluster_map, shards=(*sharded, attrs.evolve(last, slots=(), plain_port=6379))
+        ),
+        coordinator=HOST_ID,
+        replicas=1,
+        settings={},
+        secret="of nodes",
+        redis_ports={"6379": 2_000},
+        cache_ports={"6380": 5_000},
+    )
+    identity = PeerIdentity(host_id="b" * 40, bus_host="127.0.0.1", bus_port=17001)
+    joiner = JoiningHost(JoinTarget(host="127.0.0.1", port=17000, secret="secret"), identity, reply)
+    for text in ("", "redis:6379 cache:6380"):
+        joined = options(text).config_for_join(joiner)
+        assert joined.proxy_ports == (ProxyPort.for_redis(6379, 2_000), ProxyPort.for_cache(6380))
+        assert joined.shared_ports == ()
+    with pytest.raises(InputError, match="--redis-port 6390: the cluster has no such port"):
+        options("redis:6390").config_for_join(joiner)
