@@ -30,6 +30,8 @@ class PlainPort:
         turns: Used to recheck the client count after each event-loop iteration.
         descriptors: File descriptors of the listening sockets.
         memcached: Maps the port of each memcached socket to its database.
+        has_slots: Whether the node belongs to the sharded keyspace. The node of a Redis port has no sockets
+            either, but it accepts clients from the relays of hosts on which that port is a plain port.
     """
 
     def __init__(
@@ -38,10 +40,12 @@ class PlainPort:
         turns: TurnNotifier,
         descriptors: Sequence[int] = (),
         memcached: Mapping[int, int] = NO_PORTS,
+        *,
+        has_slots: bool,
     ) -> None:
         self._engine = engine
         self._turns = turns
-        self._has_sockets = bool(descriptors)
+        self._has_port = not has_slots
         for each in descriptors:
             database = memcached.get(_port_of_fd(each))
             if database is None:
@@ -51,14 +55,14 @@ class PlainPort:
 
     def open(self) -> None:
         """Start serving clients as the primary, including those already in the accept queue."""
-        if self._has_sockets:
+        if self._has_port:
             self._engine.open_plain_port()
 
     async def drain(self) -> None:
         """Drain the port before a switchover: reply to the requests already sent, then disconnect the
         clients.
         """
-        if not self._has_sockets:
+        if not self._has_port:
             return
         for start_phase, seconds in (
             (self._engine.drain_plain_port, ACTIVE_CLIENT_GRACE_S),
@@ -70,7 +74,7 @@ class PlainPort:
 
     def close(self) -> None:
         """Stop serving clients, because this node is not the primary."""
-        if self._has_sockets:
+        if self._has_port:
             self._engine.close_plain_port()
 
 

@@ -110,7 +110,9 @@ async def serve_member(
     holds_lease = partial(has_lease, spec.bus_socket.parent, engine.users_text)
     replication = PrimaryLink(engine, spec.port, clock.new_rng(), run_id=spec.run_id, has_lease=holds_lease)
     turns = TurnNotifier()
-    plain_port = PlainPort(engine, turns, spec.plain_sockets, spec.memcached_ports)
+    plain_port = PlainPort(
+        engine, turns, spec.plain_sockets, spec.memcached_ports, has_slots=not spec.plain_port
+    )
     stored = loading.find_stored_data(
         engine, spec.directory, is_member=True, former_shards=former_shards(spec.directory)
     )

@@ -112,3 +112,16 @@ def test_every_host_answers_sentinel_queries(cluster_hosts: tuple[Host, ...]) ->
             assert {(each["ip"], each["port"]) for each in others} == {
                 (address, PLAIN_PORT) for address in addresses - {found[0]}
             }
+
+
+@pytest.mark.usefixtures("outside")
+def test_plain_port_reaches_a_primary_whose_host_has_converted_to_a_redis_port(
+    hosts: tuple[Host, ...],
+) -> None:
+    first, second, _ = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--redis-port", f"{PLAIN_PORT},timeout=60")
+    second.join(first, "--nodes", "1")
+    assert second.cli.config.proxy_ports == first.cli.config.proxy_ports
+    second.cli.succeed("up", "--plain-port", str(PLAIN_PORT))
+    assert plain_client(second).set("by", "relay")
+    assert plain_client(first).get("by") == "relay"
