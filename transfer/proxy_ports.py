@@ -10,12 +10,20 @@ def is_proxy(fields: Mapping[str, str]) -> bool:
     return "proxy_shards" in fields
 
 
+def is_single_shard_proxy(fields: Mapping[str, str]) -> bool:
+    """Return whether `fields` are the default INFO of a Redis port, or of a proxy port for a plain port.
+
+    Such a port reports the replication position and the replicas of its shard, so it can be backed up.
+    """
+    # Nodes with slots do not report this field.
+    return is_proxy(fields) and "node_id" in fields
+
+
 def reject_proxy_source(fields: Mapping[str, str]) -> None:
     """Raise SourceError if `fields` are the default INFO of a proxy port."""
     if is_proxy(fields):
         raise SourceError(
-            "the source is a proxy port, which provides no snapshot or replication stream: use a node's "
-            "port, or run `backup` with --dir"
+            "the source is a proxy port, which provides no snapshot or replication stream: use a node's port"
         )
 
 

@@ -189,7 +189,7 @@ def _write_backup(
         click.echo(snapshotter.sentinel_result, err=True)
     if source and snapshotter.is_pycluster_source:
         click.echo(
-            f"note: only the keyspace at {source} was copied; to include all plain and memcached ports, run "
+            f"note: only the keyspace at {source} was copied; to include all other ports, run "
             "`backup` without --from on a host of that cluster",
             err=True,
         )

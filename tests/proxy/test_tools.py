@@ -71,7 +71,7 @@ def test_backup_is_complete_or_refused(cluster: ProxiedCluster, kind: str, tmp_p
     with client_for(cluster, kind) as client:
         client.mset(KEYS)
     done = run("backup", str(tmp_path / "backup"), "--from", address_of(cluster, kind))
-    if "proxy" in kind:
+    if kind == "proxy":
         assert (done.returncode, list(tmp_path.iterdir())) == (1, [])
         assert "the source is a proxy port" in done.stderr
     else:

@@ -28,7 +28,7 @@ from pycluster.transfer.backup.sources import (
 from pycluster.transfer.backup.writer import BackupWriter
 from pycluster.transfer.errors import SourceError, StaleDataError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, is_pycluster_node, verify
-from pycluster.transfer.proxy_ports import reject_proxy_source
+from pycluster.transfer.proxy_ports import is_single_shard_proxy, reject_proxy_source
 from pycluster.transfer.sentinels import check_sentinels
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, Peer, format_slot_bitmap
 
@@ -96,7 +96,8 @@ class Snapshotter:
             ClusterError: no node responds.
         """
         fields = info(client, client.primaries[0], "default")
-        reject_proxy_source(fields)
+        if not is_single_shard_proxy(fields):
+            reject_proxy_source(fields)
         has_slots = fields.get("cluster_enabled") == "1"
         verify(client.options, lambda verifier: verifier.check_quorum(client.primaries[0]))
         self.is_pycluster_source = is_pycluster_node(fields)
