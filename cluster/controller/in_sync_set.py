@@ -8,14 +8,18 @@ In acknowledged mode, a replica is removed only once enough of the other replica
 write. The primary reports when that is the case, and until then requires acknowledgements from both the old
 and the new set. Only members of the set acknowledge writes, so replicas on the primary's host are excluded
 while other hosts have enough replicas. Acknowledged writes then survive the loss of a host.
+
+Likewise, while another zone has a replica, the set has at most `ack_replicas - 1` members in the primary's
+zone. Every write is then confirmed in another zone, and the members outside the primary's zone are a quorum
+for the failover.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping
 
 import attrs
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.map.changes import ChangeInSyncSet
+from pycluster.cluster.map.changes import ChangeInSyncSet, PromotePrimary
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.view import NodeId
@@ -31,7 +35,7 @@ class InSyncSetTracker:
         self,
         shard: ShardRecord,
         incarnations: IncarnationTable,
-        members: Sequence[MemberRecord],
+        cluster_map: ClusterMap,
         *,
         ack_replicas: int,
         lag_timeout_ms: int,
@@ -43,7 +47,7 @@ class InSyncSetTracker:
         Args:
             shard: The shard's entry in the latest cluster map. Its primary must be alive.
             incarnations: The reported state of all incarnations.
-            members: The nodes of the shard.
+            cluster_map: The latest cluster map.
             ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
             lag_timeout_ms: How long a replica may lag or be disconnected before it is removed.
             now_ms: The monotonic time.
@@ -54,6 +58,7 @@ class InSyncSetTracker:
             # Only the primary knows the lag of its replicas.
             self._lagging_since_ms.clear()
             return None
+        members = cluster_map.members_by_shard[shard.shard_id]
         up_to_date = {
             report.incarnation
             for report in incarnations.up_to_date_replicas(shard, members)
@@ -63,8 +68,13 @@ class InSyncSetTracker:
         hosts = {member.node_id: member.host_id for member in members}
         if primary_report.is_unresponsive:
             self._lagging_since_ms.clear()
+        remote = _running_in_other_zones(cluster_map, shard.primary_id, incarnations) if ack_replicas else []
+        awaited = (
+            [] if up_to_date.intersection(remote) else [each for each in remote if each.node_id != leaving]
+        )
         self._lagging_since_ms = {
-            incarnation: self._lagging_since_ms.get(incarnation, now_ms) for incarnation in lagging
+            incarnation: self._lagging_since_ms.get(incarnation, now_ms)
+            for incarnation in (*lagging, *awaited)
         }
         replaced = {incarnation.node_id for incarnation in up_to_date}
         retained = {
@@ -79,8 +89,22 @@ class InSyncSetTracker:
                 incarnation
                 for incarnation in retained
                 if incarnations.may_be_alive(incarnation, hosts[incarnation.node_id])
+                # A member in a lost zone would keep the replicas in the primary's zone out of the set.
+                and not (cluster_map.has_zones and incarnations.is_host_down(hosts[incarnation.node_id]))
             }
-        desired = tuple(sorted(_prefer_remote_replicas(up_to_date | retained, hosts, shard, ack_replicas)))
+        eligible = up_to_date | retained
+        # After a change of primary, a replica in the same zone may reconnect first. Wait for the other zones
+        # as for a lagging member, unless the set already does without them.
+        is_waiting = any(now_ms - self._lagging_since_ms[each] < lag_timeout_ms for each in awaited)
+        if ack_replicas and (
+            _in_other_zones(cluster_map, shard.primary_id, eligible)
+            or (is_waiting and confirms_in_another_zone(cluster_map, shard, ack_replicas))
+        ):
+            preferred = sorted(
+                eligible, key=lambda each: (each not in up_to_date, each not in shard.in_sync_set, each)
+            )
+            eligible = _limit_primary_zone(cluster_map, shard.primary_id, preferred, ack_replicas)
+        desired = tuple(sorted(_prefer_remote_replicas(eligible, hosts, shard, ack_replicas)))
         if desired == shard.in_sync_set:
             return None
         change = ChangeInSyncSet(
@@ -114,6 +138,35 @@ class InSyncSetTracker:
         return None if first_ms is None else first_ms + lag_timeout_ms
 
 
+def with_zone_limit(
+    change: PromotePrimary, cluster_map: ClusterMap, incarnations: IncarnationTable, ack_replicas: int
+) -> PromotePrimary:
+    """Return a promotion whose initial in-sync set cannot confirm a write within the new primary's zone,
+    provided that a replica is running in another zone.
+    """
+    primary_id = change.incarnation.node_id
+    if not ack_replicas or not _running_in_other_zones(cluster_map, primary_id, incarnations):
+        return change
+    limited = _limit_primary_zone(cluster_map, primary_id, change.in_sync_set, ack_replicas)
+    return attrs.evolve(change, in_sync_set=tuple(sorted(limited)))
+
+
+def confirms_in_another_zone(cluster_map: ClusterMap, shard: ShardRecord, ack_replicas: int) -> bool:
+    """Whether the in-sync replicas in the primary's zone are too few to acknowledge a write."""
+    remote = _in_other_zones(cluster_map, shard.primary_id, shard.in_sync_set)
+    return len(shard.in_sync_set) - len(remote) < ack_replicas
+
+
+def is_zone_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
+    """Whether a member may be up to date yet excluded from the in-sync set in acknowledged mode, because it
+    shares the primary's zone and replicas in other zones acknowledge the writes.
+    """
+    shard = cluster_map.shards_by_id[member.shard_id]
+    return cluster_map.zone_of(member.node_id) == cluster_map.zone_of(shard.primary_id) and bool(
+        _in_other_zones(cluster_map, shard.primary_id, shard.in_sync_set)
+    )
+
+
 def is_colocated_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     """Whether a member may be up to date yet excluded from the in-sync set, because it shares the primary's
     host and replicas on other hosts acknowledge the writes.
@@ -122,6 +175,46 @@ def is_colocated_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     hosts = {cluster_map.members_by_id[incarnation.node_id].host_id for incarnation in shard.in_sync_set}
     primary_host = cluster_map.members_by_id[shard.primary_id].host_id
     return bool(hosts) and member.host_id == primary_host not in hosts
+
+
+def _in_other_zones(
+    cluster_map: ClusterMap, primary_id: NodeId, replicas: Collection[Incarnation]
+) -> list[Incarnation]:
+    zone = cluster_map.zone_of(primary_id)
+    return [each for each in replicas if cluster_map.zone_of(each.node_id) != zone]
+
+
+def _running_in_other_zones(
+    cluster_map: ClusterMap, primary_id: NodeId, incarnations: IncarnationTable
+) -> list[Incarnation]:
+    """Return the replicas outside a primary's zone that are up to date or can be soon: they respond, and are
+    neither loading files nor in a full sync.
+    """
+    members = cluster_map.members_by_shard[cluster_map.members_by_id[primary_id].shard_id]
+    running = [
+        report.incarnation
+        for report in (incarnations.get(member.node_id) for member in members)
+        if report is not None
+        and report.is_connected
+        and not report.is_unresponsive
+        and report.data is not None
+        and not report.data.is_syncing
+    ]
+    return _in_other_zones(cluster_map, primary_id, running)
+
+
+def _limit_primary_zone(
+    cluster_map: ClusterMap, primary_id: NodeId, replicas: Collection[Incarnation], ack_replicas: int
+) -> set[Incarnation]:
+    """Return the `replicas` in other zones, and the first `ack_replicas - 1` in the primary's zone. Replicas
+    on the primary's host come last.
+    """
+    remote, members = _in_other_zones(cluster_map, primary_id, replicas), cluster_map.members_by_id
+    local = sorted(
+        (each for each in replicas if each not in remote),
+        key=lambda each: members[each.node_id].host_id == members[primary_id].host_id,
+    )
+    return {*remote, *local[: ack_replicas - 1]}
 
 
 def _prefer_remote_replicas(

@@ -4,6 +4,7 @@ A replica that is only restarting or still syncing is waited for. Otherwise the 
 replicas donates a replica, which then syncs from its new primary.
 """
 
+from collections import Counter
 from collections.abc import Mapping
 
 import attrs
@@ -74,9 +75,18 @@ class ReplicaBalancer:
         self._wake_ms = now_ms + ORPHAN_TIMEOUT_MS
         primary_host = cluster_map.members_by_id[shards[recipient].primary_id].host_id
         hosts = {member.node_id: member.host_id for member in members[donor]}
-        return ReplicaReassignment(
-            min(replicas[donor], key=lambda node_id: (hosts[node_id] == primary_host, node_id)), recipient
+        donor_zones = Counter(map(cluster_map.zone_of, (shards[donor].primary_id, *replicas[donor])))
+        # Prefer a replica whose departure leaves the donor in as many zones as before.
+        spare = min(
+            replicas[donor],
+            key=lambda node_id: (
+                donor_zones[cluster_map.zone_of(node_id)] == 1,
+                cluster_map.zone_of(node_id) == cluster_map.hosts_by_id[primary_host].zone,
+                hosts[node_id] == primary_host,
+                node_id,
+            ),
         )
+        return ReplicaReassignment(spare, recipient)
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`decide` must next be called even if no event occurs."""

@@ -8,7 +8,7 @@ from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover import Decision, Failover
 from pycluster.cluster.controller.failover_waits import COMMIT_WAIT, WaitLog
 from pycluster.cluster.controller.hung_nodes import deferred_kill_wait_reason
-from pycluster.cluster.controller.in_sync_set import InSyncSetTracker
+from pycluster.cluster.controller.in_sync_set import InSyncSetTracker, with_zone_limit
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.partition_failover import PartitionFailover
 from pycluster.cluster.controller.replica_move import MOVE_TIMEOUT_MS, ReplicaMove
@@ -154,7 +154,12 @@ class ShardController:
             )
         self._record_wait(shard, cluster_map, incarnations, rules, decision, now_ms)
         if decision.change is not None:
-            changes.append(decision.change)
+            # Only a new primary's set may shrink without that primary's confirmation.
+            changes.append(
+                decision.change
+                if decision.change.incarnation == primary
+                else with_zone_limit(decision.change, cluster_map, incarnations, rules.ack_replicas)
+            )
             self.proposed_changes[decision.change.incarnation.node_id] = self._build_primary_change(
                 shard, decision.change, decision, incarnations, now_ms
             )
@@ -295,7 +300,7 @@ class ShardController:
         action = self.in_sync_set.decide(
             shard,
             incarnations,
-            members,
+            cluster_map,
             ack_replicas=rules.ack_replicas,
             lag_timeout_ms=lag_timeout_ms,
             now_ms=now_ms,

@@ -1,4 +1,10 @@
-"""Chooses the voters: one, three or five hosts, depending on the size of the cluster."""
+"""Chooses the voters: one, three or five hosts, depending on the size of the cluster.
+
+The voters are spread evenly over the zones, so that a quorum survives the loss of any one zone if the hosts
+allow it.
+"""
+
+from collections import Counter
 
 import attrs
 
@@ -14,6 +20,8 @@ RESPONSIVE_WINDOW_MS = 1_000
 """Only a host that has responded within this time can be made a voter."""
 VOTER_REPLACE_TIMEOUT_MS = 60_000
 """A voter that has not responded for this long is replaced, if another host is available."""
+ZONES_MIN = 3
+"""The number of zones needed for a quorum that survives the loss of any one of them."""
 
 
 def desired_voter_count(hosts_count: int) -> int:
@@ -22,6 +30,16 @@ def desired_voter_count(hosts_count: int) -> int:
     The number is always odd: two or four voters tolerate no more failures than one or three.
     """
     return min(hosts_count - (hosts_count + 1) % 2, VOTERS_MAX)
+
+
+def zone_aware_voter_count(cluster_map: ClusterMap) -> int:
+    """Return the number of voters for a cluster: three instead of five if only three can be placed so that
+    no zone has a majority.
+    """
+    count = desired_voter_count(len(cluster_map.hosts))
+    zones = Counter(host.zone for host in cluster_map.hosts)
+    placeable = sum(min(hosts_count, count // 2) for hosts_count in zones.values())
+    return ZONES_MIN if len(zones) >= ZONES_MIN and placeable < count else count
 
 
 @attrs.define
@@ -92,13 +110,38 @@ class VoterSelector:
             and not host.is_fenced
             and silent_ms[host.host_id] <= RESPONSIVE_WINDOW_MS
         ]
-        # Remove the voter that has been unreachable the longest. The coordinator is removed last.
-        leaving = max(voters, key=lambda voter: (voter != host_id, silent_ms[voter], voter))
-        missing = desired_voter_count(len(cluster_map.hosts)) - len(voters)
+        zones = {host.host_id: host.zone for host in cluster_map.hosts}
+        voters_per_zone = Counter(zones[voter] for voter in voters)
+        candidates.sort(key=lambda candidate: voters_per_zone[zones[candidate]])
+        # Remove the voter that has been unreachable the longest, or else one from the zone with the most
+        # voters. The coordinator is removed last.
+        leaving = max(
+            voters,
+            key=lambda voter: (
+                voter != host_id,
+                max(silent_ms[voter], RESPONSIVE_WINDOW_MS),
+                voters_per_zone[zones[voter]],
+                silent_ms[voter],
+                voter,
+            ),
+        )
+        missing = zone_aware_voter_count(cluster_map) - len(voters)
         if missing < 0 or (missing == 0 and candidates and silent_ms[leaving] >= VOTER_REPLACE_TIMEOUT_MS):
             return ChangeVoter(host_id=leaving, is_voter=False)
         # Growing from one voter to three passes through two voters, so start only if the third host is
         # available.
         if missing > 0 and len(candidates) >= missing:
             return ChangeVoter(host_id=candidates[0], is_voter=True)
-        return None
+        # A change of voters restarts the failure detector's timeouts, so it must not precede a fence.
+        is_calm = len(working) == len(voters) and all(
+            host.is_fenced or silent_ms[host.host_id] <= RESPONSIVE_WINDOW_MS for host in cluster_map.hosts
+        )
+        if missing or not candidates or not is_calm:
+            return None
+        if voters_per_zone[zones[leaving]] <= voters_per_zone[zones[candidates[0]]] + 1:
+            return None
+        # Move a voter to another zone; the next check restores the count. Add first if the limit allows it,
+        # because two voters tolerate no failure.
+        if len(voters) < VOTERS_MAX:
+            return ChangeVoter(host_id=candidates[0], is_voter=True)
+        return ChangeVoter(host_id=leaving, is_voter=False)

@@ -34,6 +34,7 @@ class SimulatedHost:
     host_id: HostId
     disk: PersistentState
     core: Host | None = None
+    zone: str = ""
     clock_rate: float = 1.0
     clock_offset: float = 0.0
     lease_unsafe_until: float = 0.0
@@ -91,7 +92,7 @@ class SimulatedHost:
         self.started_at = self.world.timeline.now
         rng = random.Random(self.world.rng.random())
         self._deposed = DeposedPrimaries()
-        self.core = Host(self.disk, self.world.rules, rng, now_ms=self.now_ms)
+        self.core = Host(self.disk, attrs.evolve(self.world.rules, zone=self.zone), rng, now_ms=self.now_ms)
         self.run_core()
         self.world.timeline.after(0, partial(self._check_nodes, self.core))
         for process in self.world.live_processes(self.host_id):

@@ -52,9 +52,8 @@ def decide(
         incarnations.handle_report(
             host_id, HostReport(seq=1, incarnations=() if exited else reports, exited=exited)
         )
-    members = cluster_map.members_by_shard[shard.shard_id]
     return InSyncSetTracker().decide(
-        shard, incarnations, members, ack_replicas=ack_replicas, lag_timeout_ms=3_000, now_ms=0
+        shard, incarnations, cluster_map, ack_replicas=ack_replicas, lag_timeout_ms=3_000, now_ms=0
     )
 
 
@@ -96,7 +95,7 @@ def test_last_in_sync_replica_is_removable_only_from_an_empty_shard() -> None:
         return InSyncSetTracker().decide(
             shard,
             incarnations,
-            cluster_map.members,
+            cluster_map,
             ack_replicas=1,
             lag_timeout_ms=3_000,
             now_ms=0,

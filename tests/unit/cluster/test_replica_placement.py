@@ -27,6 +27,21 @@ def test_shard_confined_to_one_host_is_replicated_first() -> None:
     assert primaries_to_replicate(spread, NEW, 1) == [node_id(2)]
 
 
+def test_shard_without_a_node_in_the_joining_zone_is_replicated_first() -> None:
+    cluster_map = planned_cluster_map()
+    hosts = tuple(
+        HostRecord(host_id=host_id, zone=zone)
+        for host_id, zone in ((HOST_ID, "a"), (OTHER, "b"), ("d" * 40, "c"))
+    )
+    members = tuple(
+        attrs.evolve(member, host_id=host_id)
+        for member, host_id in zip(cluster_map.members, (*[HOST_ID] * 3, OTHER, "d" * 40, OTHER), strict=True)
+    )
+    spread = attrs.evolve(cluster_map, hosts=hosts, members=members)
+    assert primaries_to_replicate(spread, NEW, 1, zone="b") == [node_id(1)]
+    assert primaries_to_replicate(spread, NEW, 2, zone="c") == [node_id(0), node_id(2)]
+
+
 def test_plain_port_shard_is_replicated_like_any_other() -> None:
     cluster_map = planned_cluster_map()
     *sharded, last = cluster_map.shards
