@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict
 
 import attrs
-from attrs.validators import ge, gt, in_, instance_of
+from attrs.validators import ge, gt, in_, instance_of, optional
 
 from pycluster.client.events import Event
 from pycluster.client.protocol.tokens import TokenSource
@@ -66,6 +66,7 @@ class Settings(OtherSettings, total=False):
     retry_lost_writes: bool
     idempotency_tokens: bool
     read_from: ReadFrom
+    zone: str | None
     pipeline_depth_max: int
     ssl_context: ssl.SSLContext | None
     unix_sockets: bool
@@ -96,6 +97,8 @@ class ClientOptions:
             never executes them twice.
         read_from: Which nodes serve reads; see :class:`ReadFrom`. A replica that has just started has no keys
             until its full sync completes.
+        zone: The caller's availability zone. Among the nodes that ``read_from`` allows, reads use those in
+            this zone if there are any.
         pipeline_depth_max: The maximum number of commands in one pipeline.
         ssl_context: The TLS context, or None for plaintext connections.
         unix_sockets: Connect to nodes on this machine over their Unix sockets, if they have any.
@@ -120,6 +123,7 @@ class ClientOptions:
     retry_lost_writes: bool = False
     idempotency_tokens: bool = True
     read_from: ReadFrom = attrs.field(default=ReadFrom.PRIMARY, converter=ReadFrom)
+    zone: str | None = attrs.field(default=None, validator=optional(instance_of(str)))
     pipeline_depth_max: int = attrs.field(default=10_000, validator=[instance_of(int), gt(0)])
     ssl_context: ssl.SSLContext | None = None
     unix_sockets: bool = True

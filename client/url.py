@@ -36,6 +36,7 @@ _QUERY_SETTINGS: dict[str, Callable[[str], Any]] = {
     "retry_lost_writes": _parse_bool,
     "idempotency_tokens": _parse_bool,
     "read_from": ReadFrom,
+    "zone": str,
     "pipeline_depth_max": int,
     "unix_sockets": _parse_bool,
     "decode_responses": _parse_bool,

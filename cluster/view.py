@@ -153,6 +153,9 @@ class NodeRecord:
             has no slots. 0 for all other nodes.
         imports, open_slots: For a primary, the slots that are migrating to or from its shard.
         is_empty: The node is a replica that has had no copy of its shard's data for the node timeout.
+        zone: The zone of the node's host; empty if it has no label.
+        is_standby: The node is an up-to-date replica that is left out of the in-sync set, because it shares
+            the primary's zone.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -177,6 +180,8 @@ class NodeRecord:
     imports: tuple[SlotImport, ...] = attrs.field(default=(), metadata={LATER: True})
     open_slots: tuple[OpenSlot, ...] = attrs.field(default=(), metadata={LATER: True})
     is_empty: bool = attrs.field(default=False, metadata={LATER: True})
+    zone: str = attrs.field(default="", metadata={LATER: True})
+    is_standby: bool = attrs.field(default=False, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if not are_normalized(self.slots):
@@ -188,6 +193,11 @@ class NodeRecord:
     def is_failing(self) -> bool:
         """Whether the node is considered down: PFAIL or FAIL."""
         return self.health in (Health.PFAIL, Health.FAIL)
+
+    @property
+    def is_synced(self) -> bool:
+        """Whether the node is a replica with its shard's data: a member of the in-sync set, or a standby."""
+        return self.is_in_sync or self.is_standby
 
     @property
     def slot_count(self) -> int:

@@ -200,7 +200,7 @@ class Router:
                 self.slots.replace_with_standalone(address)
                 return
             try:
-                table = _parse_slots_reply(reply, address)
+                table = _parse_slots_reply(reply, address, self.options.zone)
             except ClusterError as exc:
                 causes.append((address, exc))
                 extra_queries += best is not None
@@ -221,11 +221,11 @@ class Router:
             self.slots.replace(best)
 
 
-def _parse_slots_reply(reply: Any, source: Address) -> tuple[SlotRange, ...]:
+def _parse_slots_reply(reply: Any, source: Address, zone: str | None) -> tuple[SlotRange, ...]:
     if isinstance(reply, Exception):
         raise reply
     try:
-        return parse_cluster_slots(reply, source=source)
+        return parse_cluster_slots(reply, source=source, zone=zone)
     except ValueError as exc:
         raise UnexpectedReplyError("CLUSTER SLOTS", str(exc)) from exc
 

@@ -18,10 +18,11 @@ from pycluster.runtime.backoff import backoff_delay
 
 @attrs.frozen
 class Shard:
-    """A primary and its replicas."""
+    """A primary and its replicas. ``nearby`` lists those of these nodes that are in the caller's zone."""
 
     primary: Address
     replicas: tuple[Address, ...] = ()
+    nearby: tuple[Address, ...] = ()
 
 
 @attrs.frozen
@@ -36,7 +37,7 @@ class SlotRange:
     shard: Shard | None
 
 
-def parse_cluster_slots(reply: Any, *, source: Address) -> tuple[SlotRange, ...]:
+def parse_cluster_slots(reply: Any, *, source: Address, zone: str | None = None) -> tuple[SlotRange, ...]:
     """Parse a ``CLUSTER SLOTS`` reply whose strings are bytes.
 
     Args:
@@ -44,6 +45,7 @@ def parse_cluster_slots(reply: Any, *, source: Address) -> tuple[SlotRange, ...]
             starts with its host and port.
         source: The node that replied. Its host replaces any null or empty host in the reply. The host ``?``
             marks a node whose address is unknown.
+        zone: The caller's zone.
 
     Raises:
         ValueError: The reply is malformed.
@@ -61,11 +63,22 @@ def parse_cluster_slots(reply: Any, *, source: Address) -> tuple[SlotRange, ...]
         for start, end, primary, *replicas in reply:
             replica_addresses = tuple(node for node in map(address, replicas) if node is not None)
             primary_address = address(primary)
-            shard = None if primary_address is None else Shard(primary_address, replica_addresses)
+            in_zone = [node for node in (primary, *replicas) if _zone_of(node) == zone] if zone else []
+            nearby = tuple(node for node in map(address, in_zone) if node is not None)
+            shard = None if primary_address is None else Shard(primary_address, replica_addresses, nearby)
             ranges.append(SlotRange(int(start), int(end), shard and shards.setdefault(shard, shard)))
     except (TypeError, ValueError, IndexError, AttributeError, UnicodeDecodeError) as exc:
         raise ValueError(f"malformed CLUSTER SLOTS reply: {exc}") from exc
     return tuple(ranges)
+
+
+def _zone_of(node: Any) -> str:
+    """Return the zone in the metadata of a ``CLUSTER SLOTS`` node, which RESP2 sends as a flat list."""
+    metadata = node[3] if len(node) > 3 else {}
+    if isinstance(metadata, list):
+        metadata = dict(zip(metadata[::2], metadata[1::2], strict=True))
+    zone: str = metadata.get(b"availability-zone", b"").decode()
+    return zone
 
 
 def served_slot_count(ranges: Iterable[SlotRange]) -> int:
@@ -164,6 +177,10 @@ class SlotCache:
             return None
         if read_from is ReadFrom.PRIMARY or not shard.replicas:
             return shard.primary
+        if shard.nearby:
+            allowed = [node for node in shard.nearby if read_from is ReadFrom.ANY or node != shard.primary]
+            if allowed:
+                return rng.choice(allowed)
         return rng.choice(
             shard.replicas if read_from is ReadFrom.REPLICA else (shard.primary, *shard.replicas)
         )

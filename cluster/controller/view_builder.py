@@ -5,6 +5,7 @@ from types import MappingProxyType
 
 import attrs
 
+from pycluster.cluster.controller.in_sync_set import is_zone_standby
 from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.messages.local import ShardWait
@@ -46,6 +47,12 @@ def build_view(
             node_states.get(member.node_id, _UNKNOWN_NODE_STATE),
         )
         waits_for, host = waits.get(member.shard_id, ""), cluster_map.hosts_by_id[member.host_id]
+        is_standby = (
+            cluster_map.has_zones
+            and node_state.run_id
+            in node_states.get(shard.primary_id, _UNKNOWN_NODE_STATE).up_to_date_replicas
+            and is_zone_standby(cluster_map, member)
+        )
         inputs = (
             member,
             host,
@@ -57,13 +64,16 @@ def build_view(
             node_state.announced,
             node_state.is_empty,
             waits_for,
+            is_standby,
         )
         cached = records.get(member.node_id)
         if cached is None or cached[0] != inputs:
             addressed = _with_address(member, host, is_local=member.host_id == host_id)
             records[member.node_id] = cached = (
                 inputs,
-                _build_node_record(addressed, shard, node_state, waits_for),
+                _build_node_record(
+                    addressed, shard, node_state, waits_for, zone=host.zone, is_standby=is_standby
+                ),
             )
         nodes.append(cached[1])
     if len(records) > len(nodes):
@@ -104,7 +114,13 @@ def _with_address(member: MemberRecord, host: HostRecord, *, is_local: bool) -> 
 
 
 def _build_node_record(
-    member: MemberRecord, shard: ShardRecord, node_state: LocalNodeState | NodeGossip, waits_for: str
+    member: MemberRecord,
+    shard: ShardRecord,
+    node_state: LocalNodeState | NodeGossip,
+    waits_for: str,
+    *,
+    zone: str,
+    is_standby: bool,
 ) -> NodeRecord:
     is_primary = member.node_id == shard.primary_id
     return NodeRecord(
@@ -129,6 +145,8 @@ def _build_node_record(
         imports=shard.imports if is_primary else (),
         open_slots=shard.open_slots if is_primary else (),
         is_empty=node_state.is_empty and not is_primary,
+        zone=zone,
+        is_standby=is_standby,
         is_in_sync=any(
             (incarnation.node_id, incarnation.run_id) == (member.node_id, node_state.run_id)
             for incarnation in shard.in_sync_set

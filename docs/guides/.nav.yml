@@ -23,6 +23,7 @@ nav:
       - semantic-caching.md
   - Deployment:
       - hosts.md
+      - zones.md
       - kubernetes.md
       - sizing.md
       - access.md

@@ -197,6 +197,8 @@ class ClusterReplies:
             metadata["ip"] = _ip(node, local_address)
         if self._endpoint_type is not EndpointType.HOSTNAME and node.announced.hostname:
             metadata["hostname"] = node.announced.hostname
+        if node.zone:
+            metadata["availability-zone"] = node.zone
         if node is self._me and node.open_slots:
             # For clients that may not run CLUSTER NODES. Other clients skip unknown fields.
             metadata["open-slots"] = str(len(node.open_slots))
@@ -221,6 +223,7 @@ class ClusterReplies:
             "role": "master" if node.role is Role.PRIMARY else "replica",
             "replication-offset": offset,
             "health": _HEALTH_NAMES[node.health],
+            **({"availability-zone": node.zone} if node.zone else {}),
         }
 
     def _endpoint(self, node: NodeRecord, local_address: str) -> str | None:

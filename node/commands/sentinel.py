@@ -130,14 +130,14 @@ class SentinelCommands:
 
     def _describe_replica(self, node: NodeRecord, call: CommandCall, offset: int) -> PlainValue:
         # Report only in-sync replicas as ready: a new replica is empty, so every read from it would miss.
-        me, is_linked = self._me, node.health is Health.ONLINE and node.is_in_sync
+        me, is_linked = self._me, node.health is Health.ONLINE and node.is_synced
         ip, port = _address_for_client(node, me, call), str(advertised_port(node))
         return {
             "name": f"{ip}:{port}",
             "ip": ip,
             "port": port,
             "runid": node.run_id or "",
-            "flags": _flags(node, "slave", is_ready=node.is_in_sync),
+            "flags": _flags(node, "slave", is_ready=node.is_synced),
             **_IDLE_LINK_FIELDS,
             "down-after-milliseconds": self._node_timeout_ms,
             "info-refresh": "0",

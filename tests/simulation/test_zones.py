@@ -11,10 +11,17 @@ import pytest
 from simulation.invariants import Invariants
 from simulation.processes import SimulatedNode
 from simulation.runs import Plan, Run, check_healed
-from simulation.scenario_helpers import coordinator_of, newest_cluster_map, primary_of, request_switchover
+from simulation.scenario_helpers import (
+    coordinator_of,
+    newest_cluster_map,
+    primary_of,
+    request_switchover,
+    wait,
+)
 from simulation.world import World
 from simulation.zone_world import (
     SETTLE_MS,
+    hosts_in,
     kill_zone,
     partition_zone,
     restore_zone,
@@ -22,6 +29,8 @@ from simulation.zone_world import (
     wait_for_writes,
 )
 from support.tiers import RUN_ALL
+
+from pycluster.cluster.controller.view_builder import build_view
 
 LAYOUTS = {
     "one replica in each other zone": ("abcabc", {"replicas": 2, "ack_replicas": 1}),
@@ -81,6 +90,10 @@ def test_voters_return_to_a_zone_after_a_long_outage():
 def test_replica_in_the_primary_zone_acknowledges_only_while_no_other_zone_can():
     world = start_zoned_cluster(1, "aabc", shards=1, replicas=2, ack_replicas=1, node_timeout_ms=5_000)
     assert in_sync_zones(world) == ["b"]
+    core = hosts_in(world, "c")[0].core
+    assert core is not None
+    view = build_view(core.cluster_map, core.node_states, version=0)
+    assert [(node.zone, node.is_standby) for node in view.nodes] == [("a", False), ("a", True), ("b", False)]
     kill_zone(world, "b")
     wait_for_writes(world, 5_000 + RECOVERY_MARGIN_MS)
     assert in_sync_zones(world) == ["a"]
@@ -103,6 +116,10 @@ def test_every_write_after_a_change_of_primary_is_confirmed_in_another_zone(even
         checked.append(primary)
         handle_reply(invariants, primary, write)
 
+    # Zone c falls behind and reconnects late, so that the new primary and its first replica are in zone b.
+    late = [host.host_id for host in hosts_in(world, "c")]
+    world.network.blocked |= {(each, other) for each in late for other in world.hosts}
+    world.advance(200)
     with patch.object(Invariants, "handle_reply", check_reply):
         if event == "zone loss":
             kill_zone(world, "a")
@@ -110,11 +127,14 @@ def test_every_write_after_a_change_of_primary_is_confirmed_in_another_zone(even
             world.kill(old.incarnation)
         else:
             request_switchover(world, shard_id)
-        world.advance(4_000)
+        wait(world, lambda: world.primary(shard_id) not in (None, old), 4_000, "the event")
+        world.advance(400)
+        world.network.blocked.clear()
+        world.advance(500)
     assert checked[-1] is not old
 
 
-@pytest.mark.extended
+@pytest.mark.extended("random faults on five hosts take several seconds for each seed")
 @pytest.mark.parametrize("seed", range(6))
 def test_random_faults_keep_the_invariants(seed):
     world = start_zoned_cluster(seed, "aabbc", shards=2, replicas=3, ack_replicas=1 + seed % 2)

@@ -109,6 +109,31 @@ def test_read_node_follows_the_read_from_setting() -> None:
     assert cache.pick_read_node(9_000, ReadFrom.REPLICA, rng) == B  # this shard has no replica
 
 
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize(
+    ("zone", "read_from", "expected"),
+    [
+        ("b", ReadFrom.ANY, {2}),
+        ("b", ReadFrom.REPLICA, {2}),
+        ("b", ReadFrom.PRIMARY, {1}),
+        ("a", ReadFrom.ANY, {1}),
+        ("a", ReadFrom.REPLICA, {2, 3}),
+        ("elsewhere", ReadFrom.ANY, {1, 2, 3}),
+    ],
+)
+def test_reads_prefer_the_allowed_nodes_in_the_callers_zone(
+    protocol: int, zone: str, read_from: ReadFrom, expected: set[int]
+) -> None:
+    def node(port: int, label: bytes) -> list[Any]:
+        pair = [b"availability-zone", label]
+        return [b"h", port, b"id", pair if protocol == 2 else {pair[0]: pair[1]}]
+
+    cache, rng = SlotCache(), random.Random(1)
+    cache.replace(parse_cluster_slots([[0, 5, node(1, b"a"), node(2, b"b"), [b"h", 3]]], source=A, zone=zone))
+    picked = {cache.pick_read_node(0, read_from, rng) for _ in range(50)}
+    assert picked == {Address("h", port) for port in expected}
+
+
 def test_no_refresh_is_due_until_one_is_requested() -> None:
     assert not RefreshPolicy().is_due(10**9)
 
