@@ -56,6 +56,12 @@ class ProxiedCluster:
             *("--memcached-port", f"{self.memcached_port}=cluster,timeout={timeout_s}"),
         )
 
+    def open_port(self, option: str, *, timeout_s: float = WAIT_TIMEOUT_S) -> int:
+        """Open a port with `--redis-port` or `--cache-port`, and return its number."""
+        port = find_free_port_range(1)
+        self.cli.succeed("up", "--detach", option, f"{port},timeout={timeout_s:g}")
+        return port
+
     def server(self, port: int) -> Server:
         """Return a proxy port as a server for the differential tests. The cluster manages its process."""
         return Server("proxy", port, cast(Process, None), self.local.directory)

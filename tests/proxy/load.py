@@ -86,6 +86,22 @@ def pipelines(port: int, keys: list[str], **options: int) -> Iterator[Step]:
 
 
 @contextmanager
+def counters(port: int, keys: list[str]) -> Iterator[Step]:
+    """Pipeline so many increments that a Redis port uses a shared link for most of them."""
+    count = 500
+    with connect(port) as client:
+
+        def step(number: int) -> None:
+            for key in keys:
+                pipeline = client.pipeline(transaction=False)
+                for _ in range(count):
+                    pipeline.incr(f"{{{key}}}busy")
+                assert pipeline.execute() == [*range((number - 1) * count + 1, number * count + 1)]
+
+        yield step
+
+
+@contextmanager
 def split_commands(port: int, keys: list[str]) -> Iterator[Step]:
     """Pipeline multi-key commands whose keys are in different slots."""
     keys = [f"{{{key}}}split" for key in keys]

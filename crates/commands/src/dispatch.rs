@@ -6,6 +6,7 @@ mod memcached;
 mod memcached_binary;
 mod memcached_login;
 mod once;
+mod own_link;
 mod prepared;
 pub(crate) mod proxy_link;
 mod queued;
@@ -90,6 +91,7 @@ fn run_plain(
             proxy_link::run_memcached(core, session, reply, args, None, prepared.is_truncated)
         }
         Err(_) if proxy_link::is_slots_request(session, args) => proxy_link::report_slots(core, reply),
+        Err(_) if own_link::is_request(session, args) => own_link::run(core, session, reply, args),
         Err(error) => {
             reject_unresolved(core, session, reply, args, prepared.entry, error);
             Outcome::Done
@@ -164,7 +166,11 @@ fn finish(
     prepared: &PreparedRequest,
 ) {
     const NO_REPLY_FLAGS: SessionFlags = SessionFlags::REPLY_SKIP.union(SessionFlags::REPLY_OFF);
-    if session.flags.intersects(NO_REPLY_FLAGS | SessionFlags::ASKING | SessionFlags::SHARED_LINK) {
+    const LINK_FLAGS: SessionFlags = SessionFlags::SHARED_LINK.union(SessionFlags::DEDICATED_LINK);
+    if session.flags.intersects(NO_REPLY_FLAGS | SessionFlags::ASKING | LINK_FLAGS) {
+        if session.flags.contains(SessionFlags::DEDICATED_LINK) {
+            own_link::frame_reply(session, reply, start, outcome, prepared);
+        }
         if session.flags.contains(SessionFlags::ASKING) {
             clear_asking(session, outcome, prepared);
         }
@@ -389,7 +395,9 @@ fn check<const SLOW_PATH: bool, const IS_REPLAY: bool>(
     }
     let permitted = evict_if_needed(core, session, reply, args, flags)
         .and_then(|()| core.server.check_node_state::<SLOW_PATH>(session, reply.protocol, spec, flags));
-    if let Err(error) = permitted {
+    if let Err(error) = permitted
+        && !own_link::is_rejected_for_token(core, session, reply, invocation, &error)
+    {
         if core.server.scripting.scripts.has_control_request() {
             session.waiting = WaitReason::Turn;
             return Err(Outcome::Postponed);

@@ -11,6 +11,18 @@
 //!
 //! On a link, SCAN uses a cursor that any node can continue, and a replica rejects reads, so that a demoted
 //! primary of a plain port cannot serve stale data.
+//!
+//! A *dedicated link* represents one client of a Redis port, and a *tracking link* receives the invalidations for
+//! one client of a cache port. On these links, each request has exactly one reply:
+//!
+//! - Output that answers no request, such as a message, follows [`PUSH_PREFIX`].
+//! - On a dedicated link, a reply that may have several frames or none is wrapped in an *envelope*, which is a
+//!   blob error (`!length`).
+//! - The proxy restores the client's state with ordinary commands, between [`CLIENT_COMMAND`] or
+//!   [`TRACKING_COMMAND`] and [`READY_COMMAND`]. The rejection of such a command closes the link.
+//!
+//! A *hidden link* is a shared link of a Redis port. CLIENT LIST omits it, and it is closed and refused while the
+//! node has a monitor or a client pause.
 
 /// The size of the largest request, and of the largest reply to a read, that a shared link carries.
 pub const SHARED_BYTES_MAX: usize = 256 << 10;
@@ -28,6 +40,28 @@ pub const BINARY: &[u8] = b"binary";
 pub const OVERSIZED_BINARY: &[u8] = b"binary-oversized";
 /// Returns 1 if the text request would be a login as the first request of a connection, without running it.
 pub const IS_LOGIN: &[u8] = b"is-login";
+
+/// The start of the names of the following commands. The proxy never forwards such a name from a client.
+pub const OWN_LINK_PREFIX: &[u8] = b"LINK";
+/// `id address local-address age-us name lib-name lib-ver has-lost-watches`: makes a link a dedicated link, and
+/// returns the client's id. A new client has the id 0.
+pub const CLIENT_COMMAND: &[u8] = b"LINKCLIENT";
+/// Makes a link a tracking link.
+pub const TRACKING_COMMAND: &[u8] = b"LINKTRACKING";
+/// Ends the restoration if one is in progress. Returns the name of the link's user, or NOAUTH.
+pub const READY_COMMAND: &[u8] = b"LINKREADY";
+/// Has the effect of a CLIENT CACHING that the proxy has accepted.
+pub const CACHING_COMMAND: &[u8] = b"LINKCACHING";
+/// `LOAD script`: loads a script that an earlier primary has accepted.
+pub const SCRIPT_COMMAND: &[u8] = b"LINKSCRIPT";
+/// An empty attribute, which precedes a frame that answers no request.
+pub const PUSH_PREFIX: &[u8] = b"|0\r\n";
+/// The reply to [`CLIENT_COMMAND`] for a client that the node has disconnected on purpose.
+pub const DISCONNECTED_REPLY: &[u8] = b"?DISCONNECTED\r\n";
+/// Announces that CLIENT UNBLOCK causes the next reply, which would otherwise look like a timeout.
+pub const UNBLOCKED_NOTICE: &[u8] = b"?UNBLOCKED\r\n";
+/// How long a client may use hidden links after a reply on its dedicated link, which seems idle in the meantime.
+pub const SHARING_LEASE_US: u64 = 250_000;
 
 /// The only element of the push that marks the next message as published by a client.
 pub const PUBLISHED_NOTICE: &[u8] = b"published";

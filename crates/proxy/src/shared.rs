@@ -13,6 +13,7 @@ use pycluster_tls::TlsSetup;
 
 use super::backend::ScriptCache;
 use super::cache_port::Refusals;
+use super::client::Redirects;
 use super::routes::Routes;
 
 /// The option that created a Redis-protocol port.
@@ -86,6 +87,7 @@ pub(crate) struct Shared {
     pub settings: Mutex<Arc<Settings>>,
     pub routes: Mutex<Arc<Routes>>,
     pub scripts: Mutex<ScriptCache>,
+    pub redirects: Mutex<Redirects>,
     pub refusals: Mutex<Refusals>,
     pub workers: Vec<WorkerHandle>,
     pub(crate) acceptor_waker: Waker,
@@ -127,6 +129,7 @@ impl Shared {
             settings: Mutex::default(),
             routes: Mutex::default(),
             scripts: Mutex::default(),
+            redirects: Mutex::default(),
             refusals: Mutex::default(),
             workers: (0..options.workers.max(1)).map(handle).collect::<io::Result<_>>()?,
             acceptor_waker: Waker::new()?,

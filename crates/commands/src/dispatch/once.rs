@@ -11,7 +11,7 @@ use twox_hash::XxHash3_64;
 use super::prepared::PreparedRequest;
 use super::reject::{reject, reject_oversized, reject_unresolved};
 use super::resolve::resolve;
-use super::{Invocation, check, proxy_link, run_invocation};
+use super::{Invocation, check, proxy_link, run_invocation, run_plain};
 use crate::call::Call;
 use crate::once::{replay_reply, run_and_record};
 use crate::{Outcome, execute_with, handler};
@@ -55,6 +55,12 @@ fn run_attempt(
     prepared: &PreparedRequest,
 ) -> Outcome {
     let (args, inner) = prepared.unwrap_token(wrapped);
+    // A proxy adds tokens before it knows whether a pipelined MULTI has succeeded.
+    if session.flags.contains(SessionFlags::DEDICATED_LINK | SessionFlags::MULTI)
+        && inner.entry.is_some_and(|entry| !matches!(entry.spec.name, "exec" | "discard"))
+    {
+        return run_plain(core, session, reply, args, &inner);
+    }
     let entry = match resolve(core, session, args, inner.entry) {
         Ok(entry) if inner.is_truncated => {
             return reject_oversized(core, session, reply, args, entry, inner.first_key);
@@ -164,7 +170,10 @@ fn parse_token(
 
 /// Returns a queued command that changes the connection's state, which a replayed reply would not do.
 fn queued_connection_command(session: &Session) -> Option<&'static str> {
-    let mut specs = session.transaction.as_ref()?.commands().iter().map(|command| command.entry.spec);
+    // A proxy applies such commands to the state of its client, and restores that state after a replay.
+    let transaction =
+        session.transaction.as_ref().filter(|_| !session.flags.contains(SessionFlags::DEDICATED_LINK));
+    let mut specs = transaction?.commands().iter().map(|command| command.entry.spec);
     let found = specs.find(|spec| match spec.group {
         Group::Connection => !matches!(spec.name, "ping" | "echo"),
         Group::PubSub => spec.name.ends_with("subscribe"),

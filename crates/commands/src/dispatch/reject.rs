@@ -6,7 +6,7 @@ use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags};
 use pycluster_server::cluster::ownership::cluster_slot;
 
-use super::proxy_link;
+use super::{own_link, proxy_link};
 use crate::{Outcome, registry};
 
 /// Rejects a command without running it. `id` is its command table id, if it is known.
@@ -21,7 +21,11 @@ pub(super) fn reject(
     id: Option<usize>,
     mut error: CommandError,
 ) {
-    let halts = proxy_link::halts_link(session, name, id, &error);
+    let halts = if session.flags.intersects(SessionFlags::DEDICATED_LINK | SessionFlags::RESTORING) {
+        own_link::halts_link(core, session, &error)
+    } else {
+        proxy_link::halts_link(session, name, id, &error)
+    };
     if name == "exec" && !halts {
         core.server.discard_transaction(session);
         error = error.into_execabort();
@@ -36,7 +40,7 @@ pub(super) fn reject(
     if let Some(id) = id {
         core.server.monitoring.stats.command(id).rejected += 1;
     }
-    if halts { proxy_link::halt_link(session, reply, &error) } else { reply.error_bytes(error.as_bytes()) }
+    if halts { own_link::halt(session, reply, &error) } else { reply.error_bytes(error.as_bytes()) }
 }
 
 /// Returns whether a rejection reveals that keys of an open slot are missing. No other rejection depends on the

@@ -48,9 +48,10 @@ fn exec(call: &mut Call<'_>) -> CommandResult {
     if changed.is_some() {
         call.server.add_reply_dependency(call.session, changed);
     }
+    let has_lost_watches = transaction.has_lost_watches;
     call.server.unwatch(&mut transaction);
     let refused = transaction.is_aborted;
-    if !refused && changed.is_none() {
+    if !refused && changed.is_none() && !has_lost_watches {
         call.session.flags.insert(SessionFlags::IN_EXEC);
         call.reply.array(transaction.commands().len());
         return run_queued(call, reply_start, transaction, 0);

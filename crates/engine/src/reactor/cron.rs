@@ -3,6 +3,7 @@
 use std::io;
 use std::os::fd::OwnedFd;
 
+use pycluster_protocol::proxy_link::SHARING_LEASE_US;
 use pycluster_server::Core;
 use pycluster_server::clients::{SessionFlags, WaitReason};
 use pycluster_server::server::{BUSY_INTERVAL_MS, NextTick};
@@ -112,10 +113,15 @@ impl Reactor {
                         | SessionFlags::SUBSCRIBED
                         | SessionFlags::REPLICA
                         | SessionFlags::PRIMARY
-                        | SessionFlags::SLOT_IMPORT,
+                        | SessionFlags::SLOT_IMPORT
+                        | SessionFlags::TRACKING_LINK,
                 )
             })
-            .filter(|client| now_us.saturating_sub(client.session.last_used_us) > limit_us)
+            .filter(|client| {
+                let may_share = client.session.flags.contains(SessionFlags::DEDICATED_LINK);
+                let margin_us = if may_share { SHARING_LEASE_US } else { 0 };
+                now_us.saturating_sub(client.session.last_used_us) > limit_us + margin_us
+            })
             .map(|client| client.key)
             .collect();
         for key in idle {

@@ -90,6 +90,7 @@ impl Reactor {
             && core.server.ownership.lease.expired_since_refresh()
             && Self::needs_lease(client)
         {
+            client.session.flags.insert(SessionFlags::INTERRUPTED);
             return Err(ConnectionClosed);
         }
         if client.transport.has_unsent() {

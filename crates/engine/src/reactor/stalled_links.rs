@@ -42,6 +42,7 @@ pub(super) fn reset_stalled_links(core: &mut Core) {
         let age_us = now.monotonic_us.saturating_sub(client.session.created.monotonic_us);
         if is_transfer_stalled(&client.socket, Duration::from_micros(if is_transfer { age_us } else { 0 })) {
             reset_on_close(&client.socket);
+            client.session.flags.insert(SessionFlags::INTERRUPTED);
             stalled.push(client.key);
         }
     }

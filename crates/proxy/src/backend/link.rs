@@ -8,6 +8,7 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::time::Duration;
 
+use pycluster_protocol::proxy_link::SCRIPT_COMMAND;
 use pycluster_protocol::{INTERNAL_USER, proxy_token};
 use pycluster_resp::Reply;
 use pycluster_resp::frames::FrameScanner;
@@ -19,7 +20,7 @@ use super::pool::Pool;
 use super::scripts::Digest;
 use crate::connection::Connection;
 use crate::routes::NodeRoute;
-use crate::shared::Settings;
+use crate::shared::{Purpose, Settings, Shared, lock};
 use crate::table::Key;
 
 /// A TCP link fails once the node's host has not acknowledged a SYN, data or a keepalive probe for this long. The
@@ -27,6 +28,8 @@ use crate::table::Key;
 /// node keeps its receive window closed for this long, and its operations are then retried.
 const UNACKNOWLEDGED_TIMEOUT_MS: u32 = 1_500;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// The most scripts that a link remembers having loaded.
+const LINK_SCRIPTS_MAX: usize = 4_096;
 
 /// The kind of link that an operation needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,6 +41,8 @@ pub(crate) enum Lane {
     Private,
     /// A RESP3 link of one client that carries its subscriptions.
     Subscription,
+    /// The link that represents a client of a Redis port on its node.
+    Dedicated,
 }
 
 /// An operation that has been written to a link. A default `client` means that nobody awaits the reply.
@@ -67,6 +72,14 @@ pub(crate) struct Link {
     pub owner: Key,
     pub node_id: u64,
     pub(crate) awaits_handshake: bool,
+    /// The number of outstanding replies to the commands that restore the owner's state.
+    pub(crate) setup_replies: usize,
+    /// The private link is a tracking link.
+    pub(crate) is_tracking: bool,
+    /// SYNC or PSYNC has been sent, and has not been refused.
+    pub(crate) expects_stream: bool,
+    /// The link is not read, because its owner does not read.
+    pub(crate) is_paused: bool,
     /// The latest push was the notice that marks the next message as published by a client.
     pub(crate) has_published_notice: bool,
     /// The scripts that have been loaded through this link.
@@ -80,17 +93,48 @@ pub(crate) struct Link {
 
 impl Link {
     /// Writes the handshake that `auth_proxy` accepts on the node.
-    pub(crate) fn write_handshake(&mut self, node: &NodeRoute, secret: &[u8]) {
+    pub(crate) fn write_handshake(&mut self, node: &NodeRoute, secret: &[u8], purpose: Purpose) {
         let profile = &self.pool.profile;
         let token = proxy_token(secret, &node.run_id, profile.certificate_users.as_bytes());
         let version = if profile.is_resp3 || self.lane == Lane::Subscription { "resp3" } else { "resp2" };
-        let options = format!("{version} {}", if self.lane == Lane::Shared { "shared" } else { "private" });
+        let options = match (self.lane, purpose) {
+            (Lane::Shared, Purpose::Redis) => format!("{version} shared hidden"),
+            (Lane::Shared, _) => format!("{version} shared"),
+            _ => format!("{version} private"),
+        };
         let database = profile.database.to_string();
         let mut args = vec![&b"AUTH"[..], INTERNAL_USER, b"PROXY"];
         args.extend([&token, &profile.certificate_users, &database, &options].map(String::as_bytes));
         args.extend(profile.credentials.iter().flat_map(|(user, password)| [user.as_slice(), password]));
         self.output.array(args.len());
         args.into_iter().for_each(|arg| self.output.bulk(arg));
+    }
+
+    /// Writes a command that restores the owner's state. It must precede all operations.
+    pub(crate) fn write_setup(&mut self, args: &[impl AsRef<[u8]>]) {
+        self.output.array(args.len());
+        args.iter().for_each(|arg| self.output.bulk(arg.as_ref()));
+        self.setup_replies += 1;
+    }
+
+    /// Loads a cached script, if the node may lack it.
+    pub(crate) fn load_script(&mut self, shared: &Shared, digest: &Digest, now_us: u64) {
+        if self.scripts.contains(digest) {
+            return;
+        }
+        let cache = lock(&shared.scripts);
+        let (command, script) = match self.lane {
+            Lane::Dedicated => (SCRIPT_COMMAND, cache.accepted_elsewhere(digest, self.node_id)),
+            _ => (&b"SCRIPT"[..], cache.get(digest)),
+        };
+        drop(cache);
+        if let Some(script) = script {
+            if self.scripts.len() == LINK_SCRIPTS_MAX {
+                self.scripts.clear();
+            }
+            self.scripts.insert(*digest);
+            self.write_unanswered(&[command, b"LOAD", &script], now_us);
+        }
     }
 
     /// Writes a command whose reply is discarded.

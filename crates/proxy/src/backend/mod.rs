@@ -8,8 +8,8 @@ mod tokens;
 pub(crate) use link::Lane;
 pub(crate) use link::{Link, Pending};
 pub(crate) use pool::{Pool, Profile};
-pub(crate) use scripts::Digest;
 pub(crate) use scripts::ScriptCache;
+pub(crate) use scripts::{Digest, parse_digest};
 pub(crate) use tokens::Token;
 pub(crate) use tokens::TokenSource;
 
@@ -26,6 +26,7 @@ use pycluster_system::clock::{Now, seeded_rng};
 use rustix::event::epoll;
 use rustix::io::Errno;
 
+use super::client::InvalidatedKeys;
 use super::connection::Connection;
 use super::routes::{Destination, Route, Routes};
 use super::shared::{PortOptions, Settings, Shared, lock};
@@ -69,6 +70,10 @@ pub(crate) struct Backend {
     /// The clients that have begun to subscribe, and those that have begun to wait for a round, in this iteration.
     pub subscribers: Vec<Key>,
     pub(crate) round_waiters: Vec<RoundWaiter>,
+    /// The clients that open their dedicated or tracking links again at the next tick.
+    pub(crate) unlinked: Vec<Key>,
+    /// The invalidations for REDIRECT targets in this iteration, each with the target's worker and key.
+    pub(crate) redirected: Vec<(usize, Key, InvalidatedKeys)>,
     /// The number of times that the subscriptions had to follow new routes.
     pub(crate) reroutes: u64,
     /// When the worker began to drain its clients.
@@ -97,6 +102,8 @@ impl Backend {
             slow_nodes: Vec::new(),
             subscribers: Vec::new(),
             round_waiters: Vec::new(),
+            unlinked: Vec::new(),
+            redirected: Vec::new(),
             reroutes: 0,
             draining_since_us: None,
             clock_offset_ms: 0,
@@ -184,13 +191,17 @@ impl Backend {
                 owner,
                 node_id: node.id,
                 awaits_handshake: true,
+                setup_replies: 0,
+                is_tracking: false,
+                expects_stream: false,
+                is_paused: false,
                 scripts: Default::default(),
                 has_published_notice: false,
                 blocked_until_us: 0,
                 active_us: self.now.monotonic_us,
                 is_queued_for_flush: true,
             };
-            link.write_handshake(&node.route, &self.settings.secret);
+            link.write_handshake(&node.route, &self.settings.secret, self.options.purpose);
             Ok::<_, Errno>(link)
         })?;
         self.unflushed.push(key);

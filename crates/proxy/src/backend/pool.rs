@@ -36,6 +36,8 @@ pub(crate) struct Pool {
     pub access: Cell<Option<(bool, u64)>>,
     /// A node has rejected the credentials, so the clients must be disconnected.
     pub(crate) is_revoked: Cell<bool>,
+    /// At a Redis port, the clients use only their dedicated links until this time.
+    pub(crate) unshared_until_us: Cell<u64>,
 }
 
 impl Pool {

@@ -25,20 +25,34 @@ pub(crate) struct ScriptCache {
 struct Script {
     source: Arc<[u8]>,
     mentions_publish: bool,
+    /// At a Redis port, the latest incarnation that has accepted the script from a client.
+    node_id: Option<u64>,
+}
+
+/// Parses the digest in an EVALSHA.
+pub(crate) fn parse_digest(arg: &[u8]) -> Option<Digest> {
+    let mut digest = Digest::try_from(arg).ok()?;
+    digest.make_ascii_lowercase();
+    Some(digest)
 }
 
 impl ScriptCache {
     /// Remembers a script, and returns whether it may publish a message.
     pub(crate) fn insert(&mut self, script: &[u8]) -> bool {
+        self.remember(script).is_none_or(|digest| self.may_publish(&digest))
+    }
+
+    /// Remembers a script and returns its digest, unless the script is too large.
+    pub(crate) fn remember(&mut self, script: &[u8]) -> Option<Digest> {
         if script.len() > CACHE_BYTES_MAX / 16 {
-            return true;
+            return None;
         }
         let digest = sha1_hex(script);
-        if let Some(known) = self.scripts.get(&digest) {
-            return known.mentions_publish;
+        if self.scripts.contains_key(&digest) {
+            return Some(digest);
         }
         let mentions_publish = script.windows(PUBLISH.len()).any(|word| word.eq_ignore_ascii_case(PUBLISH));
-        self.scripts.insert(digest, Script { source: script.into(), mentions_publish });
+        self.scripts.insert(digest, Script { source: script.into(), mentions_publish, node_id: None });
         self.order.push_back(digest);
         self.bytes += ENTRY_BYTES + script.len();
         while self.bytes > CACHE_BYTES_MAX
@@ -46,7 +60,21 @@ impl ScriptCache {
         {
             self.bytes -= ENTRY_BYTES + oldest.source.len();
         }
-        mentions_publish
+        Some(digest)
+    }
+
+    /// Records that an incarnation has accepted a script.
+    pub(crate) fn accept(&mut self, digest: &Digest, node_id: u64) {
+        if let Some(script) = self.scripts.get_mut(digest) {
+            script.node_id = Some(node_id);
+        }
+    }
+
+    /// Returns a script that was last accepted by another incarnation than `node_id`.
+    pub(crate) fn accepted_elsewhere(&self, digest: &Digest, node_id: u64) -> Option<Arc<[u8]>> {
+        let script =
+            self.scripts.get(digest).filter(|script| script.node_id.is_some_and(|id| id != node_id))?;
+        Some(Arc::clone(&script.source))
     }
 
     pub(crate) fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {

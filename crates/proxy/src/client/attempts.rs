@@ -8,7 +8,7 @@ use pycluster_resp::frames::{error_text, is_null};
 use pycluster_resp::{Reply, parse_i64};
 
 use super::Client;
-use super::operation::{Blocking, Encoding, Kind, State, StoredReply};
+use super::operation::{Blocking, Encoding, Kind, Role, State, StoredReply};
 use crate::backend::Backend;
 
 /// How long a client uses private links after a large reply.
@@ -63,6 +63,8 @@ impl Client {
         let mut words = text.split(' ').skip(1);
         let operation = &mut self.batch.operations[index];
         match code {
+            // The client has sent its own token.
+            b"TOKENEXPIRED" if operation.token.is_none() => return self.complete_with_error(index, error),
             b"TOKENEXPIRED" => {
                 if let Some(time_ms) = words.next().and_then(|word| parse_i64(word.as_bytes())) {
                     backend.clock_offset_ms = time_ms - backend.now.unix_ms();
@@ -106,8 +108,19 @@ impl Client {
 
     /// Marks an operation for a retry, unless that could deliver a message twice.
     pub(super) fn fail(&mut self, backend: &mut Backend, index: usize, cause: &str, may_have_run: bool) {
-        if may_have_run && self.batch.operations[index].kind == Kind::Publish {
-            return self.batch.complete(index, b":0\r\n");
+        let operation = &self.batch.operations[index];
+        match operation.kind {
+            Kind::Publish if may_have_run => return self.batch.complete(index, b":0\r\n"),
+            // A server confirms SHUTDOWN by closing the connection.
+            _ if may_have_run && operation.encoding == Encoding::Observed(Role::Shutdown) => {
+                self.is_closing = true;
+                return self.batch.complete(index, b"");
+            }
+            Kind::Unrepeatable if may_have_run => {
+                let text = format!("NOACK The reply was lost ({cause}); the command may have been executed");
+                return self.complete_with_error(index, text.as_bytes());
+            }
+            _ => {}
         }
         let (now_us, timeout_us) = (backend.now_us(), backend.options.timeout_us);
         // Operations must not fail one window after another.

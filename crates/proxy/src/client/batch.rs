@@ -213,6 +213,13 @@ impl Batch {
         self.done_until >= end
     }
 
+    /// Drops the operations from index `end`, none of which may be in flight.
+    pub(crate) fn truncate(&mut self, end: usize) {
+        self.release_replies(end..self.operations.len());
+        self.operations.truncate(end);
+        self.groups.retain(|group| group.operations.end <= end);
+    }
+
     #[inline]
     pub(crate) fn reset(&mut self) {
         self.operations.clear();

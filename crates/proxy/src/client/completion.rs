@@ -47,7 +47,7 @@ impl Client {
                 self.schedule.reset();
                 return;
             } else if self.batch.is_done_until(head + 1) {
-                self.write_response(head);
+                self.write_response(backend, head);
                 self.batch.head += 1;
             } else {
                 return;
@@ -56,9 +56,15 @@ impl Client {
     }
 
     #[inline]
-    fn write_response(&mut self, index: usize) {
+    fn write_response(&mut self, backend: &mut Backend, index: usize) {
+        let mut encoding = self.batch.operations[index].encoding;
+        if let Encoding::Observed(role) = encoding
+            && self.observe(backend, index, role)
+        {
+            encoding = Encoding::Verbatim;
+        }
         let (operation, reply) = (&self.batch.operations[index], self.batch.reply(index));
-        match (operation.encoding, &operation.reply) {
+        match (encoding, &operation.reply) {
             (Encoding::Verbatim, StoredReply::Large(large)) if large.len() >= SHARED_BYTES_MIN => {
                 self.output.raw_shared(large)
             }
@@ -67,7 +73,7 @@ impl Client {
                 self.output.request = request;
                 write_memcached(&mut self.output, reply);
             }
-            (Encoding::Discarded, _) => {}
+            (Encoding::Discarded | Encoding::Observed(_), _) => {}
         }
         self.batch.release_replies(index..index + 1);
     }
@@ -94,6 +100,10 @@ impl Client {
                     Some(error) => self.reject(error),
                     None => {
                         let is_allowed = error_text(reply).is_none();
+                        // After RESET, a dedicated link has another user than its handshake reported.
+                        if let Some(user) = string(reply) {
+                            self.pool.user.borrow_mut().get_or_insert_with(|| user.to_vec());
+                        }
                         self.pool.access.set(Some((is_allowed, backend.now_us())));
                         self.set_access(backend, is_allowed);
                     }

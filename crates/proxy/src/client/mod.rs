@@ -4,23 +4,31 @@ mod attempts;
 mod batch;
 mod closing;
 mod completion;
+mod dedicated;
 mod fan_out;
 mod flow;
+mod observe;
 mod operation;
 mod schedule;
+mod session_state;
 mod state;
 mod streaming;
+mod tracking;
 
 pub(crate) use batch::Batch;
 pub(crate) use completion::{Completion, write_memcached};
+pub(crate) use dedicated::Dedicated;
 pub(crate) use operation::{Blocking, Scope};
-pub(crate) use operation::{Encoding, Kind, Operation};
+pub(crate) use operation::{Encoding, Kind, Operation, Role};
 pub(crate) use schedule::NOT_EXECUTED;
+pub(crate) use session_state::{Command, SessionState, changes_session, subscription_change};
 pub(crate) use state::ClientState;
+pub(crate) use tracking::{InvalidatedKeys, Redirects, Tracking};
 
 use std::os::fd::AsFd;
 use std::rc::Rc;
 
+use pycluster_protocol::proxy_link::READY_COMMAND;
 use pycluster_resp::memcached_binary::{self, REQUEST_MAGIC};
 use pycluster_resp::{Parser, Progress, Protocol, Reply, RequestLimits, advance_memcached};
 use pycluster_system::log_lines;
@@ -30,6 +38,7 @@ use rustix::io::Errno;
 use super::backend::{Backend, Pool, Profile};
 use super::connection::Connection;
 use super::routes::Route;
+use super::shared::Purpose;
 use super::table::Key;
 use super::{memcached, redis};
 use schedule::Schedule;
@@ -71,6 +80,10 @@ pub(crate) struct Client {
     pub batch: Batch,
     pub schedule: Schedule,
     pub state: Option<Box<ClientState>>,
+    /// Exists for every client of a Redis port.
+    pub dedicated: Option<Box<Dedicated>>,
+    /// The client opens its missing dedicated or tracking links without waiting for a request.
+    pub(crate) may_connect: bool,
     /// The routing epoch of the first write since the last WAIT.
     pub(crate) first_write_epoch: Option<u64>,
     pub is_before_first_request: bool,
@@ -114,6 +127,9 @@ impl Client {
             batch: Batch::default(),
             schedule: Schedule::default(),
             state: None,
+            dedicated: (backend.options.purpose == Purpose::Redis)
+                .then(|| Box::new(Dedicated::new(SessionState::default()))),
+            may_connect: true,
             first_write_epoch: None,
             is_before_first_request: true,
             is_logging_in: false,
@@ -164,8 +180,14 @@ impl Client {
             if !self.batch.is_empty() {
                 self.write_responses(backend);
             }
-            if self.state.is_some() && self.batch.is_empty() {
-                redis::restore_subscriptions(self, backend);
+            if self.dedicated.is_some() {
+                self.connect_dedicated_link(backend);
+            } else if self.state.is_some() {
+                self.release_invalidations(backend);
+                self.maintain_tracking(backend);
+                if self.batch.is_empty() {
+                    redis::restore_subscriptions(self, backend);
+                }
             }
             self.parse_requests(backend);
             self.send_operations(backend);
@@ -208,7 +230,12 @@ impl Client {
     /// Returns the size of the requests that have been received but not turned into operations.
     #[inline]
     fn request_bytes(&self) -> usize {
-        let queued_bytes = self.state.as_ref().map_or(0, |state| state.transaction_bytes());
+        let queued_bytes = match &self.dedicated {
+            Some(dedicated) => {
+                dedicated.state.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
+            }
+            None => self.state.as_ref().map_or(0, |state| state.transaction_bytes()),
+        };
         self.connection.input.len() - self.input_start + self.parser.received_bytes() + queued_bytes
     }
 
@@ -266,6 +293,10 @@ impl Client {
     fn parse_requests(&mut self, backend: &mut Backend) {
         if self.needs_input {
             return;
+        }
+        if let Some(link) = self.dedicated.as_ref().filter(|it| it.is_tunnel).map(|dedicated| dedicated.link)
+        {
+            return self.forward_to_tunnel(backend, link);
         }
         // The front ends need the client while the arguments refer to its input and parser.
         let (mut input, mut parser) =
@@ -340,12 +371,19 @@ impl Client {
     /// Finds out whether the client must log in, from a recent answer or by querying a node.
     #[cold]
     fn probe_access(&mut self, backend: &mut Backend) {
-        match self.pool.access.get().filter(|(_, at_us)| backend.now_us() < at_us + ACCESS_CACHE_US) {
+        let is_dedicated = self.dedicated.is_some();
+        match self
+            .pool
+            .access
+            .get()
+            .filter(|(_, at_us)| !is_dedicated && backend.now_us() < at_us + ACCESS_CACHE_US)
+        {
             Some((is_allowed, _)) => self.set_access(backend, is_allowed),
             None => {
                 let first = self.batch.operations.len();
                 // ONCE needs authentication, but no permission.
-                self.batch.push_command(Operation::new(Route::Any, Kind::Read), &[b"ONCE"]);
+                let command: &[u8] = if is_dedicated { READY_COMMAND } else { b"ONCE" };
+                self.batch.push_command(Operation::new(Route::Any, Kind::Read), &[command]);
                 self.batch.barrier_from(first, Completion::AccessProbe);
             }
         }

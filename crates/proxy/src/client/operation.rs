@@ -22,6 +22,8 @@ pub(crate) enum Kind {
     Idempotent,
     /// It is not repeated, because pub/sub delivers a message at most once.
     Publish,
+    /// It is not repeated, because it accepts no token. Its client gets NOACK.
+    Unrepeatable,
 }
 
 /// The keys that an operation may use.
@@ -66,6 +68,28 @@ pub(crate) enum Encoding {
     Memcached(RequestId),
     /// The client has requested no response.
     Discarded,
+    /// The reply may change or depend on the state of a Redis port's client (`observe.rs`).
+    Observed(Role),
+}
+
+/// The significance of a command for a client of a Redis port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Plain,
+    /// It is expected to be queued in a transaction.
+    Queued,
+    /// It may change the client's state.
+    Session,
+    /// It subscribes or unsubscribes.
+    Subscription,
+    Info {
+        has_proxy_section: bool,
+    },
+    /// WAIT or WAITAOF.
+    Wait,
+    /// SYNC or PSYNC.
+    Sync,
+    Shutdown,
 }
 
 /// The bytes of a reply.
@@ -100,6 +124,8 @@ pub(crate) struct Details {
     pub(crate) watch_link: Option<Key>,
     /// The scripts that must be loaded before the operation runs.
     pub scripts: Vec<Digest>,
+    /// CLIENT CACHING applies to the operation.
+    pub(crate) has_caching: bool,
     /// The destination of an ASK redirect, which applies to one attempt.
     pub(crate) ask: Option<Route>,
     /// An attempt has gone to another shard than the token's first attempt.

@@ -11,6 +11,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use pycluster_protocol::proxy_link::CACHING_COMMAND;
 use pycluster_resp::Reply;
 use pycluster_resp::slot::SlotSet;
 use pycluster_store::once::TOKEN_ARGS;
@@ -18,18 +19,15 @@ use pycluster_store::once::TOKEN_ARGS;
 use super::Client;
 use super::batch::OPERATIONS_MAX;
 use super::closing::DRAIN_BLOCK_US;
-use super::operation::{Kind, Operation, Scope, State};
+use super::operation::{Encoding, Kind, Operation, Role, Scope, State};
 use crate::backend::{Backend, Lane, Pending, RoundWaiter};
 use crate::redis::is_subscribing;
 use crate::routes::{Destination, Route};
-use crate::shared::lock;
 use crate::table::Key;
 
 /// The delay before the second retry. The first is immediate, and each later delay is twice the previous one.
 const BACKOFF_FIRST_US: u64 = 500;
 const BACKOFF_DOUBLINGS_MAX: u32 = 6;
-/// The most scripts that a link remembers having loaded.
-const LINK_SCRIPTS_MAX: usize = 4_096;
 
 /// The end of the error for a write that has timed out without reaching a node.
 pub(crate) const NOT_EXECUTED: &str = "; the command was not executed";
@@ -42,7 +40,7 @@ pub(crate) struct Schedule {
     pub(crate) in_flight: usize,
     /// The routing epoch and the lane of the operations in flight.
     epoch: u64,
-    lane: Lane,
+    pub(super) lane: Lane,
     /// The union of the scope masks of the reads in flight.
     read_mask: u64,
     /// All operations in flight are PUBLISH commands.
@@ -134,8 +132,16 @@ impl Client {
         let now_us = backend.now_us();
         let operation = &self.batch.operations[index];
         let is_isolated = now_us < self.schedule.isolated_until_us
+            && self.dedicated.is_none()
             && operation.details.as_ref().is_none_or(|details| details.pool.is_none());
-        let lane = if is_isolated && operation.lane == Lane::Shared { Lane::Private } else { operation.lane };
+        let lane = self.lane_at_redis_port(operation, now_us).unwrap_or_else(|| {
+            let is_tracked = operation.scope != Scope::None && self.tracking().is_some();
+            if (is_isolated || is_tracked) && operation.lane == Lane::Shared {
+                Lane::Private
+            } else {
+                operation.lane
+            }
+        });
         if (is_isolated && self.schedule.in_flight > 0) || !self.has_capacity_for(index) {
             return false;
         }
@@ -199,8 +205,8 @@ impl Client {
             Kind::Publish => {
                 !schedule.is_only_publishing || self.batch.operations[index - 1].route != operation.route
             }
-            Kind::Write | Kind::Idempotent if schedule.read_mask & operation.scope.mask() == 0 => false,
-            Kind::Write | Kind::Idempotent => {
+            _ if schedule.read_mask & operation.scope.mask() == 0 => false,
+            Kind::Write | Kind::Idempotent | Kind::Unrepeatable => {
                 let earlier = &self.batch.operations[self.batch.head..index];
                 let conflicts = |other: &Operation| {
                     other.kind == Kind::Read
@@ -225,6 +231,10 @@ impl Client {
         let pool = self.batch.operations[index].details.as_ref().and_then(|details| details.pool.as_ref());
         let opened = match lane {
             Lane::Shared => backend.shared_link(pool.unwrap_or(&self.pool), node),
+            Lane::Dedicated => {
+                self.batch.operations[index].lane = lane;
+                self.dedicated_link(backend, node)
+            }
             _ => self.own_link(backend, pool.map(Rc::clone), node, lane),
         };
         if self.schedule.in_flight == 0 {
@@ -246,6 +256,9 @@ impl Client {
             self.write_detailed(backend, index, node, key);
         } else {
             self.write_operation(backend, index, key, 0, |_| false);
+        }
+        if self.batch.operations[index].encoding == Encoding::Observed(Role::Sync) {
+            backend.links.get_mut(key).into_iter().for_each(|link| link.expects_stream = true);
         }
         self.batch.operations[index].state = State::Sent;
         self.schedule.in_flight += 1;
@@ -300,20 +313,13 @@ impl Client {
             return;
         };
         let mut leading_replies = 0;
-        for digest in &details.scripts {
-            if !link.scripts.contains(digest)
-                && let Some(script) = lock(&shared.scripts).get(digest)
-            {
-                if link.scripts.len() == LINK_SCRIPTS_MAX {
-                    link.scripts.clear();
-                }
-                link.scripts.insert(*digest);
-                link.write_unanswered(&[b"SCRIPT", b"LOAD", &script], now_us);
-            }
-        }
+        details.scripts.iter().for_each(|digest| link.load_script(&shared, digest, now_us));
         details.is_rerouted |= is_other_shard;
         if details.is_rerouted && may_have_run {
             link.write_unanswered(&[b"ONCE", b"REROUTED"], now_us);
+        }
+        if details.has_caching {
+            link.write_unanswered(&[CACHING_COMMAND], now_us);
         }
         if details.ask.take().is_some() {
             link.output.raw(b"*1\r\n$6\r\nASKING\r\n");
@@ -385,5 +391,12 @@ impl Client {
         let cause = &operation.details_mut().failure;
         let text = format!("{code} {shard} has been unavailable for {seconds} s ({cause}){outcome}");
         self.complete_with_error(index, text.as_bytes());
+        // The later requests would run in another state than the client expects.
+        if let Encoding::Observed(Role::Session | Role::Subscription | Role::Queued) =
+            self.batch.operations[index].encoding
+        {
+            self.batch.truncate(index + 1);
+            self.is_closing = true;
+        }
     }
 }

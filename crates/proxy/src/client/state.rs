@@ -6,6 +6,7 @@ use pycluster_system::sockets::{format_address, unknown_address};
 use rustix::io::Errno;
 
 use super::Client;
+use super::tracking::{HeldInvalidations, Tracking};
 use crate::backend::{Backend, Lane, Pool, Profile, TokenSource};
 use crate::redis::{Subscriptions, Transaction, Watch};
 use crate::table::Key;
@@ -19,8 +20,10 @@ pub(crate) struct ClientState {
     pub transaction: Option<Box<Transaction>>,
     pub watch: Option<Watch>,
     pub subscriptions: Option<Box<Subscriptions>>,
+    pub tracking: Option<Box<Tracking>>,
+    pub(crate) invalidations: HeldInvalidations,
     pub(crate) blocking_tokens: TokenSource,
-    /// The client's private and subscription links. Some may have been closed.
+    /// The links that only this client uses. Some may have been closed.
     pub links: Vec<Key>,
     /// The link that carried the latest operation that was not on a shared link.
     pub(crate) latest_link: Key,
@@ -65,7 +68,7 @@ impl Client {
     pub(crate) fn close_links(&mut self, backend: &mut Backend, is_selected: impl Fn(Lane) -> bool) {
         for key in self.state.iter().flat_map(|state| &state.links) {
             if backend.links.get(*key).is_some_and(|link| is_selected(link.lane)) {
-                backend.links.remove(*key);
+                self.may_connect |= backend.links.remove(*key).is_some_and(|link| link.is_tracking);
             }
         }
     }
@@ -88,14 +91,16 @@ impl Client {
                     && (lane == Lane::Subscription || Rc::ptr_eq(&link.pool, &pool))
             })
         };
-        state.latest_link = match state.links.iter().find(is_match) {
-            Some(key) => *key,
-            None => {
-                let key = backend.open_link(&pool, node, lane, owner)?;
-                state.links.push(key);
-                key
-            }
-        };
-        Ok(state.latest_link)
+        if let Some(key) = state.links.iter().find(is_match) {
+            state.latest_link = *key;
+            return Ok(*key);
+        }
+        let key = backend.open_link(&pool, node, lane, owner)?;
+        state.links.push(key);
+        state.latest_link = key;
+        if lane == Lane::Private {
+            self.set_up_tracking_link(backend, key);
+        }
+        Ok(key)
     }
 }

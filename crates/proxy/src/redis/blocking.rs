@@ -30,6 +30,7 @@ pub(super) fn push(
     let (timeout_index, is_in_seconds) = match spec.name {
         "blmpop" | "bzmpop" => (Some(1), true),
         "xread" | "xreadgroup" => (block_option_index(args), false),
+        "wait" | "waitaof" => (Some(args.len() - 1), false),
         _ => (Some(args.len() - 1), true),
     };
     // A node rejects an invalid timeout, and knows which of several errors comes first.
@@ -60,6 +61,8 @@ pub(super) fn push(
 }
 
 pub(super) fn complete_last_ids(client: &mut Client, operations: Range<usize>, mut read: StreamRead) {
+    let has_caching =
+        client.batch.operations[operations.start].details.as_ref().is_some_and(|it| it.has_caching);
     if let Some(blocking) = &mut read.operation.details_mut().blocking {
         for (reply, index) in operations.map(|index| client.batch.reply(index)).zip(read.id_indexes) {
             // After an error, XREAD keeps its `$` and reports its own error, if it has one.
@@ -70,6 +73,7 @@ pub(super) fn complete_last_ids(client: &mut Client, operations: Range<usize>, m
             }
         }
     }
+    read.operation.details_mut().has_caching = has_caching;
     client.batch.operations.push(read.operation);
 }
 
@@ -96,14 +100,22 @@ pub(super) fn push_wait(client: &mut Client, backend: &Backend, args: Args<'_>) 
 }
 
 pub(super) fn complete_wait(client: &mut Client, backend: &mut Backend, operations: Range<usize>) {
-    let reply = client.batch.reply(operations.start);
-    // A new primary would confirm its own history, which may lack the client's writes.
+    if !write_unconfirmed_wait(client, backend, operations.start) {
+        merge::complete(client, backend, operations, &Merge::Minimum);
+    }
+}
+
+/// Replaces the counts of WAIT or WAITAOF with 0 after a change of primaries, and returns whether it has. A new
+/// primary would confirm its own history, which may lack the client's writes.
+pub(super) fn write_unconfirmed_wait(client: &mut Client, backend: &Backend, index: usize) -> bool {
+    let reply = client.batch.reply(index);
     let is_unconfirmed = client.first_write_epoch.take().is_some_and(|epoch| epoch != backend.routes.epoch);
     match integer(reply) {
         Some(_) if is_unconfirmed => client.output.integer(0),
         None if is_unconfirmed && reply.starts_with(b"*") => client.output.raw(b"*2\r\n:0\r\n:0\r\n"),
-        _ => merge::complete(client, backend, operations, &Merge::Minimum),
+        _ => return false,
     }
+    true
 }
 
 /// Returns `None` if the timeout is invalid.

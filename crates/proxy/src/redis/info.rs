@@ -8,6 +8,7 @@ use pycluster_hashing::sha1_hex;
 use pycluster_resp::frames::string;
 
 use crate::backend::Backend;
+use crate::shared::Purpose;
 
 /// The sections whose numbers are amounts, unless their name contains one of [`NOT_AMOUNTS`].
 const SUMMED_SECTIONS: [&str; 7] =
@@ -34,7 +35,10 @@ pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: boo
             "cluster_enabled" => *value = "0".to_owned(),
             "tcp_port" => *value = shared.options.port.to_string(),
             "process_id" => *value = std::process::id().to_string(),
-            "connected_clients" => *value = shared.connected_clients().to_string(),
+            // The primary of a Redis port counts the clients of all hosts.
+            "connected_clients" if shared.options.purpose != Purpose::Redis => {
+                *value = shared.connected_clients().to_string()
+            }
             _ => {}
         }
     }

@@ -2,6 +2,7 @@
 
 mod blocking;
 mod client_list;
+mod forward;
 mod info;
 mod keyed;
 mod keyless;
@@ -9,9 +10,11 @@ mod merge;
 mod pubsub;
 mod search;
 mod session;
+mod tracking;
 mod transaction;
 
 pub(crate) use client_list::describe;
+pub(crate) use forward::{Forecast, write_adjusted_reply};
 pub(crate) use merge::Merge;
 pub(crate) use pubsub::{Subscriptions, deliver_message, is_subscribing, restore_subscriptions};
 pub(crate) use session::push_login;
@@ -43,6 +46,10 @@ pub(crate) enum Completion {
     Subscribed(SubscriptionKind, Vec<Vec<u8>>),
     Unsubscribed(SubscriptionKind, Vec<Vec<u8>>),
     Resubscribed,
+    /// CLIENT TRACKING, with its arguments.
+    Tracking(client::Command),
+    /// The tracking links that BCAST needs are ready.
+    TrackingEnabled,
     /// CLIENT LIST, with its number.
     ClientList(u64, client_list::Filter),
 }
@@ -56,7 +63,12 @@ impl From<Completion> for client::Completion {
 /// Handles one request.
 #[inline]
 pub(crate) fn handle(client: &mut Client, backend: &mut Backend, args: Args<'_>) -> Handled {
-    if !args.is_empty() {
+    if args.is_empty() {
+        return Handled::Consumed;
+    }
+    if client.dedicated.is_some() {
+        forward::handle(client, backend, args);
+    } else {
         let found = backend.options.commands.registry.find(args.get(0));
         if let Err(error) =
             resolve(client, backend, found, args).and_then(|entry| dispatch(client, backend, entry, args))
@@ -89,6 +101,8 @@ pub(crate) fn complete(
         Completion::ClientList(number, filter) => {
             client_list::complete(client, backend, operations.start, number, &filter)
         }
+        Completion::Tracking(command) => tracking::complete(client, backend, operations.start, &command),
+        Completion::TrackingEnabled => tracking::complete_enabling(client),
         Completion::Resubscribed => pubsub::complete_restore(client, operations),
     }
 }
@@ -129,11 +143,14 @@ fn dispatch(
             return Ok(());
         }
     }
-    if keyed::is_data_command(spec) {
+    let first = client.batch.operations.len();
+    let result = if keyed::is_data_command(spec) {
         keyed::push(client, backend, spec, args)
     } else {
         keyless::push(client, backend, spec, args)
-    }
+    };
+    tracking::apply_caching(client, spec, first);
+    result
 }
 
 #[cold]

@@ -89,6 +89,9 @@ pub(super) fn push(
 
 /// Returns whether a client is changing its subscriptions, and a round can wait for the change without a deadlock.
 pub(crate) fn is_subscribing(client: &Client) -> bool {
+    if client.dedicated.is_some() {
+        return client.awaits_dedicated_subscriptions();
+    }
     let operations = &client.batch.operations[client.batch.head..];
     operations.last().is_some_and(|operation| operation.lane == Lane::Subscription)
         && !operations.iter().any(|operation| operation.needs_round)

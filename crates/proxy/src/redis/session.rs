@@ -7,10 +7,11 @@ use pycluster_protocol::{CommandError, CommandSpec, DEFAULT_USER, validate_libra
 use pycluster_resp::frames::{elements, error_text, string};
 use pycluster_resp::{Args, Protocol, Reply, parse_i64};
 
-use super::{Completion, client_list, unsupported};
+use super::{Completion, client_list, tracking, unsupported};
 use crate::backend::{Backend, Profile};
 use crate::client::{Access, Client, Kind, Operation};
 use crate::routes::Route;
+use crate::shared::Purpose;
 
 /// A user name and a password.
 pub(crate) type Credentials = (Vec<u8>, Vec<u8>);
@@ -56,6 +57,11 @@ pub(super) fn push(
         }
         "reset" => Change::Reset,
         "client|list" => return client_list::push(client, backend, args),
+        "client|tracking" | "client|caching" | "client|getredir" | "client|trackinginfo"
+            if backend.options.purpose == Purpose::Cache =>
+        {
+            return tracking::push(client, backend, spec, args);
+        }
         _ => return answer_locally(client, backend, spec, args),
     };
     client.batch.barrier_from(first, Completion::Session(Box::new(change)).into());
@@ -107,7 +113,8 @@ pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: R
         (None, Change::Reset) => {
             client.close_links(backend, |_| true);
             let state = client.state_mut();
-            (state.name, state.transaction, state.watch, state.subscriptions) = Default::default();
+            (state.name, state.transaction, state.watch, state.subscriptions, state.tracking) =
+                Default::default();
             let certificate_users = client.pool.profile.certificate_users.clone();
             client.set_profile(backend, Profile { certificate_users, ..Profile::default() });
             (client.access, client.output.protocol) = (Access::Unknown, Protocol::Resp2);

@@ -8,7 +8,7 @@ use super::{LARGE_BUFFERS_BYTES, Worker, enqueue};
 use crate::acceptor::TICK_US;
 use crate::backend::{Lane, Link};
 use crate::routes::{Destination, Route};
-use crate::shared::lock;
+use crate::shared::{Purpose, lock};
 
 /// The interval between scans of all clients.
 const SWEEP_US: u64 = 1_000_000;
@@ -53,7 +53,11 @@ impl Worker {
         self.next_tick_us = now_us + TICK_US / 2;
         self.follow_routes();
         self.limit_client_memory();
-        self.close_stalled_links();
+        self.reconnect_clients();
+        // At a Redis port, a command may take any time, and the routes report a failed node.
+        if self.backend.options.purpose != Purpose::Redis {
+            self.close_stalled_links();
+        }
         self.avoid_slow_nodes();
         self.maintain_pools();
         if now_us >= self.next_sweep_us || self.is_draining() {
@@ -73,11 +77,24 @@ impl Worker {
         for client in self.clients.values_mut() {
             let has_subscriptions =
                 client.subscriptions_mut().map(|subscriptions| subscriptions.needs_restore = true).is_some();
-            if has_subscriptions {
+            let lacks_link = client.dedicated.as_ref().is_some_and(|dedicated| !dedicated.is_ready);
+            client.may_connect = true;
+            if has_subscriptions || (lacks_link && client.awaits_dedicated_subscriptions()) {
                 // A script that is retried before this client advances must already wait for the restore.
                 self.backend.add_subscriber(client.key);
             }
-            if std::mem::take(&mut client.schedule.paused_until_us) > 0 || has_subscriptions {
+            let needs_links = has_subscriptions || lacks_link || client.tracking().is_some();
+            if std::mem::take(&mut client.schedule.paused_until_us) > 0 || needs_links {
+                enqueue(&mut self.queued, client);
+            }
+        }
+    }
+
+    /// Lets the clients whose dedicated or tracking links have failed open them again.
+    fn reconnect_clients(&mut self) {
+        for key in self.backend.unlinked.drain(..) {
+            if let Some(client) = self.clients.get_mut(key) {
+                client.may_connect = true;
                 enqueue(&mut self.queued, client);
             }
         }
@@ -129,7 +146,7 @@ impl Worker {
                 state.is_some_and(|state| state.watch.is_some())
             };
             let is_stalled = if link.pending.is_empty() && !link.awaits_handshake {
-                link.lane == Lane::Private && silent_us > LINK_IDLE_US && !is_watching()
+                link.lane == Lane::Private && !link.is_tracking && silent_us > LINK_IDLE_US && !is_watching()
             } else {
                 silent_us > timeout_us
             };
@@ -190,6 +207,7 @@ impl Worker {
             }
             if links.is_empty()
                 && pool.profile.is_authenticated()
+                && backend.options.purpose != Purpose::Redis
                 && let Destination::Node(node) = backend.resolve(Route::Any)
             {
                 // If the node cannot be reached, the next tick tries again.
@@ -208,7 +226,9 @@ impl Worker {
             if idle_us > SWEEP_US {
                 client.shrink();
             }
-            let is_waiting = client.subscriptions_mut().is_some()
+            // The node applies the idle timeout to a dedicated link.
+            let is_waiting = client.dedicated.is_some()
+                || client.subscriptions_mut().is_some()
                 || (!client.batch.is_empty() && !client.is_output_blocked());
             let has_stalled_handshake = client.connection.transport.requires_handshake()
                 && now_us > client.created_us + TLS_HANDSHAKE_TIMEOUT_US;

@@ -8,6 +8,7 @@ use pycluster_protocol::proxy_link::{LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::HALT_BYTE;
 use pycluster_resp::frames::{elements, error_text, string};
+use pycluster_system::sockets::MAX_CLIENTS_ERROR;
 use pycluster_tls::Transport;
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
@@ -15,6 +16,7 @@ use rustix::io::Errno;
 use super::{Worker, enqueue};
 use crate::backend::{Lane, Link, Pending};
 use crate::redis;
+use crate::shared::Purpose;
 use crate::table::Key;
 
 /// The reason why a link is closed.
@@ -27,7 +29,12 @@ pub(super) enum LinkFailure {
     Stalled,
     /// The node has rejected the handshake with an error that a retry would get too.
     Refused(Vec<u8>),
+    /// The node will not serve the link's owner, which gets this error, if any, and is disconnected.
+    Disconnected(Vec<u8>),
 }
+
+/// How long the clients of a Redis port avoid a shared link that a node has refused.
+const UNSHARED_US: u64 = 1_000_000;
 
 impl Worker {
     #[inline]
@@ -58,7 +65,11 @@ impl Worker {
                         link.active_us = self.backend.now.monotonic_us;
                     }
                 }
-                link.connection.set_interest(self.backend.poll.as_fd(), true, !link.output.queue.is_empty())
+                link.connection.set_interest(
+                    self.backend.poll.as_fd(),
+                    !link.is_paused,
+                    !link.output.queue.is_empty(),
+                )
             });
             if let Err(error) = result {
                 // The node may have explained why it closed the link.
@@ -84,6 +95,11 @@ impl Worker {
                 return Err(tls_error.map_or_else(|| connection_failure(error), LinkFailure::Lost));
             }
         }
+        if link.expects_stream && !link.awaits_handshake && self.forward_stream(key) {
+            return Ok(());
+        }
+        let Some(link) = self.backend.links.get_mut(key) else { return Ok(()) };
+        let is_dedicated = link.lane == Lane::Dedicated;
         let (mut input, mut scanner) =
             (std::mem::take(&mut link.connection.input), std::mem::take(&mut link.scanner));
         let mut start = 0;
@@ -92,7 +108,7 @@ impl Worker {
             let frame = &input[start..start + length];
             match self.handle_frame(key, frame)? {
                 // The reply keeps the buffer. A reply that follows others in one read is moved to the front.
-                Some(pending) if length > SHARED_BYTES_MAX => {
+                Some(pending) if length > SHARED_BYTES_MAX && frame[0] != b'!' => {
                     let rest = input.split_off(start + length);
                     input.drain(..std::mem::take(&mut start));
                     let reply = std::mem::replace(&mut input, rest);
@@ -101,6 +117,12 @@ impl Worker {
                         enqueue(&mut self.queued, client);
                     }
                     continue;
+                }
+                Some(pending) if is_dedicated => {
+                    if let Some(client) = self.clients.get_mut(pending.client) {
+                        client.receive_dedicated_reply(&mut self.backend, pending.operation as usize, frame);
+                        enqueue(&mut self.queued, client);
+                    }
                 }
                 Some(pending) => self.deliver(key, pending, frame),
                 None => {}
@@ -122,6 +144,10 @@ impl Worker {
         if link.awaits_handshake {
             return self.handle_handshake_reply(key, frame).map(|()| None);
         }
+        if (link.lane == Lane::Dedicated || link.is_tracking) && self.handle_own_frame(key, frame)? {
+            return Ok(None);
+        }
+        let Some(link) = self.backend.links.get_mut(key) else { return Ok(None) };
         if frame[0] == b'>' && link.lane == Lane::Subscription {
             let (owner, node_id) = (link.owner, link.node_id);
             let is_notice = elements(frame).next().and_then(string) == Some(PUBLISHED_NOTICE);
@@ -198,6 +224,20 @@ impl Worker {
             Some(user) if pool.user.borrow_mut().get_or_insert_with(|| user.to_vec()) == user => {
                 return Ok(());
             }
+            // A client stays logged in on its dedicated link, even if its password is no longer valid.
+            None if self.backend.options.purpose == Purpose::Redis && link.lane == Lane::Shared => {
+                pool.unshared_until_us.set(self.backend.now.monotonic_us + UNSHARED_US);
+                return Err(LinkFailure::Halted(String::from_utf8_lossy(error).into_owned()));
+            }
+            None if link.lane == Lane::Dedicated && error == MAX_CLIENTS_ERROR.as_bytes() => {
+                return Err(LinkFailure::Disconnected(error.to_vec()));
+            }
+            None if link.lane == Lane::Dedicated
+                && (error_code(error) == b"WRONGPASS"
+                    || error == CommandError::DB_INDEX_OUT_OF_RANGE.as_bytes()) =>
+            {
+                return Err(LinkFailure::Disconnected(Vec::new()));
+            }
             None if error == CommandError::DB_INDEX_OUT_OF_RANGE.as_bytes() => {
                 return Err(LinkFailure::Refused(error.to_vec()));
             }
@@ -235,17 +275,29 @@ impl Worker {
                 LinkFailure::Stalled => {
                     client.lose_link(backend, index, "its primary does not reply", was_sent, true)
                 }
+                LinkFailure::Disconnected(_) => {
+                    client.lose_link(backend, index, "it is disconnected", false, false)
+                }
                 LinkFailure::Refused(error) => client.receive_rejection(backend, index, error),
             }
             enqueue(&mut self.queued, client);
         }
-        if link.lane == Lane::Subscription
-            && let Some(client) = self.clients.get_mut(link.owner)
-            && let Some(subscriptions) = client.subscriptions_mut()
-        {
-            subscriptions.needs_restore = true;
-            enqueue(&mut self.queued, client);
+        let Some(client) = self.clients.get_mut(link.owner) else { return };
+        match (link.lane, failure) {
+            (_, LinkFailure::Disconnected(error)) => {
+                client.disconnect(&mut self.backend);
+                if !error.is_empty() && client.batch.is_empty() {
+                    client.reject(error);
+                }
+            }
+            (Lane::Dedicated, _) => client.lose_dedicated_link(&mut self.backend),
+            (Lane::Subscription, _) => {
+                client.subscriptions_mut().into_iter().for_each(|it| it.needs_restore = true)
+            }
+            _ if link.is_tracking => self.backend.unlinked.push(link.owner),
+            _ => return,
         }
+        enqueue(&mut self.queued, client);
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod housekeeping;
 mod links;
+mod own_links;
 mod rounds;
 
 use std::io;
@@ -26,7 +27,7 @@ use super::acceptor::TICK_US;
 use super::backend::{Backend, LINK_TOKEN_BIT};
 use super::client::Client;
 use super::connection::Connection;
-use super::shared::{Shared, WorkerHandle, lock};
+use super::shared::{Purpose, Shared, WorkerHandle, lock};
 use super::table::{Key, Table};
 
 const EVENTS_MAX: usize = 256;
@@ -157,6 +158,7 @@ impl Worker {
         let is_draining = shared.is_draining.load(Ordering::SeqCst);
         self.backend.settings = Arc::clone(&lock(&shared.settings));
         self.follow_routes();
+        self.deliver_invalidations();
         let accepted = std::mem::take(&mut *lock(&self.handle().accepted));
         for socket in accepted {
             if let Err(error) = self.add_client(socket) {
@@ -183,13 +185,29 @@ impl Worker {
                 transport = Transport::Unknown { acceptor, plaintext };
             }
         }
+        if backend.options.purpose == Purpose::Cache {
+            // REDIRECT must not mistake the ID of a client on another host for that of a local client.
+            backend.shared.last_client_id.fetch_max(backend.now.unix_us.unsigned_abs(), Ordering::Relaxed);
+        }
         let id = backend.shared.last_client_id.fetch_add(1, Ordering::Relaxed) + 1;
-        self.clients
-            .insert(|key| {
-                let connection = Connection::new(backend.poll.as_fd(), key.to_bits(), socket, transport)?;
-                Ok(Client::new(backend, key, id, connection))
-            })
-            .map(drop)
+        let key = self.clients.insert(|key| {
+            let connection = Connection::new(backend.poll.as_fd(), key.to_bits(), socket, transport)?;
+            Ok::<_, Errno>(Client::new(backend, key, id, connection))
+        })?;
+        self.register_client(key);
+        Ok(())
+    }
+
+    /// Makes a client that has been added known to its node, or as a target for REDIRECT.
+    fn register_client(&mut self, key: Key) {
+        let Some(client) = self.clients.get_mut(key) else { return };
+        match self.backend.options.purpose {
+            Purpose::Redis => enqueue(&mut self.queued, client),
+            Purpose::Cache => {
+                _ = lock(&self.backend.shared.redirects).clients.insert(client.id, (self.index, key))
+            }
+            Purpose::General => {}
+        }
     }
 
     #[inline]
@@ -228,6 +246,7 @@ impl Worker {
             if client.flush(&self.backend) {
                 enqueue(&mut self.queued, client);
             }
+            client.throttle_dedicated_link(&mut self.backend);
             if client.buffered_bytes() > LARGE_BUFFERS_BYTES
                 && !std::mem::replace(&mut client.has_large_buffers, true)
             {
@@ -235,9 +254,15 @@ impl Worker {
             }
             if client.poll_close(&mut self.backend) {
                 client.close_links(&mut self.backend, |_| true);
+                if self.backend.options.purpose == Purpose::Cache {
+                    lock(&self.backend.shared.redirects).clients.remove(&client.id);
+                }
                 self.clients.remove(*key);
                 self.handle().clients.fetch_sub(1, Ordering::Relaxed);
             }
+        }
+        if !self.backend.redirected.is_empty() {
+            self.post_invalidations();
         }
         let (handle, counters) = (self.handle(), self.backend.counters);
         handle.links.store(self.backend.links.len() as u64, Ordering::Relaxed);

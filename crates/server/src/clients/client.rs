@@ -13,7 +13,7 @@ use super::{Session, SessionFlags};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClientKey {
     pub index: u32,
-    /// The low 32 bits of the session id, used to detect that the index has been reused for another client.
+    /// The low 32 bits of the initial session id, used to detect that the index has been reused for another client.
     pub generation: u32,
 }
 

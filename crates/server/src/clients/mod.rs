@@ -7,6 +7,7 @@ mod blocked;
 mod buffers;
 mod client;
 mod control;
+mod dedicated;
 mod deferred;
 mod durability;
 mod info;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bitflags::bitflags;
+use pycluster_protocol::proxy_link::PUSH_PREFIX;
 use pycluster_protocol::{Challenge, CommandSpec, SubscriptionKind};
 use pycluster_resp::{Protocol, Reply};
 use pycluster_system::clock::Now;
@@ -93,6 +94,20 @@ bitflags! {
         const SHARED_LINK = 1 << 33;
         /// The running search command is one shard's part of a command that another node coordinates.
         const SEARCH_SHARD = 1 << 34;
+        /// The proxy's link represents one client of a Redis port.
+        const DEDICATED_LINK = 1 << 35;
+        /// The proxy's link receives the invalidations for one client of a cache port.
+        const TRACKING_LINK = 1 << 36;
+        /// The proxy's link is a shared link of a Redis port.
+        const HIDDEN_LINK = 1 << 37;
+        /// Output that answers no request follows the link's push prefix.
+        const MARKS_PUSHES = 1 << 38;
+        /// The proxy is restoring its client's state on this link.
+        const RESTORING = 1 << 39;
+        /// The link is closed for a reason that does not concern the proxy's client.
+        const INTERRUPTED = 1 << 43;
+        /// With any of these flags, the client of a closed link may continue on another link.
+        const RESUMABLE = Self::INTERRUPTED.bits() | Self::INPUT_CLOSED.bits();
         /// The session runs the commands of a script that a proxy has sent.
         const PROXY_SCRIPT = 1 << 50;
         /// ONCE REROUTED: the next token may have been executed on another shard.
@@ -326,6 +341,14 @@ impl Session {
         self.flags.set(SessionFlags::ACL_RESTRICTED, !user.is_unrestricted());
     }
 
+    /// Begins a frame that answers no request.
+    #[inline]
+    pub fn begin_push(&self, reply: &mut Reply) {
+        if self.flags.contains(SessionFlags::MARKS_PUSHES) {
+            reply.raw(PUSH_PREFIX);
+        }
+    }
+
     /// Switches the connection to the memcached protocol, using database `db`.
     pub fn use_memcached(&mut self, reply: &mut Reply, db: usize) {
         self.db = db;
@@ -344,6 +367,9 @@ impl Session {
             | SessionFlags::UNIX_SOCKET
             | SessionFlags::REMOTE
             | SessionFlags::RELAYED
+            | SessionFlags::PROXY_LINK
+            | SessionFlags::DEDICATED_LINK
+            | SessionFlags::MARKS_PUSHES
             | SessionFlags::DRAINING
             | SessionFlags::TRACKING_TARGET
             | SessionFlags::CAPA_REDIRECT

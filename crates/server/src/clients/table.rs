@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use pycluster_resp::Reply;
 use pycluster_store::keyspace::{CACHE_LINE_BYTES, prefetch};
 
+use super::dedicated::DedicatedLinks;
 use super::{BufferTotal, Client, ClientKey, SessionFlags};
 
 /// A slab of all connected clients. A client is taken out of it while its command runs.
@@ -20,6 +21,7 @@ pub struct Clients {
     pub closing: VecDeque<ClientKey>,
     /// The total of all client buffers. A client is recounted whenever it is put back or touched.
     pub buffers: BufferTotal,
+    pub(crate) dedicated: DedicatedLinks,
 }
 
 impl Clients {

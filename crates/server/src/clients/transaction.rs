@@ -49,6 +49,8 @@ pub struct Transaction {
     db: Option<usize>,
     /// A command was rejected instead of queued, so EXEC will abort.
     pub is_aborted: bool,
+    /// A proxy's client watched keys on an earlier link, so they may have changed unnoticed.
+    pub has_lost_watches: bool,
     watches: SegmentedTable<Watch>,
     watches_bytes: usize,
 }
@@ -61,6 +63,7 @@ impl Default for Transaction {
             flags: Flags::empty(),
             db: None,
             is_aborted: false,
+            has_lost_watches: false,
             watches: SegmentedTable::default(),
             watches_bytes: 0,
         }

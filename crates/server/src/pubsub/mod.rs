@@ -241,15 +241,16 @@ impl PubSub {
     #[inline]
     pub fn deliver_pending(&mut self, session: &Session, reply: &mut Reply) {
         if !self.pending.is_empty() {
-            self.deliver_pending_to(session.key, reply);
+            self.deliver_pending_to(session, reply);
         }
     }
 
     #[cold]
-    fn deliver_pending_to(&mut self, key: ClientKey, reply: &mut Reply) {
+    fn deliver_pending_to(&mut self, session: &Session, reply: &mut Reply) {
         self.pending.retain(|(client, push)| {
-            let is_recipient = *client == key;
+            let is_recipient = *client == session.key;
             if is_recipient {
+                session.begin_push(reply);
                 push.write(reply);
             }
             !is_recipient

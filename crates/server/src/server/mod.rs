@@ -175,6 +175,10 @@ impl Server {
         if client.session.flags.contains(SessionFlags::MONITOR) {
             self.monitoring.monitors.retain(|key| *key != client.key);
         }
+        if client.session.flags.contains(SessionFlags::DEDICATED_LINK) {
+            let is_interrupted = client.session.flags.intersects(SessionFlags::RESUMABLE);
+            self.clients.dedicated.remove(client.session.id, is_interrupted);
+        }
         self.memory.clients.remove_client(client);
         self.clients.buffers.remove_client(&mut client.session);
         if client.session.flags.contains(SessionFlags::SLOT_IMPORT) {

@@ -27,6 +27,7 @@ use pycluster_store::segmented::{Hashed, SegmentedTable};
 
 use crate::clients::{ClientKey, Session, SessionFlags};
 use broadcast::Prefixes;
+use recipients::push_protocol;
 
 /// Maximum number of keys evicted at once when the table exceeds `tracking-table-max-keys`.
 pub(crate) const EVICTIONS_PER_STEP_MAX: usize = 100;
@@ -78,6 +79,8 @@ pub struct Tracking {
     writer: Option<RunningClient>,
     /// Whether any redirection has ever broken. This is rare, so the flag usually saves a lookup.
     has_broken: bool,
+    /// Whether any client has ever used REDIRECT.
+    has_redirected: bool,
 }
 
 impl Tracking {
@@ -165,6 +168,7 @@ impl Tracking {
             }
         }
         let ClientTracking { id, no_loop, redirection, .. } = options;
+        self.has_redirected |= redirection.is_some();
         self.trackers.insert(id, Tracker { client: session.key, no_loop, redirection, is_broken: false });
         options.prefixes.iter().for_each(|prefix| self.prefixes.add(prefix, id));
         session.tracking = Some(Box::new(options));
@@ -188,7 +192,7 @@ impl Tracking {
         self.writer = Some(RunningClient {
             client: session.key,
             id: session.tracking.as_ref().map(|tracking| tracking.id),
-            protocol,
+            protocol: push_protocol(session, protocol),
             is_subscriber: session.flags.contains(SessionFlags::SUBSCRIBED),
         });
     }
@@ -203,6 +207,7 @@ impl Tracking {
             && tracking.caching
             && !session.flags.contains(SessionFlags::MULTI)
             && !spec.name.starts_with("client|")
+            && !(spec.name == "asking" && session.flags.contains(SessionFlags::TRACKING_LINK))
         {
             tracking.caching = false;
         }

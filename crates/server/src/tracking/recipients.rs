@@ -3,7 +3,7 @@
 use pycluster_resp::Protocol;
 
 use super::Tracking;
-use crate::clients::{ClientKey, Clients, Redirection, SessionFlags, TrackingId};
+use crate::clients::{ClientKey, Clients, Redirection, Session, SessionFlags, TrackingId};
 
 /// The recipient of an invalidation message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +58,35 @@ impl Tracking {
         }
     }
 
+    /// Reconnects the redirections from and to a proxy's client that has been restored on a new link. Returns the
+    /// tracking clients that may have lost invalidations, and whose recipient is connected.
+    pub(crate) fn reconnect(&mut self, clients: &mut Clients, session: &mut Session) -> Vec<TrackingId> {
+        let own = session.tracking.as_ref().filter(|tracking| {
+            tracking.redirection.is_none_or(|target| clients.get(target.client).is_some())
+        });
+        let mut ids = Vec::from_iter(own.map(|tracking| tracking.id));
+        if !self.has_redirected {
+            return ids;
+        }
+        for (id, tracker) in &mut self.trackers {
+            let Some(target) = tracker.redirection.as_mut().filter(|target| target.id == session.id) else {
+                continue;
+            };
+            (target.client, tracker.is_broken) = (session.key, false);
+            session.flags.insert(SessionFlags::TRACKING_TARGET);
+            if let Some(client) = clients.get_mut(tracker.client) {
+                client.session.flags.remove(SessionFlags::TRACKING_BROKEN_REDIRECT);
+            }
+            ids.push(*id);
+        }
+        ids
+    }
+
+    /// Ends what [`Tracking::begin_command`] began, for a request that is not a command.
+    pub(crate) fn end_request(&mut self) {
+        self.writer = None;
+    }
+
     /// Returns whether a client has set NOLOOP.
     pub(crate) fn has_no_loop(&self, id: TrackingId) -> bool {
         self.trackers.get(&id).is_some_and(|tracker| tracker.no_loop)
@@ -69,8 +98,16 @@ impl Tracking {
             Some(writer) if writer.client == key => Some((writer.protocol, writer.is_subscriber)),
             _ => {
                 let client = clients.get(key)?;
-                Some((client.reply.protocol, client.session.flags.contains(SessionFlags::SUBSCRIBED)))
+                Some((
+                    push_protocol(&client.session, client.reply.protocol),
+                    client.session.flags.contains(SessionFlags::SUBSCRIBED),
+                ))
             }
         }
     }
+}
+
+/// Returns the protocol of a client's invalidations. A tracking link can receive them in any protocol.
+pub(super) fn push_protocol(session: &Session, protocol: Protocol) -> Protocol {
+    if session.flags.contains(SessionFlags::TRACKING_LINK) { Protocol::Resp3 } else { protocol }
 }

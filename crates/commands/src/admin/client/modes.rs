@@ -34,7 +34,11 @@ pub(super) fn no_touch(call: &mut Call<'_>) -> CommandResult {
 
 /// CLIENT REPLY (ON | OFF | SKIP)
 pub(super) fn reply(call: &mut Call<'_>) -> CommandResult {
-    if call.is_keyword(2, "ON") {
+    let is_valid = ["ON", "OFF", "SKIP"].iter().any(|mode| call.is_keyword(2, mode));
+    if is_valid && call.session.flags.contains(SessionFlags::DEDICATED_LINK) {
+        // The proxy discards the replies itself, because it needs them for its retries.
+        call.reply.ok();
+    } else if call.is_keyword(2, "ON") {
         // CLIENT REPLY ON always gets a reply, even after SKIP.
         call.session.flags.remove(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP);
         call.reply.ok();

@@ -34,6 +34,7 @@ pub(super) fn pause(call: &mut Call<'_>) -> CommandResult {
         all: all || old.is_some_and(|old| old.all),
     });
     call.keys.keyspace.expiry_paused = true;
+    call.server.close_hidden_links();
     call.reply.ok();
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use pycluster_protocol::CommandError;
 use pycluster_resp::{Args, truncate_at_nul};
-use pycluster_server::clients::{ClientTracking, Redirection, SessionFlags, TrackingMode};
+use pycluster_server::clients::{ClientKey, ClientTracking, Redirection, SessionFlags, TrackingMode};
 
 use crate::call::{Call, CommandResult};
 
@@ -121,10 +121,13 @@ impl<'a> Options<'a> {
 fn find_redirect_target(call: &Call<'_>, index: usize) -> Result<Redirection, CommandError> {
     let id = call.parse_integer(index)?;
     let others = call.server.clients.others().map(|client| &client.session);
+    // A target that is restored later is reconnected then.
+    let absent = Redirection { id: id.unsigned_abs(), client: ClientKey::from_u64(u64::MAX) };
     std::iter::once(&*call.session)
         .chain(others)
         .find(|session| i64::try_from(session.id) == Ok(id) && !session.flags.contains(SessionFlags::KILLED))
         .map(|session| Redirection { id: session.id, client: session.key })
+        .or(call.session.flags.contains(SessionFlags::RESTORING).then_some(absent))
         .ok_or(CommandError::from_static("ERR The client ID you want redirect to does not exist"))
 }
 

@@ -20,7 +20,8 @@ pub(super) fn unixsocket(call: &mut Call<'_>) -> CommandResult {
     } else {
         &server.config.unixsocket
     };
-    if !path.starts_with('/') || !is_local_client(session) {
+    if !path.starts_with('/') || !is_local_client(session) || session.flags.contains(SessionFlags::PROXY_LINK)
+    {
         reply.null();
         return Ok(());
     }

@@ -145,6 +145,14 @@ fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
     call.session.db = database
         .filter(|database| *database < call.server.config.databases as usize)
         .ok_or(CommandError::DB_INDEX_OUT_OF_RANGE)?;
+    if options.split(|byte| *byte == b' ').any(|option| option == b"hidden") {
+        if call.is_unauthenticated() || !call.server.allows_hidden_links() {
+            return Err(CommandError::from_static("TRYAGAIN each client must use its dedicated link"));
+        }
+        // The proxy sends only the requests of clients that their dedicated links have authenticated.
+        call.session.flags.remove(SessionFlags::UNAUTHENTICATED);
+        call.session.flags.insert(SessionFlags::HIDDEN_LINK);
+    }
     call.session.lib_name = b"pycluster-proxy".to_vec();
     call.session.flags.remove(SessionFlags::CLOSE_AFTER_REPLY);
     call.session.flags.insert(SessionFlags::PROXY_LINK);

@@ -68,7 +68,7 @@ fn set_at_port(call: &mut Call<'_>, pairs: &[(&[u8], &[u8])]) -> Result<bool, Co
     // An immutable setting has been accepted only with its current value.
     let rows: Vec<&Setting> =
         pairs.iter().filter_map(|(name, _)| find_setting(name)).filter(|row| row.is_mutable()).collect();
-    let is_plain = call.session.flags.contains(SessionFlags::PLAIN_PORT);
+    let is_plain = call.session.flags.intersects(SessionFlags::PLAIN_PORT | SessionFlags::DEDICATED_LINK);
     if rows.iter().all(|row| is_plain && row.is_process_state()) {
         return Ok(false);
     }

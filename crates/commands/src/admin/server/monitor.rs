@@ -12,6 +12,7 @@ fn monitor(call: &mut Call<'_>) -> CommandResult {
     if !call.session.flags.contains(SessionFlags::MONITOR) {
         call.session.flags.insert(SessionFlags::MONITOR);
         call.server.monitoring.monitors.push(call.session.key);
+        call.server.close_hidden_links();
         call.reply.ok();
     }
     Ok(())

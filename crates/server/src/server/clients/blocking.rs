@@ -1,7 +1,9 @@
 //! Unblocks clients on request (CLIENT UNBLOCK) or on disconnect.
 
+use pycluster_protocol::proxy_link::UNBLOCKED_NOTICE;
+
 use crate::changes::UnblockReason;
-use crate::clients::{Client, WaitReason};
+use crate::clients::{Client, SessionFlags, WaitReason};
 use crate::server::Server;
 
 impl Server {
@@ -20,6 +22,9 @@ impl Server {
             .as_mut()
             .is_some_and(|blocked| !std::mem::replace(&mut blocked.released, true));
         if is_blocked {
+            if client.session.flags.contains(SessionFlags::DEDICATED_LINK) {
+                client.reply.raw(UNBLOCKED_NOTICE);
+            }
             self.waiting.blocking.schedule_unblock(key, release);
         }
         is_blocked

@@ -123,7 +123,9 @@ impl Client {
                     // reply.
                     edits.push((start..self.reply.queue.len(), error));
                     deferred.marks.clear();
-                    self.session.flags.insert(SessionFlags::KILLED | SessionFlags::REPLY_OFF);
+                    self.session
+                        .flags
+                        .insert(SessionFlags::KILLED | SessionFlags::REPLY_OFF | SessionFlags::INTERRUPTED);
                     break;
                 }
                 let range = start..mark.end.wrapping_add(before) as usize;

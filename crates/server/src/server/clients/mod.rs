@@ -9,6 +9,7 @@ pub mod deferred;
 mod output_limit;
 mod pause;
 mod permission;
+mod proxy_links;
 mod pubsub;
 mod stalled;
 mod tracking;

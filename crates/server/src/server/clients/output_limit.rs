@@ -14,6 +14,7 @@ impl Server {
         if client.session.flags.intersects(silent) {
             return;
         }
+        client.session.begin_push(&mut client.reply);
         client.reply.raw(message);
         if client.is_over_output_limit(&self.config, now_us) {
             self.kill_for_output_limit(key);

@@ -84,10 +84,10 @@ impl Server {
     fn send_to_all(&mut self, clients: &[ClientKey], notice: Option<&Push>, push: &Push) -> usize {
         for key in clients {
             if let Some(notice) = notice
-                && self
-                    .clients
-                    .get_mut(*key)
-                    .is_some_and(|client| client.session.flags.contains(SessionFlags::PROXY_LINK))
+                && self.clients.get_mut(*key).is_some_and(|client| {
+                    client.session.flags & (SessionFlags::PROXY_LINK | SessionFlags::DEDICATED_LINK)
+                        == SessionFlags::PROXY_LINK
+                })
             {
                 self.send_push(*key, notice);
             }
@@ -107,6 +107,7 @@ impl Server {
         if client.session.flags.intersects(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY) {
             return;
         }
+        client.session.begin_push(&mut client.reply);
         push.write(&mut client.reply);
         if client.is_over_output_limit(&self.config, now_us) {
             self.kill_for_output_limit(key);

@@ -1,7 +1,7 @@
 //! Client-side caching: sends invalidation messages for keys that clients have read.
 
-use pycluster_resp::Push;
 use pycluster_resp::slot::SlotIndex;
+use pycluster_resp::{Protocol, Push};
 use pycluster_store::keyspace::{HashedKey, Keyspace};
 
 use crate::clients::{ClientTracking, Session, SessionFlags, TrackingId};
@@ -99,6 +99,17 @@ impl Server {
         for id in self.tracking.ids() {
             self.send_invalidation(id, &mut message, None);
         }
+    }
+
+    /// Invalidates all keys that are tracked by or redirected to a proxy's client, after it has been restored on a
+    /// new link.
+    pub fn invalidate_after_restore(&mut self, session: &mut Session, protocol: Protocol) {
+        self.tracking.begin_command(session, protocol);
+        let mut message = InvalidationMessage::new(None);
+        for id in self.tracking.reconnect(&mut self.clients, session) {
+            self.send_invalidation(id, &mut message, None);
+        }
+        self.tracking.end_request();
     }
 
     /// Installs a new topology. If the node loses a slot or is demoted, all keys are invalidated, because

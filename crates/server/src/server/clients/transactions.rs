@@ -37,6 +37,7 @@ impl Server {
 
     /// Removes all watches of a transaction.
     pub fn unwatch(&mut self, transaction: &mut Transaction) {
+        transaction.has_lost_watches = false;
         self.unwatch_batch(transaction, usize::MAX);
     }
 

@@ -35,7 +35,10 @@ pub fn feed_monitors(
     spec: &CommandSpec,
     args: Args<'_>,
 ) {
-    if !spec.flags.intersects(Flags::SKIP_MONITOR | Flags::ADMIN) {
+    // A client of a Redis port has not sent its link's handshake.
+    let is_handshake =
+        spec.name == "auth" && args.len() > 3 && session.flags.contains(SessionFlags::PROXY_LINK);
+    if !spec.flags.intersects(Flags::SKIP_MONITOR | Flags::ADMIN) && !is_handshake {
         feed(server, session, reply, spec, args);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::InfoContext;
 use super::fields::Fields;
-use crate::clients::WaitReason;
+use crate::clients::{SessionFlags, WaitReason};
 
 pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let server = subject.server;
@@ -11,7 +11,9 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     };
     let pause = server.waiting.pauses.client.filter(|pause| pause.until_us > server.now.monotonic_us);
     let replicas = server.replication.replicas.len();
-    fields.add("connected_clients", server.clients.len().saturating_sub(replicas));
+    let hidden =
+        server.clients.others().filter(|client| client.session.flags.contains(SessionFlags::HIDDEN_LINK));
+    fields.add("connected_clients", server.clients.len().saturating_sub(replicas + hidden.count()));
     fields.add("cluster_connections", 0);
     fields.add("maxclients", server.config.maxclients);
     fields.add(

@@ -1,0 +1,156 @@
+//! The node's side of the links that carry the state of one proxy client: dedicated links and tracking links. The
+//! protocol crate defines their requests.
+
+use pycluster_protocol::proxy_link::{
+    CACHING_COMMAND, CLIENT_COMMAND, DISCONNECTED_REPLY, OWN_LINK_PREFIX, PUSH_PREFIX, READY_COMMAND,
+    SCRIPT_COMMAND, TRACKING_COMMAND, is_transient,
+};
+use pycluster_protocol::{CommandError, Flags, Group};
+use pycluster_resp::{Args, Reply, parse_i64};
+use pycluster_server::Core;
+use pycluster_server::clients::{Session, SessionFlags, WaitReason};
+use pycluster_server::scripts::script_command_flags;
+
+use super::prepared::PreparedRequest;
+use super::{Invocation, ReplyStart, proxy_link};
+use crate::{Outcome, execute, registry};
+
+/// Returns whether a request that is not in the command table is one of this module's.
+pub(super) fn is_request(session: &Session, args: Args<'_>) -> bool {
+    session.flags.contains(SessionFlags::PROXY_LINK) && args.get(0).starts_with(OWN_LINK_PREFIX)
+}
+
+/// Runs a request for which [`is_request`] is true.
+#[cold]
+pub(super) fn run(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Args<'_>) -> Outcome {
+    match (args.get(0), args.len()) {
+        (CLIENT_COMMAND, 9) if !session.flags.contains(SessionFlags::DEDICATED_LINK) => {
+            dedicate(core, session, reply, args)
+        }
+        (TRACKING_COMMAND, 1) => {
+            session
+                .flags
+                .insert(SessionFlags::TRACKING_LINK | SessionFlags::MARKS_PUSHES | SessionFlags::RESTORING);
+            reply.ok();
+        }
+        (READY_COMMAND, 1) => end_restore(core, session, reply),
+        (CACHING_COMMAND, 1) => {
+            session.tracking.iter_mut().for_each(|tracking| tracking.caching = true);
+            reply.ok();
+        }
+        (SCRIPT_COMMAND, 3) => load_script(core, session, reply, args),
+        _ => halt(session, reply, &CommandError::SYNTAX),
+    }
+    Outcome::Done
+}
+
+/// Returns whether the rejection of a command must close a link that is dedicated or being restored.
+pub(super) fn halts_link(core: &Core, session: &Session, error: &CommandError) -> bool {
+    // A rejected command aborts a transaction, so the client learns of it.
+    let loses_state = error.code() == b"BUSY" || !session.flags.contains(SessionFlags::MULTI);
+    let is_retried = is_transient(error.code()) && !core.server.imports_for(session);
+    is_retried || (session.flags.contains(SessionFlags::RESTORING) && loses_state)
+}
+
+/// Returns whether NOREPLICAS is the only obstacle for a script that counts as a write only because the proxy has
+/// added a token. The script's own writes are still checked.
+#[cold]
+pub(super) fn is_rejected_for_token(
+    core: &Core,
+    session: &Session,
+    reply: &Reply,
+    invocation: Invocation<'_>,
+    error: &CommandError,
+) -> bool {
+    let (spec, server) = (invocation.entry.spec, &core.server);
+    if !session.flags.contains(SessionFlags::DEDICATED_LINK)
+        || !spec.flags.contains(Flags::NO_MANDATORY_KEYS)
+        || error.code() != b"NOREPLICAS"
+    {
+        return false;
+    }
+    let flags =
+        script_command_flags(&server.scripting.scripts, &server.scripting.functions, spec, invocation.args);
+    server.check_node_state::<true>(session, reply.protocol, spec, flags).is_ok()
+}
+
+/// Rejects a request and closes the link. The proxy may restore the client on another link.
+pub(super) fn halt(session: &mut Session, reply: &mut Reply, error: &CommandError) {
+    session.flags.insert(SessionFlags::INTERRUPTED);
+    proxy_link::halt_link(session, reply, error);
+}
+
+/// Wraps the output of a request on a dedicated link in an envelope, unless it is certain to be one frame.
+#[inline]
+pub(super) fn frame_reply(
+    session: &Session,
+    reply: &mut Reply,
+    start: ReplyStart,
+    outcome: Outcome,
+    prepared: &PreparedRequest,
+) {
+    let is_irregular = prepared.entry.is_some_and(|entry| {
+        entry.spec.group == Group::PubSub
+            || matches!(entry.spec.name, "exec" | "monitor" | "replconf" | "debug")
+    });
+    if (!is_irregular && !session.flags.contains(SessionFlags::MONITOR))
+        || session.flags.intersects(SessionFlags::INTERRUPTED | SessionFlags::REPLICA | SessionFlags::KILLED)
+        || session.partial_reply.is_some()
+    {
+        return;
+    }
+    let length = reply.queue.len().saturating_sub(start.bytes);
+    if outcome == Outcome::Done && session.waiting == WaitReason::No {
+        reply.queue.insert(start.mark, format!("!{length}\r\n").into_bytes());
+        reply.raw(b"\r\n");
+    } else if length > 0 && session.flags.contains(SessionFlags::MONITOR) {
+        // A monitor has received the line for its own command, whose reply follows later.
+        reply.queue.insert(start.mark, PUSH_PREFIX.to_vec());
+    }
+}
+
+fn dedicate(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Args<'_>) {
+    let number = |index| parse_i64(args.get(index)).unwrap_or(0).unsigned_abs();
+    let text = |index| String::from_utf8_lossy(args.get(index)).into_owned();
+    let (server, id) = (&mut core.server, Some(number(1)).filter(|id| *id > 0));
+    (session.address, session.local_address) = (text(2), text(3));
+    if !server.dedicate_link(session, id) {
+        session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        return reply.raw(DISCONNECTED_REPLY);
+    }
+    session.created.monotonic_us = session.created.monotonic_us.saturating_sub(number(4));
+    [session.name, session.lib_name, session.lib_version] = [5, 6, 7].map(|index| args.get(index).to_vec());
+    (session.last_command, session.commands_total) = (None, 0);
+    session.flags.set(SessionFlags::RESTORING, id.is_some());
+    session.flags.set(SessionFlags::UNIX_SOCKET, session.address.starts_with('/'));
+    // As on any other connection, a password that is set later does not apply.
+    if !server.access.is_unauthenticated(session) {
+        session.flags.remove(SessionFlags::UNAUTHENTICATED);
+    }
+    if number(8) == 1 {
+        server.transactions.get_or_create(session).has_lost_watches = true;
+    }
+    reply.integer(session.id as i64);
+}
+
+fn end_restore(core: &mut Core, session: &mut Session, reply: &mut Reply) {
+    if session.flags.contains(SessionFlags::RESTORING | SessionFlags::DEDICATED_LINK) {
+        core.server.invalidate_after_restore(session, reply.protocol);
+    }
+    session.flags.remove(SessionFlags::RESTORING);
+    if core.server.access.is_unauthenticated(session) {
+        reply.error_bytes(CommandError::NO_AUTH.as_bytes());
+    } else {
+        reply.bulk(session.user.name());
+    }
+}
+
+/// Loads a script that an earlier primary has accepted. Unlike SCRIPT LOAD, this also works inside MULTI.
+fn load_script(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Args<'_>) {
+    if core.server.scripting.scripts.is_busy() {
+        return halt(session, reply, &CommandError::from_static("TRYAGAIN a script is running"));
+    }
+    let entry =
+        registry().find_by_full_name(b"script|load").expect("SCRIPT LOAD should be in the command table");
+    execute(&mut core.keyspace, &mut core.server, session, reply, args, entry, None, None);
+}

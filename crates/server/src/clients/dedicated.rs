@@ -1,0 +1,53 @@
+//! The index of the dedicated links, each of which represents one client of a Redis port.
+
+use std::collections::HashMap;
+
+use indexmap::IndexSet;
+
+use super::ClientKey;
+
+/// The number of disconnected clients that are remembered at least. A proxy reconnects within moments.
+const DISCONNECTED_MAX: usize = 16_384;
+
+/// The dedicated links by client id.
+#[derive(Debug, Default)]
+pub(crate) struct DedicatedLinks {
+    keys: HashMap<u64, ClientKey>,
+    /// The clients that this node has disconnected on purpose, oldest first. A notice on the link could not tell
+    /// the proxy, because the link may be full or in the middle of a reply.
+    disconnected: IndexSet<u64>,
+    last_id: u64,
+}
+
+impl DedicatedLinks {
+    /// Allocates a client id. It is the Unix time in microseconds, so that it differs from the ids that earlier
+    /// primaries have allocated, and from those of this node's other connections.
+    pub(crate) fn next_id(&mut self, unix_us: i64) -> u64 {
+        self.last_id = (self.last_id + 1).max(unix_us.unsigned_abs());
+        self.last_id
+    }
+
+    /// Returns the link of the client with this id.
+    pub(crate) fn key_of(&self, id: u64) -> Option<ClientKey> {
+        self.keys.get(&id).copied()
+    }
+
+    pub(crate) fn insert(&mut self, id: u64, key: ClientKey) {
+        self.keys.insert(id, key);
+        self.last_id = self.last_id.max(id);
+    }
+
+    /// Unregisters a closed link. Unless it was only `is_interrupted`, its client cannot be restored.
+    pub(crate) fn remove(&mut self, id: u64, is_interrupted: bool) {
+        if self.keys.remove(&id).is_some() && !is_interrupted {
+            if self.disconnected.len() == 2 * DISCONNECTED_MAX {
+                self.disconnected.drain(..DISCONNECTED_MAX);
+            }
+            self.disconnected.insert(id);
+        }
+    }
+
+    pub(crate) fn was_disconnected(&self, id: u64) -> bool {
+        self.disconnected.contains(&id)
+    }
+}

@@ -1,0 +1,63 @@
+//! The links that serve the clients of a Redis port; see `pycluster_protocol::proxy_link`.
+
+use crate::clients::{Session, SessionFlags};
+use crate::server::Server;
+
+impl Server {
+    /// Makes a link the dedicated link of a new client, or of the existing client `id`. Returns false if this
+    /// node has disconnected that client.
+    pub fn dedicate_link(&mut self, session: &mut Session, id: Option<u64>) -> bool {
+        if id.is_some_and(|id| !self.release_client_id(id, &session.address)) {
+            return false;
+        }
+        session.id = id.unwrap_or_else(|| self.clients.dedicated.next_id(self.now.unix_us));
+        self.clients.dedicated.insert(session.id, session.key);
+        session.flags.insert(SessionFlags::DEDICATED_LINK | SessionFlags::MARKS_PUSHES);
+        true
+    }
+
+    /// Returns whether hidden links may carry requests. A monitor or a pause must see each client separately.
+    pub fn allows_hidden_links(&self) -> bool {
+        let is_paused =
+            self.waiting.pauses.client.is_some_and(|pause| pause.until_us > self.now.monotonic_us);
+        self.monitoring.monitors.is_empty() && !is_paused && !self.replication.is_replica()
+    }
+
+    /// Returns whether `session` is a dedicated link, and this node is a replica only because it imports another
+    /// server's data after REPLICAOF. It is still its shard's primary, so the proxy must not wait for another.
+    pub fn imports_for(&self, session: &Session) -> bool {
+        session.flags.contains(SessionFlags::DEDICATED_LINK)
+            && self.listeners.serves_plain_port
+            && self.replication.upstream.as_ref().is_some_and(|upstream| upstream.port != 0)
+    }
+
+    /// Closes the hidden links. Their proxies repeat the unanswered requests on the dedicated links.
+    pub fn close_hidden_links(&mut self) {
+        let hidden =
+            self.clients.others().filter(|client| client.session.flags.contains(SessionFlags::HIDDEN_LINK));
+        for key in hidden.map(|client| client.key).collect::<Vec<_>>() {
+            self.clients.kill(key);
+        }
+    }
+
+    /// Closes the link that a client's proxy has abandoned, if it is still open. Returns whether the client may
+    /// continue on another link.
+    fn release_client_id(&mut self, id: u64, address: &str) -> bool {
+        let Some(key) = self.clients.dedicated.key_of(id) else {
+            return !self.clients.dedicated.was_disconnected(id);
+        };
+        let unused_id = self.clients.next_id();
+        let Some(session) = self.clients.get_mut(key).map(|client| &mut client.session) else { return false };
+        let is_disconnected =
+            session.flags.intersects(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY)
+                && !session.flags.intersects(SessionFlags::RESUMABLE);
+        if is_disconnected || session.address != address {
+            return false;
+        }
+        // Blocked clients are indexed by their id.
+        self.waiting.blocking.unblock(&mut self.changes, session);
+        session.id = unused_id;
+        self.clients.kill(key);
+        true
+    }
+}

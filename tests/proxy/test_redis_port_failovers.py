@@ -1,0 +1,162 @@
+"""The connections of a Redis port keep their state through a failover."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+import pytest
+from differential.wire import CLOSED, Wire
+from proxy import load
+from proxy.clusters import ProxiedCluster, connect, kill_process, proxied_cluster, suspended
+from proxy.comparison import commands
+from proxy.redis_port import call, client_fields, read_until, send
+from support.waiting import wait_until
+
+INVALIDATE_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
+MESSAGE = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n"
+STATE_FIELDS = [
+    "id",
+    "addr",
+    "laddr",
+    "name",
+    "flags",
+    "db",
+    "sub",
+    "psub",
+    "ssub",
+    "multi",
+    "user",
+    "redir",
+    "resp",
+    "lib-name",
+    "lib-ver",
+]
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[ProxiedCluster]:
+    with proxied_cluster(nodes=2, replicas=1, workers=2, settings={"consistency": "acknowledged"}) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def shared_port(cluster: ProxiedCluster) -> int:
+    return cluster.open_port("--redis-port")
+
+
+@pytest.fixture
+def port(cluster: ProxiedCluster, shared_port: int) -> int:
+    cluster.wait_for_replica(cluster.plain_primary())
+    with Wire(shared_port) as wire:
+        assert call(wire, "FLUSHALL") == b"+OK\r\n"
+    return shared_port
+
+
+def states(port: int) -> dict[str, list[str]]:
+    """Return the CLIENT LIST fields of each named client of the port."""
+    with connect(port) as client:
+        named = (each for each in client.client_list() if each["name"].startswith("test-"))
+        return {each["name"]: [each[field] for field in STATE_FIELDS] for each in named}
+
+
+def test_state_of_every_connection_is_restored(cluster: ProxiedCluster, port: int) -> None:
+    with ExitStack() as stack:
+
+        def client(name: str, *lines: str, resp: int = 2) -> Wire:
+            wire = stack.enter_context(Wire(port, resp=resp))
+            for reply in wire.exchange(commands(f"CLIENT SETNAME test-{name}", *lines)):
+                assert not reply.is_error, reply
+            return wire
+
+        admin = client("admin", "ACL SETUSER app on >secret ~* &* +@all")
+        digest = admin.call(b"SCRIPT", b"LOAD", b"return 7").text.decode()
+        modes = ("CLIENT NO-TOUCH on", "CLIENT NO-EVICT on", "CLIENT SETINFO lib-name lib")
+        client("modes", "AUTH app secret", "SELECT 3", *modes, resp=3)
+        client("reset", "SELECT 3", *modes, "RESET", "CLIENT SETNAME test-reset")
+        client("executed", "MULTI", "SELECT 4", "CLIENT NO-TOUCH on", "EXEC")
+        queueing = client("queueing", "MULTI", "INCR n", "SELECT 5", f"EVALSHA {digest} 0")
+        aborted = client("aborted", "MULTI", "INCR never")
+        assert call(aborted, "NOSUCH").startswith(b"-ERR")
+        watching = client("watching", "WATCH w")
+        subscriber = client(
+            "subscriber", "SUBSCRIBE gone", "PSUBSCRIBE p*", "SSUBSCRIBE s", "UNSUBSCRIBE gone"
+        )
+        monitor = client("monitor", "MONITOR")
+        blocked = client("blocked")
+        send(blocked, "BLPOP queue 0")
+        silent = client("silent")
+        send(silent, "CLIENT REPLY OFF", "INCR silent")
+        tracking = client("tracking", "CLIENT TRACKING on OPTIN NOLOOP", "CLIENT CACHING yes", resp=3)
+        broadcast = client(
+            "broadcast", "CLIENT TRACKING on BCAST PREFIX a", "CLIENT TRACKING on BCAST PREFIX b", resp=3
+        )
+        target = client("target")
+        redirecting = client("redirecting", f"CLIENT TRACKING on REDIRECT {client_fields(target)['id']}")
+        target.call(b"SUBSCRIBE", b"__redis__:invalidate")
+        wait_until(lambda: call(admin, "GET silent") == b"$1\r\n1\r\n", "the silent write")
+        wait_until(lambda: "b" in states(port)["test-blocked"], "the client to block")
+        before = states(port)
+
+        cluster.kill(cluster.plain_primary())
+
+        wait_until(lambda: states(port) == before, "all clients to be restored")
+        assert call(queueing, "EXEC") == b"*3\r\n:1\r\n+OK\r\n:7\r\n"
+        assert call(aborted, "EXEC").startswith(b"-EXECABORT")
+        for expected in (b"*-1\r\n", b"*1\r\n:1\r\n"):
+            assert watching.exchange(commands("MULTI", "INCR w", "EXEC"))[-1].raw == expected
+        assert (call(admin, "PUBLISH pa x"), call(admin, "PUBLISH gone x")) == (b":1\r\n", b":0\r\n")
+        assert [item.text for item in subscriber.frames(1)[0]] == [b"pmessage", b"p*", b"pa", b"x"]
+        wait_until(lambda: monitor.frames(1)[0].text.endswith(b'"PUBLISH" "gone" "x"'), "the monitor's line")
+        assert call(admin, "RPUSH queue job") == b":1\r\n"
+        assert blocked.frames(1)[0].items[1].text == b"job"
+        send(silent, "INCR silent", "CLIENT REPLY ON", "GET silent")
+        assert [frame.text for frame in silent.frames(2)] == [b"OK", b"2"]
+        assert call(tracking, "GET a") == call(tracking, "GET b") == b"_\r\n"
+        assert {push.raw for push in tracking.pushes} == {INVALIDATE_ALL}
+        assert call(redirecting, "GET b") == b"$-1\r\n"
+        assert call(admin, "SET b 1") == call(admin, "SET a 1") == b"+OK\r\n"
+        invalidate_a, invalidate_b = (
+            INVALIDATE_ALL.replace(b"_", b"*1\r\n$1\r\n" + key) for key in (b"a", b"b")
+        )
+        assert read_until(tracking, invalidate_a) == []
+        assert set(read_until(broadcast, invalidate_b)) == {INVALIDATE_ALL}
+        assert read_until(broadcast, invalidate_a) == []
+        assert set(read_until(target, MESSAGE + b"*1\r\n$1\r\nb\r\n")) == {MESSAGE + b"$-1\r\n"}
+
+
+def test_transaction_whose_reply_was_lost_runs_once_and_changes_the_state(
+    cluster: ProxiedCluster, port: int
+) -> None:
+    primary = cluster.plain_primary()
+    replica = cluster.wait_for_replica(primary)
+    with Wire(port) as wire, connect(primary.port) as node:
+        assert call(wire, "WATCH k") == b"+OK\r\n"
+        changes = node.info("persistence")["rdb_changes_since_last_save"]
+        with suspended(replica.pid):
+            send(wire, "MULTI", "INCR k", "SELECT 1", "EXEC", "INCR k", "SELECT 0", "GET k")
+            wait_until(lambda: node.info("persistence")["rdb_changes_since_last_save"] > changes, "the EXEC")
+            kill_process(primary.pid)
+        replies = [frame.raw for frame in wire.frames(7)]
+    # The transaction is aborted only if the replica has not received it.
+    assert replies[3:] in (
+        [b"*2\r\n:1\r\n+OK\r\n", b":1\r\n", b"+OK\r\n", b"$1\r\n1\r\n"],
+        [b"*-1\r\n", b":1\r\n", b"+OK\r\n", b"$1\r\n1\r\n"],
+    )
+    cluster.wait_for_replica(replica)
+
+
+def test_commands_run_once_and_in_order(cluster: ProxiedCluster, port: int) -> None:
+    keys = ["a", "b"]
+    kinds = (load.pipelines, load.transactions, load.scripts, load.queues, load.counters)
+    with load.running_workloads({each.__name__: each(port, keys) for each in kinds}) as wait_for_progress:
+        for fault in (cluster.restart, cluster.kill):
+            fault(cluster.plain_primary())
+            wait_for_progress()
+
+
+def test_shutdown_stops_only_one_primary(cluster: ProxiedCluster, port: int) -> None:
+    replica = cluster.wait_for_replica(cluster.plain_primary())
+    with Wire(port) as wire, Wire(port) as other:
+        assert call(other, "INCR k") == b":1\r\n"
+        assert wire.call(b"SHUTDOWN") == CLOSED
+        assert call(other, "INCR k") == b":2\r\n"
+    wait_until(lambda: cluster.plain_primary().pid == replica.pid, "the replica to be the primary")
