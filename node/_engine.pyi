@@ -753,8 +753,8 @@ class Proxy:
         and `port` instead of `address`.
         """
 
-    def start(self) -> None:
-        """Start accepting connections."""
+    def start(self, predecessor: int | None) -> None:
+        """Start accepting connections, and the clients that arrive on the Unix socket `predecessor`."""
 
     def stats(self) -> dict[str, Any]:
         """Return the gauges and counters that `INFO proxy` reports.
@@ -763,8 +763,10 @@ class Proxy:
         Redis port. Each is a dict of `address`, `name`, `library`, `command`, `count` and `age_s`.
         """
 
-    def drain(self, timeout_s: float) -> None:
-        """Stop accepting, close each client after its last reply, and join the threads. Releases the GIL."""
+    def drain(self, timeout_s: float, successor: int | None) -> int:
+        """Stop accepting, pass each client to the Unix socket `successor` or close it after its last reply,
+        and join the threads. Return the number of passed clients. Releases the GIL.
+        """
 
     @property
     def is_stalled(self) -> bool:

@@ -115,7 +115,7 @@ def _run_metrics(fingerprint: int | None, spec: dict[str, Any], log_file: Path, 
 def _run_proxy(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:
     from pycluster.node.proxy.process import run
 
-    run(Path(spec["directory"]), spec["log_format"], log_file)
+    run(Path(spec["directory"]), spec["log_format"], log_file, spec["plain_sockets"])
 
 
 if __name__ == "__main__":

@@ -2,8 +2,10 @@
 
 import logging
 import socket
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
+from types import MappingProxyType
 
 import attrs
 import trio
@@ -11,15 +13,17 @@ import trio
 from pycluster.node._engine import Proxy
 from pycluster.node.proxy.routes import Routes
 from pycluster.node.proxy.spec import ProxyConfig, ProxyPort
+from pycluster.node.proxy.takeover import Channels, service_of
 from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.sockets.client_sockets import port_of
 
 log = logging.getLogger(__name__)
 
 DRAIN_TIMEOUT_S = 8.0
-"""How long a client may take to receive its last reply, which may have to wait for a failover. When the
-process stops, new clients wait this long at most.
+"""How long a client may take to complete its requests in flight, which may have to wait for a failover. When
+the process stops without a successor, new clients wait this long at most.
 """
+NO_CHANNELS: Channels = MappingProxyType({})
 
 
 @attrs.frozen
@@ -41,13 +45,19 @@ class ProxyPorts:
         self._sockets: Sequence[socket.socket] = ()
         self._config = ProxyConfig()
         self._running: dict[int, _Running] = {}
+        self._draining: list[_Running] = []
         self._change_lock = trio.StrictFIFOLock()
-        self._is_stopping = False
+        self.is_stopping = False
+        self.successors = NO_CHANNELS
+        """The channels to the process that replaces this one."""
 
-    async def apply(self, config: ProxyConfig, sockets: Sequence[socket.socket]) -> None:
+    async def apply(
+        self, config: ProxyConfig, sockets: Sequence[socket.socket], predecessors: Channels = NO_CHANNELS
+    ) -> None:
         """Serve exactly the ports of `config`, and take ownership of their listening `sockets`.
 
-        Only the clients of a closed port, or of a port whose options have changed, are disconnected.
+        A port whose options have changed is replaced, and passes its clients to the replacement. A new port
+        receives clients from its channel in `predecessors`.
 
         Raises:
             ValueError: a setting is invalid.
@@ -58,30 +68,37 @@ class ProxyPorts:
                 each.close()
             self._sockets, self._config = sockets, config
             self.descriptors[:] = [each.fileno() for each in sockets]
-            if self._is_stopping:
+            if self.is_stopping:
                 raise OSError("the proxy is stopping")
             numbers = ", ".join(str(each.port) for each in config.ports)
             set_process_title(f"proxy {numbers}", short_name="pycluster-proxy")
-            outdated = [
+            self._draining = [
                 self._running.pop(number)
                 for number, each in [*self._running.items()]
                 if each.port not in config.ports or each.workers != config.workers
             ]
-            try:
-                self._configure_running()
-                self._update_routes()
-                for port in config.ports:
-                    if port.port not in self._running:
-                        self._start(port)
-            finally:
-                await _drain(outdated)
+            replaced, successors = {service_of(each.port) for each in self._draining}, {}
+            with ExitStack() as stack:
+                try:
+                    self._configure_running()
+                    self._update_routes()
+                    for port in config.ports:
+                        if (service := service_of(port)) in replaced:
+                            sender, receiver = socket.socketpair()
+                            successors[service] = stack.enter_context(sender)
+                            with receiver:
+                                self._start(port, receiver)
+                        elif port.port not in self._running:
+                            self._start(port, predecessors.get(service))
+                finally:
+                    await self._drain(successors)
 
     async def stop(self) -> None:
-        """Drain all ports."""
-        self._is_stopping = True
+        """Pass each port's clients to its channel in `successors`, and drain the remaining clients."""
+        self.is_stopping = True
         async with self._change_lock:
-            running, self._running = self._running, {}
-            await _drain(running.values())
+            self._draining, self._running = [*self._running.values()], {}
+            await self._drain(self.successors)
 
     def stats(self) -> dict[int, dict[str, int]]:
         """Return the stats of each port."""
@@ -101,7 +118,7 @@ class ProxyPorts:
         for each in self._running.values():
             each.proxy.configure(self._config.settings[each.port.plain_port], secret=self._config.secret)
 
-    def _start(self, port: ProxyPort) -> None:
+    def _start(self, port: ProxyPort, predecessor: socket.socket | None) -> None:
         config = self._config
         proxy = Proxy(
             port=port.port,
@@ -116,17 +133,26 @@ class ProxyPorts:
         )
         proxy.configure(config.settings[port.plain_port], secret=config.secret)
         proxy.set_nodes(self.routes.to_target(port.plain_port, config.local_nodes))
-        proxy.start()
+        proxy.start(None if predecessor is None else predecessor.fileno())
         self._running[port.port] = _Running(port, config.workers, proxy)
         log.info("serving port %d", port.port)
 
     def _update_routes(self) -> None:
-        for each in self._running.values():
+        for each in (*self._running.values(), *self._draining):
             each.proxy.set_nodes(self.routes.to_target(each.port.plain_port, self._config.local_nodes))
 
+    async def _drain(self, successors: Channels) -> None:
+        async with trio.open_nursery() as tasks:
+            for each in self._draining:
+                tasks.start_soon(_drain_port, each, successors.get(service_of(each.port)))
+        self._draining = []
 
-async def _drain(ports: Iterable[_Running]) -> None:
-    async with trio.open_nursery() as tasks:
-        for each in ports:
-            log.info("draining the clients of port %d", each.port.port)
-            tasks.start_soon(trio.to_thread.run_sync, each.proxy.drain, DRAIN_TIMEOUT_S)
+
+async def _drain_port(running: _Running, successor: socket.socket | None) -> None:
+    number = running.port.port
+    if successor is None:
+        log.info("draining the clients of port %d", number)
+        await trio.to_thread.run_sync(running.proxy.drain, DRAIN_TIMEOUT_S, None)
+    else:
+        count = await trio.to_thread.run_sync(running.proxy.drain, DRAIN_TIMEOUT_S, successor.fileno())
+        log.info("port %d: passed %d clients to the new proxy", number, count)

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pycluster.runtime.sockets.private_socket import listen_privately
+from pycluster.runtime.sockets.private_socket import listening_privately
 
 if TYPE_CHECKING:
     import trio
@@ -58,15 +58,8 @@ async def offer_sockets(path: Path, descriptors: Sequence[int]) -> None:
             await stream.socket.sendmsg([b"\n"], [ancillary])
         await stream.aclose()
 
-    listener = trio.socket.from_stdlib_socket(listen_privately(path))
-    try:
-        await trio.serve_listeners(send, [trio.SocketListener(listener)])
-    finally:
-        _remove(path)
-
-
-def _remove(path: Path) -> None:
-    path.unlink(missing_ok=True)
+    with listening_privately(path) as listener:
+        await trio.serve_listeners(send, [trio.SocketListener(trio.socket.from_stdlib_socket(listener))])
 
 
 def fetch_sockets(path: Path, timeout_s: float = FETCH_TIMEOUT_S) -> list[socket.socket]:

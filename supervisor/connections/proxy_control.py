@@ -13,17 +13,24 @@ from pycluster.supervisor.errors import NoAnswerError, StartError
 
 CONFIGURE_TIMEOUT_S = 10.0
 """Exceeds the time that the proxy may wait for the bus and then drain a port."""
+TAKEOVER_TIMEOUT_S = 14.0
+"""Exceeds the time that a successor may wait for the bus and then for its predecessor."""
 STATS_TIMEOUT_S = 2.0
 
 
-def configure_proxy(directory: ClusterDirectory, config: ProxyConfig, descriptors: Sequence[int]) -> None:
-    """Send the proxy its configuration and listening sockets, and wait until it accepts clients.
+def configure_proxy(
+    proxy: ClusterDirectory | socket.socket, config: ProxyConfig, descriptors: Sequence[int]
+) -> None:
+    """Send a proxy its configuration and listening sockets, and wait until it accepts clients.
+
+    `proxy` is the directory of the running proxy, or the connection to a successor, which is then closed.
 
     Raises:
         NoAnswerError: the proxy is not running or not responding.
         StartError: the proxy cannot apply the configuration.
     """
-    reply = _request(directory, {"t": "Configure", **config.to_plain()}, descriptors, CONFIGURE_TIMEOUT_S)
+    timeout_s = TAKEOVER_TIMEOUT_S if isinstance(proxy, socket.socket) else CONFIGURE_TIMEOUT_S
+    reply = _request(proxy, {"t": "Configure", **config.to_plain()}, descriptors, timeout_s)
     if "problem" in reply:
         raise StartError(reply["problem"])
 
@@ -60,13 +67,17 @@ async def is_proxy_hung(directory: ClusterDirectory, timeout_s: float) -> bool:
 
 
 def _request(
-    directory: ClusterDirectory, request: Mapping[str, Any], descriptors: Sequence[int], timeout_s: float
+    proxy: ClusterDirectory | socket.socket,
+    request: Mapping[str, Any],
+    descriptors: Sequence[int],
+    timeout_s: float,
 ) -> dict[str, Any]:
     frame, decoder = encode_frame(request), FrameDecoder()
     try:
-        with socket.socket(socket.AF_UNIX) as connection:
+        with proxy if isinstance(proxy, socket.socket) else socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(timeout_s)
-            connection.connect(os.fspath(directory.path / CONTROL_SOCKET_NAME))
+            if not isinstance(proxy, socket.socket):
+                connection.connect(os.fspath(proxy.path / CONTROL_SOCKET_NAME))
             sent = socket.send_fds(connection, [frame[:1]], descriptors) if descriptors else 0
             connection.sendall(frame[sent:])
             while (reply := decoder.next_frame()) is None:

@@ -58,8 +58,7 @@ class HelperManager(ABC):
             if not (self.identity and self.identity.is_alive()):
                 self.identity = adoption.lock_holder(self._record_file)
             if self.identity and (not request or self._is_outdated(request)):
-                await self._terminate(self.identity)
-                self.identity = None
+                self.identity = await self._replace(self.identity, request)
                 continue
             if not request:
                 await changed.wait()
@@ -94,6 +93,13 @@ class HelperManager(ABC):
         record = read_record(self._record_file)
         wanted = {**request["fields"], "version": VERSION}
         return any(record.get(key) != wanted[key] for key in wanted)
+
+    async def _replace(
+        self, outdated: ProcessIdentity, request: dict[str, Any] | None
+    ) -> ProcessIdentity | None:
+        """Stop a process that `request` outdates. Return the process that runs afterwards, if any."""
+        await self._terminate(outdated)
+        return None
 
     def _descriptors(self) -> Sequence[int]:
         """Return the socket descriptors to pass to the process. Raises `StartError` if it cannot run on this

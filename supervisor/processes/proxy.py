@@ -1,13 +1,15 @@
 """Supervises this host's proxy, and keeps its configuration current.
 
 The configuration consists of the ports, their listening sockets, the nodes' settings and the nodes' secret.
-The proxy drains only a port that was closed or changed. A rolling restart replaces the proxy last, and `down`
-stops it first.
+A restart starts a successor, which takes over the clients (`node/proxy/takeover.py`). A rolling restart
+replaces the proxy last, and `down` stops it first.
 """
 
 import logging
 import os
 import resource
+import signal
+import socket
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -15,6 +17,7 @@ from typing import Any
 import trio
 
 from pycluster.node.proxy.spec import WORKERS_DEFAULT, ProxyConfig
+from pycluster.node.proxy.takeover import SUCCESSOR_RECORD_NAME
 from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -24,6 +27,7 @@ from pycluster.supervisor.connections.proxy_control import configure_proxy, is_p
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import shard_settings
+from pycluster.supervisor.directory.records import lock_holder, read_record
 from pycluster.supervisor.errors import NoAnswerError, StartError
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
@@ -36,6 +40,8 @@ CONNECT_DELAY_MAX_S = 0.02
 """The longest delay between attempts to reach a starting proxy, whose clients are waiting."""
 REJECTED_DELAY_S = 1.0
 APPLY_TIMEOUT_S = 30.0
+HANDOFF_FIELD = "supports_handoff"
+"""The field of the pid record that a proxy of release 0.4.0 lacks."""
 SPARE_DESCRIPTORS_MIN = 64
 
 
@@ -57,6 +63,8 @@ class ProxyManager(HelperManager):
         self._applied: tuple[ProcessIdentity, trio.Event] | None = None
         """The process that has applied a config, and that config's `_changed` event."""
         self._to_restart: ProcessIdentity | None = None
+        self._restart_problems: list[str] = []
+        self._replacement_lock = trio.Lock()
         self._cause = ""
         self._progressed = trio.Event()
 
@@ -78,11 +86,18 @@ class ProxyManager(HelperManager):
         return [] if self._is_applied() else [f"the proxy is not serving: {cause} (see {log_file})"]
 
     async def restart(self) -> list[str]:
-        """Drain the proxy and wait for its replacement. Return the errors."""
+        """Replace the proxy and wait for its successor. Return the errors."""
+        self._restart_problems = []
         if self._config is not None:
             self._to_restart = self.identity
             self.apply_config(self._config)
-        return await self.wait_applied_with_timeout()
+        return await self.wait_applied_with_timeout() or self._restart_problems
+
+    async def stop(self) -> None:
+        """Stop the proxy, after any takeover that is in progress."""
+        self._is_stopping = True
+        async with self._replacement_lock:
+            await super().stop()
 
     def _is_applied(self) -> bool:
         if self._is_stopping:
@@ -104,9 +119,49 @@ class ProxyManager(HelperManager):
             "cores": (),
             "log": str(self._directory.proxy_log),
             "record": str(self._directory.proxy_pid_file),
-            "fields": {},
+            "fields": {HANDOFF_FIELD: True},
             "spec": {"directory": str(self._directory.path), "log_format": config.log_format},
         }
+
+    async def _replace(
+        self, outdated: ProcessIdentity, request: dict[str, Any] | None
+    ) -> ProcessIdentity | None:
+        if request is None or self._config is None:
+            return await super()._replace(outdated, request)
+        if not read_record(self._record_file).get(HANDOFF_FIELD):
+            log.info("draining the proxy, because its release cannot pass on its clients")
+            return await super()._replace(outdated, request)
+        async with self._replacement_lock:
+            self._to_restart = None
+            # A suspended proxy could not pass on its clients.
+            outdated.send_signal(signal.SIGCONT)
+            try:
+                await self._start_successor(request, self._config)
+            except (NoAnswerError, StartError, OSError) as exc:
+                problem = f"the new proxy cannot take over: {exc} (see {self._directory.proxy_log})"
+                log.error("%s", problem)
+                self._restart_problems = [problem]
+            self.identity = lock_holder(self._record_file)
+            if self.identity != outdated:
+                # The predecessor still passes on its clients after the signal.
+                await self._terminate(outdated)
+            return self.identity
+
+    async def _start_successor(self, request: dict[str, Any], config: ClusterConfig) -> None:
+        """Start a process, and wait until it has taken over. If it fails to do so, stop it."""
+        record = self._directory.path / SUCCESSOR_RECORD_NAME
+        connection, inherited = socket.socketpair()
+        with connection:
+            with inherited:
+                successor = await self._forker.fork({**request, "record": str(record)}, [inherited.fileno()])
+            try:
+                await self._send(connection, config)
+            except (NoAnswerError, StartError, OSError):
+                connection.close()
+                await self._terminate(successor)
+                record.unlink(missing_ok=True)
+                raise
+        log.info("proxy started, pid %d", successor.pid)
 
     async def _watch(self, identity: ProcessIdentity, changed: trio.Event) -> None:
         async with trio.open_nursery() as tasks:
@@ -134,7 +189,7 @@ class ProxyManager(HelperManager):
         backoff = ExponentialBackoff(RETRY_DELAY_INITIAL_S, CONNECT_DELAY_MAX_S)
         while self._config is not None and not changed.is_set():
             try:
-                await self._send(self._config)
+                await self._send(self._directory, self._config)
             except NoAnswerError as exc:
                 self._cause = str(exc)
                 await trio.sleep(backoff.next_delay())
@@ -148,14 +203,14 @@ class ProxyManager(HelperManager):
                 self._wake_waiters()
                 return
 
-    async def _send(self, config: ClusterConfig) -> None:
+    async def _send(self, proxy: ClusterDirectory | socket.socket, config: ClusterConfig) -> None:
         with ExitStack() as stack:
             # Send duplicates, because a port may be closed while the thread runs.
             descriptors = []
             for each in self._sockets.descriptors(config.proxy_port_numbers):
                 descriptors.append(duplicate := os.dup(each))
                 stack.callback(os.close, duplicate)
-            await trio.to_thread.run_sync(configure_proxy, self._directory, proxy_config(config), descriptors)
+            await trio.to_thread.run_sync(configure_proxy, proxy, proxy_config(config), descriptors)
 
 
 def proxy_config(config: ClusterConfig) -> ProxyConfig:

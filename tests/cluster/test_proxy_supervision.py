@@ -1,4 +1,4 @@
-"""The proxy process: its ports change while it runs, and no restart refuses a connection."""
+"""The proxy process: its ports change while it runs, and no restart refuses or closes a connection."""
 
 import ctypes
 import json
@@ -76,15 +76,16 @@ def proxy_of(command_line: CommandLine) -> ProcessIdentity:
 
 @contextmanager
 def counting(port: int) -> Iterator[list[int]]:
-    """Increment a counter during the block, reconnecting after each close. Yield the list of replies."""
+    """Increment a counter on one connection during the block. Yield the list of replies."""
     replies: list[int] = []
     is_done = threading.Event()
 
     def run() -> None:
-        while not is_done.is_set():
-            with Connection(port) as connection:
-                while not is_done.is_set() and (reply := connection.request("INCR counter")):
-                    replies.append(int(reply.removeprefix(":")))
+        with Connection(port) as connection:
+            while not is_done.is_set():
+                reply = connection.request("INCR counter")
+                assert reply.startswith(":")
+                replies.append(int(reply.removeprefix(":")))
 
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(run)
@@ -160,7 +161,7 @@ def test_proxy_outlives_the_bus_and_the_supervisor_and_is_restarted(command_line
         Connection(port)
 
 
-def test_restarts_under_load_refuse_no_connection_and_lose_no_reply(command_line: CommandLine) -> None:
+def test_restarts_under_load_close_no_connection_and_lose_no_reply(command_line: CommandLine) -> None:
     port = start(command_line, replicas=1)
     proxies = {proxy_of(command_line)}
     with counting(port) as replies:
@@ -200,6 +201,20 @@ def stopped_worker(proxy: ProcessIdentity) -> Iterator[None]:
         yield
     finally:
         assert ptrace(PTRACE_DETACH, thread, None, None) == 0
+
+
+@pytest.mark.extended
+def test_restart_replaces_a_proxy_with_a_hung_worker(command_line: CommandLine) -> None:
+    port = start(command_line, "--proxy-workers", "1", *NO_WATCHDOG)
+    proxy = proxy_of(command_line)
+    with Connection(port) as client, ThreadPoolExecutor(1) as pool:
+        assert client.request("INCR counter") == ":1"
+        with stopped_worker(proxy):
+            restarting = pool.submit(command_line.succeed, "restart", "proxy")
+            wait_until(lambda: proxy_of(command_line) != proxy, "the takeover")
+            assert request(port, "INCR counter") == ":2"
+        restarting.result()
+    assert not proxy.is_alive()
 
 
 def test_watchdog_probe_detects_a_hung_worker_thread(command_line: CommandLine) -> None:

@@ -68,7 +68,7 @@ def count_jobs(connection: socket.socket, fetch: bytes, reply_count: int, on_job
     return jobs
 
 
-def test_restart_delivers_every_job_that_has_left_its_queue(
+def test_drain_delivers_every_job_that_has_left_its_queue(
     cluster: ProxiedCluster, authority: Authority
 ) -> None:
     fetches = {
@@ -94,7 +94,7 @@ def test_restart_delivers_every_job_that_has_left_its_queue(
         assert delivered + sum(map(client.llen, fetches)) == JOBS * len(fetches)
 
 
-def test_restart_cancels_blocked_commands_and_delivers_earlier_replies(cluster: ProxiedCluster) -> None:
+def test_drain_cancels_blocked_commands_and_delivers_earlier_replies(cluster: ProxiedCluster) -> None:
     blocking = ["BRPOP list 0", "BZPOPMIN zset 0", "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"]
     blocking += ["XREAD BLOCK 0 STREAMS s $"]
     with ExitStack() as stack:
@@ -103,7 +103,7 @@ def test_restart_cancels_blocked_commands_and_delivers_earlier_replies(cluster: 
         for wire, line in zip(wires, blocking, strict=True):
             wire.send_raw(request("PING", line, "SET later 1"))
         cluster.wait_for_blocked_clients(len(blocking))
-        cluster.cli.succeed("restart", "proxy")
+        cluster.proxy_process().terminate()
         assert [wire.read_to_end() for wire in wires] == [b"+PONG\r\n"] * len(blocking)
     assert cluster.node_total("blocked_clients") == 0
     with connect(cluster.port) as client:

@@ -14,14 +14,30 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::{self, SocketFlags};
 
+use super::handoff::{self, Channel};
 use super::shared::{Settings, Shared, lock};
 
 /// The interval of the workers' periodic tasks.
 pub(crate) const TICK_US: u64 = 100_000;
 const ACCEPTS_PER_EVENT_MAX: usize = 128;
 
-/// Accepts connections until the proxy drains.
-pub(crate) fn run(shared: &Shared, listeners: &[OwnedFd]) -> io::Result<()> {
+/// Accepts connections, and the predecessor's clients, until the proxy drains. Then passes the clients to the
+/// successor, if there is one.
+pub(crate) fn run(shared: &Shared, listeners: Vec<OwnedFd>, predecessor: Option<&Channel>) -> io::Result<()> {
+    match predecessor {
+        Some(channel) => handoff::while_receiving(shared, channel, || listen(shared, &listeners))?,
+        None => listen(shared, &listeners)?,
+    }
+    drop(listeners);
+    let successor = lock(&shared.successor).take();
+    match successor {
+        Some(channel) => handoff::pass_clients(shared, &channel),
+        None => shared.stop_accepting(),
+    }
+    Ok(())
+}
+
+fn listen(shared: &Shared, listeners: &[OwnedFd]) -> io::Result<()> {
     let mut spare = SpareFd::default();
     spare.reserve();
     let mut polled = vec![PollFd::new(&shared.acceptor_waker, PollFlags::IN)];
@@ -49,7 +65,6 @@ pub(crate) fn run(shared: &Shared, listeners: &[OwnedFd]) -> io::Result<()> {
             Err(error) => return Err(error.into()),
         }
         if !polled[0].revents().is_empty() {
-            shared.stop_accepting();
             return Ok(());
         }
         for (listener, _) in listeners.iter().zip(&polled[1..]).filter(|(_, fd)| !fd.revents().is_empty()) {
@@ -65,10 +80,7 @@ fn accept(shared: &Shared, listener: &OwnedFd, spare: &mut SpareFd) {
         match net::accept_with(listener, flags) {
             Ok(socket) if shared.connected_clients() >= clients_max => reject(shared, &socket),
             Ok(socket) => {
-                let workers = shared.workers.iter();
-                let Some(worker) = workers.min_by_key(|worker| worker.clients.load(Ordering::Relaxed)) else {
-                    return;
-                };
+                let (_, worker) = shared.least_busy_worker();
                 shared.connections_received.fetch_add(1, Ordering::Relaxed);
                 worker.clients.fetch_add(1, Ordering::Relaxed);
                 lock(&worker.accepted).push(socket);

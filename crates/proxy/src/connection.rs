@@ -31,8 +31,34 @@ impl Connection {
         socket: OwnedFd,
         transport: Transport,
     ) -> Result<Self, Errno> {
-        epoll::add(poll, &socket, EventData::new_u64(token), EventFlags::IN)?;
-        Ok(Self { socket, transport, input: Vec::new(), token, interest: EventFlags::IN })
+        let mut connection = Self::detached(socket);
+        connection.transport = transport;
+        connection.attach(poll, token)
+    }
+
+    /// Creates a plaintext connection that belongs to no worker yet.
+    pub(crate) fn detached(socket: OwnedFd) -> Self {
+        Self {
+            socket,
+            transport: Transport::Plaintext,
+            input: Vec::new(),
+            token: 0,
+            interest: EventFlags::IN,
+        }
+    }
+
+    /// Registers a detached connection for reading. Its events carry `token`.
+    pub(crate) fn attach(mut self, poll: BorrowedFd<'_>, token: u64) -> Result<Self, Errno> {
+        (self.token, self.interest) = (token, EventFlags::IN);
+        epoll::add(poll, &self.socket, EventData::new_u64(token), self.interest)?;
+        Ok(self)
+    }
+
+    /// Unregisters the socket. Closing it would not suffice while the successor has it open.
+    pub(crate) fn detach(self, poll: BorrowedFd<'_>) -> Self {
+        // This fails only for a socket that is not registered.
+        let _ = epoll::delete(poll, &self.socket);
+        self
     }
 
     /// Appends received bytes to the input. Returns their number, or 0 at EOF. An idle connection has no

@@ -10,6 +10,7 @@ mod backend;
 mod cache_port;
 mod client;
 mod connection;
+mod handoff;
 mod memcached;
 mod redis;
 mod routes;
@@ -34,6 +35,7 @@ use pycluster_system::clock::monotonic_us;
 use pycluster_system::descriptors::raise_descriptor_limit;
 use pycluster_tls::TlsSetup;
 
+use handoff::Channel;
 use routes::Routes;
 use shared::{Settings, Shared, lock};
 
@@ -85,16 +87,17 @@ impl Proxy {
         }
     }
 
-    /// Starts the threads.
+    /// Starts the threads. `predecessor` is the socket over which another proxy passes its clients.
     ///
     /// # Errors
     /// Fails if a thread cannot be created.
-    pub fn start(&mut self) -> io::Result<()> {
+    pub fn start(&mut self, predecessor: Option<OwnedFd>) -> io::Result<()> {
         for index in 0..self.shared.workers.len() {
             self.spawn("proxy-worker", move |shared| worker::Worker::new(shared, index)?.run())?;
         }
         let listeners = std::mem::take(&mut self.listeners);
-        self.spawn("proxy-acceptor", move |shared| acceptor::run(&shared, &listeners))
+        let predecessor = predecessor.map(Channel::new);
+        self.spawn("proxy-acceptor", move |shared| acceptor::run(&shared, listeners, predecessor.as_ref()))
     }
 
     /// Returns the gauges and counters, summed over the workers.
@@ -120,7 +123,9 @@ impl Proxy {
     }
 
     /// Stops accepting, closes each client once it has its last reply or after `timeout`, and joins the threads.
-    pub fn drain(&self, timeout: Duration) {
+    /// With the socket of a `successor`, the plaintext clients are passed on instead. Returns their number.
+    pub fn drain(&self, timeout: Duration, successor: Option<OwnedFd>) -> u64 {
+        *lock(&self.shared.successor) = successor.map(Channel::new);
         let deadline_us = monotonic_us().saturating_add(timeout.as_micros() as u64);
         self.shared.drain_deadline_us.store(deadline_us, Ordering::SeqCst);
         self.shared.acceptor_waker.wake();
@@ -128,6 +133,7 @@ impl Proxy {
             // The thread catches its panics, and has recorded them as its failure.
             let _ = thread.join();
         }
+        self.shared.passed_clients.load(Ordering::SeqCst)
     }
 
     fn spawn(
@@ -153,6 +159,6 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        self.drain(Duration::ZERO);
+        self.drain(Duration::ZERO, None);
     }
 }

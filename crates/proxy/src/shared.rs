@@ -14,6 +14,7 @@ use pycluster_tls::TlsSetup;
 use super::backend::ScriptCache;
 use super::cache_port::Refusals;
 use super::client::Redirects;
+use super::handoff::{Channel, Mailbox};
 use super::routes::Routes;
 
 /// The option that created a Redis-protocol port.
@@ -58,7 +59,8 @@ pub(crate) struct Settings {
 pub(crate) struct WorkerHandle {
     pub waker: Waker,
     pub accepted: Mutex<Vec<OwnedFd>>,
-    /// The number of clients, including those in `accepted`.
+    pub(crate) handoff: Mailbox,
+    /// The number of clients, including those in `accepted` and in a handoff.
     pub clients: AtomicU64,
     pub links: AtomicU64,
     pub requests: AtomicU64,
@@ -95,6 +97,9 @@ pub(crate) struct Shared {
     pub(crate) drain_deadline_us: AtomicU64,
     /// The acceptor has stopped, so the workers drain their clients.
     pub(crate) is_draining: AtomicBool,
+    /// The proxy that takes over the clients once the acceptor has stopped.
+    pub(crate) successor: Mutex<Option<Channel>>,
+    pub(crate) passed_clients: AtomicU64,
     pub failure: Mutex<Option<String>>,
     pub connections_received: AtomicU64,
     pub connections_rejected: AtomicU64,
@@ -113,6 +118,7 @@ impl Shared {
             Ok(WorkerHandle {
                 waker: Waker::new()?,
                 accepted: Mutex::default(),
+                handoff: Mailbox::default(),
                 clients,
                 links,
                 requests,
@@ -135,6 +141,8 @@ impl Shared {
             acceptor_waker: Waker::new()?,
             drain_deadline_us: AtomicU64::new(u64::MAX),
             is_draining: AtomicBool::new(false),
+            successor: Mutex::default(),
+            passed_clients: AtomicU64::new(0),
             failure: Mutex::default(),
             connections_received: AtomicU64::new(0),
             connections_rejected: AtomicU64::new(0),
@@ -143,6 +151,12 @@ impl Shared {
             unconfirmed_subscribers: AtomicU64::new(0),
             client_lists_requested: AtomicU64::new(0),
         })
+    }
+
+    /// Returns the worker with the fewest clients, and its index.
+    pub(crate) fn least_busy_worker(&self) -> (usize, &WorkerHandle) {
+        let workers = self.workers.iter().enumerate();
+        workers.min_by_key(|(_, worker)| worker.clients.load(Ordering::Relaxed)).expect("a port has a worker")
     }
 
     pub(crate) fn wake_workers(&self) {

@@ -380,6 +380,7 @@ impl Parser {
 
 mod frames;
 mod lines;
+mod reassembly;
 
 /// Parses `$<length>\r\n` at offset `at`. Returns the length and the offset after the header.
 #[inline]

@@ -1,11 +1,13 @@
 //! Python bindings for the proxy.
 
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use pycluster_commands::command_tables;
 use pycluster_proxy::{self as proxy, NodeRoute, PortOptions, Purpose, RefusedClient};
 use pycluster_system::clock::monotonic_us;
+use pycluster_system::log_lines;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyDict};
@@ -54,7 +56,7 @@ impl Proxy {
             workers,
             commands: command_tables(),
         };
-        let listeners = sockets.into_iter().map(|fd| Ok(borrow_fd(fd)?.try_clone_to_owned()?));
+        let listeners = sockets.into_iter().map(duplicate);
         Ok(Self(proxy::Proxy::new(options, listeners.collect::<PyResult<_>>()?)?))
     }
 
@@ -70,8 +72,8 @@ impl Proxy {
         Ok(())
     }
 
-    fn start(&mut self) -> PyResult<()> {
-        Ok(self.0.start()?)
+    fn start(&mut self, predecessor: Option<i32>) -> PyResult<()> {
+        Ok(self.0.start(predecessor.map(duplicate).transpose()?)?)
     }
 
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
@@ -83,11 +85,14 @@ impl Proxy {
         Ok(stats)
     }
 
-    fn drain(&self, py: Python<'_>, timeout_s: f64) -> PyResult<()> {
+    fn drain(&self, py: Python<'_>, timeout_s: f64, successor: Option<i32>) -> PyResult<u64> {
         let timeout = Duration::try_from_secs_f64(timeout_s)
             .map_err(|error| PyValueError::new_err(error.to_string()))?;
-        py.detach(|| self.0.drain(timeout));
-        Ok(())
+        let successor = successor.map(duplicate).transpose().unwrap_or_else(|error| {
+            log_lines::add(&format!("cannot pass on the clients, so they are drained: {error}"));
+            None
+        });
+        Ok(py.detach(|| self.0.drain(timeout, successor)))
     }
 
     #[getter]
@@ -108,6 +113,10 @@ fn describe_refused_client(py: Python<'_>, client: RefusedClient) -> PyResult<Bo
     fields.set_item("count", client.count)?;
     fields.set_item("age_s", monotonic_us().saturating_sub(client.latest_us) / 1_000_000)?;
     Ok(fields)
+}
+
+fn duplicate(fd: i32) -> PyResult<OwnedFd> {
+    Ok(borrow_fd(fd)?.try_clone_to_owned()?)
 }
 
 fn read_node(node: &Bound<'_, PyAny>) -> PyResult<NodeRoute> {

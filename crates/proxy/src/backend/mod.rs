@@ -1,5 +1,6 @@
 //! A worker's state other than its clients: the links to the nodes, and its copy of the routes and settings.
 
+mod handoff;
 mod link;
 mod pool;
 mod scripts;

@@ -77,6 +77,12 @@ impl ScriptCache {
         Some(Arc::clone(&script.source))
     }
 
+    /// Returns each script, oldest first, with the latest incarnation that has accepted it.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Digest, &[u8], Option<u64>)> {
+        let entries = self.order.iter().filter_map(|digest| self.scripts.get_key_value(digest));
+        entries.map(|(digest, script)| (digest, &*script.source, script.node_id))
+    }
+
     pub(crate) fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
         self.scripts.get(digest).map(|script| Arc::clone(&script.source))
     }

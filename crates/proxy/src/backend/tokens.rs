@@ -66,6 +66,16 @@ impl Session {
 }
 
 impl Token {
+    /// Returns the session ID and the sequence number for another proxy. The token is never acknowledged.
+    pub(crate) fn export(mut self) -> ([u8; 16], u64) {
+        (self.session.id, std::mem::replace(&mut self.sequence, u64::MAX))
+    }
+
+    /// Recreates an exported token. It acknowledges nothing, because the session may have other open tokens.
+    pub(crate) fn import((id, sequence): ([u8; 16], u64)) -> Self {
+        Self { session: Rc::new(Session { id, created_ms: 0, window: RefCell::default() }), sequence }
+    }
+
     /// Writes the arguments `ONCE session sequence acknowledged`.
     #[inline]
     pub(crate) fn write(&self, out: &mut Reply) {
@@ -80,7 +90,10 @@ impl Drop for Token {
     #[inline]
     fn drop(&mut self) {
         let window = &mut *self.session.window.borrow_mut();
-        window.in_use[(self.sequence - window.first) as usize] = false;
+        // An exported or imported token is outside the window.
+        if let Some(is_in_use) = window.in_use.get_mut((self.sequence - window.first) as usize) {
+            *is_in_use = false;
+        }
         while window.in_use.front() == Some(&false) {
             window.in_use.pop_front();
             window.first += 1;

@@ -151,11 +151,12 @@ impl Client {
     /// Schedules another attempt if `reply` is not the operation's result.
     #[cold]
     fn needs_another_attempt(&mut self, backend: &mut Backend, index: usize, reply: &[u8]) -> bool {
+        let is_drained = backend.draining_since_us.is_some() && !self.is_leaving();
         let operation = &mut self.batch.operations[index];
         let is_shortened = operation.blocking().is_some_and(|blocking| blocking.is_shortened);
         if reply == LARGE_REPLY {
             self.schedule.isolated_until_us = backend.now_us() + ISOLATION_US;
-        } else if is_shortened && is_null(reply) && backend.draining_since_us.is_some() {
+        } else if is_shortened && is_null(reply) && is_drained {
             // The command has consumed nothing. A null reply would claim that its timeout has passed.
             self.batch.complete(index, b"");
             self.is_closing = true;

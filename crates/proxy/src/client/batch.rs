@@ -89,6 +89,13 @@ impl Batch {
         self.requests.extend_from_slice(b"\r\n");
     }
 
+    /// Writes bytes that [`Self::copy_request`] has returned, and returns their range.
+    pub(crate) fn write_encoded(&mut self, bytes: &[u8]) -> Range<usize> {
+        let start = self.position();
+        self.requests.extend_from_slice(bytes);
+        start..self.position()
+    }
+
     /// Writes argument `index` of a client's request.
     #[inline]
     pub(crate) fn copy_arg(&mut self, args: Args<'_>, index: usize) {

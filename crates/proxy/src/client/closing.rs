@@ -25,8 +25,12 @@ impl Client {
     pub(crate) fn drain(&mut self, backend: &mut Backend, since_us: u64) {
         let now_us = backend.now_us();
         self.cancel_blocked(backend, now_us + DRAIN_BLOCK_US);
-        let is_in_transaction =
-            self.state.as_ref().is_some_and(|state| state.transaction.is_some() || state.watch.is_some());
+        let is_in_transaction = match &self.dedicated {
+            Some(dedicated) => dedicated.state.transaction.is_some() || dedicated.state.is_watching,
+            None => {
+                self.state.as_ref().is_some_and(|state| state.transaction.is_some() || state.watch.is_some())
+            }
+        };
         // A close that accompanies a response cannot cross the next request of a client that does not pipeline.
         let is_between_requests = !self.output.queue.is_empty() || now_us > self.active_us + QUIET_US;
         if !self.is_closing && self.is_idle() && !is_in_transaction && is_between_requests {

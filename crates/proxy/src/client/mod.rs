@@ -7,6 +7,7 @@ mod completion;
 mod dedicated;
 mod fan_out;
 mod flow;
+mod handoff;
 mod observe;
 mod operation;
 mod schedule;
@@ -18,12 +19,14 @@ mod tracking;
 pub(crate) use batch::Batch;
 pub(crate) use completion::{Completion, write_memcached};
 pub(crate) use dedicated::Dedicated;
-pub(crate) use operation::{Blocking, Scope};
+pub(crate) use operation::{Blocking, Scope, State};
 pub(crate) use operation::{Encoding, Kind, Operation, Role};
 pub(crate) use schedule::NOT_EXECUTED;
-pub(crate) use session_state::{Command, SessionState, changes_session, subscription_change};
+pub(crate) use session_state::{
+    Command, QueuedCommands, ReplyMode, SessionState, changes_session, subscription_change,
+};
 pub(crate) use state::ClientState;
-pub(crate) use tracking::{InvalidatedKeys, Redirects, Tracking};
+pub(crate) use tracking::{InvalidatedKeys, Redirects, Tracking, TrackingOptions};
 
 use std::os::fd::AsFd;
 use std::rc::Rc;
@@ -91,6 +94,8 @@ pub(crate) struct Client {
     pub(crate) is_logging_in: bool,
     /// No further request is parsed, and the connection closes after the last response.
     pub(crate) is_closing: bool,
+    /// The proxy has a successor, which has not refused the client.
+    pub(crate) may_leave: bool,
     /// The client has closed its sending side. Its received requests are still executed.
     is_input_closed: bool,
     /// The socket has failed, so responses are discarded.
@@ -134,6 +139,7 @@ impl Client {
             is_before_first_request: true,
             is_logging_in: false,
             is_closing: false,
+            may_leave: false,
             is_input_closed: false,
             is_output_closed: false,
             half_closed_us: None,
@@ -302,6 +308,9 @@ impl Client {
         let (mut input, mut parser) =
             (std::mem::take(&mut self.connection.input), std::mem::take(&mut self.parser));
         while !self.is_closing && self.batch.accepts_requests() && !self.is_output_blocked() {
+            if self.is_leaving() && parser.can_reassemble() {
+                break;
+            }
             let bytes = &input[self.input_start..];
             if bytes.is_empty() {
                 self.needs_input = true;

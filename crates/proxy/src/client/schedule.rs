@@ -305,7 +305,7 @@ impl Client {
     fn write_detailed(&mut self, backend: &mut Backend, index: usize, node: usize, key: Key) {
         let (now_us, (_, ttl_ms)) = (backend.now_us(), backend.token_times_ms());
         let shared = Arc::clone(&backend.shared);
-        let drain_limit_us = backend.draining_since_us.map(|_| DRAIN_BLOCK_US);
+        let drain_limit_us = backend.draining_since_us.filter(|_| !self.is_leaving()).map(|_| DRAIN_BLOCK_US);
         let operation = &mut self.batch.operations[index];
         let (has_token, may_have_run) = (operation.token.is_some(), operation.may_have_run);
         let is_other_shard = has_token && operation.token_shard_id != backend.routes.nodes[node].shard_id;

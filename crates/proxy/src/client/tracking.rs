@@ -94,6 +94,12 @@ pub(crate) struct HeldInvalidations {
     bytes: usize,
 }
 
+impl HeldInvalidations {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+}
+
 struct Invalidation {
     keys: InvalidatedKeys,
     /// The operations before this index must be passed on first.

@@ -27,7 +27,7 @@ const KINDS: [SubscriptionKind; 3] =
 /// A client's confirmed subscriptions.
 #[derive(Default)]
 pub(crate) struct Subscriptions {
-    names: [IndexSet<Vec<u8>>; 3],
+    pub(crate) names: [IndexSet<Vec<u8>>; 3],
     /// A link has closed or the routes have changed since the subscriptions were made.
     pub(crate) needs_restore: bool,
     /// While a subscription awaits its confirmation, the messages that must follow it.

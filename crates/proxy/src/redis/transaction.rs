@@ -7,7 +7,7 @@ use std::ops::Range;
 use pycluster_protocol::{CommandError, CommandSpec, Entry, Flags, Group};
 use pycluster_resp::frames::{elements, error_text};
 use pycluster_resp::slot::{SLOT_COUNT, SlotIndex};
-use pycluster_resp::{ArgStore, Args, Reply, StoredArgs};
+use pycluster_resp::{Arg, ArgStore, Args, Reply, StoredArgs};
 
 use super::keyed::{
     CROSS_SLOT_ERROR, Placement, Split, check_for_queue, is_data_command, kind_of, operation_for,
@@ -19,7 +19,7 @@ use super::search::is_search_command;
 use super::{Completion, unsupported};
 use crate::backend::{Backend, Lane};
 use crate::cache_port::{check_split_transaction, refuse};
-use crate::client::{Batch, Client, Kind, Operation, Scope};
+use crate::client::{Batch, Client, Kind, Operation, QueuedCommands, Scope};
 use crate::shared::Purpose;
 use crate::table::Key;
 
@@ -39,15 +39,38 @@ impl Transaction {
     pub(crate) fn len_bytes(&self) -> usize {
         self.store.len_bytes() + size_of_val(self.commands.as_slice())
     }
+
+    /// Returns the commands for another proxy.
+    pub(crate) fn export(&self) -> QueuedCommands {
+        let commands = self.commands.iter().map(|(_, stored, _)| self.store.get(*stored).to_vec()).collect();
+        QueuedCommands { commands, bytes: self.len_bytes(), is_aborted: self.is_aborted }
+    }
+
+    /// Recreates an exported transaction. A command that this proxy does not know aborts it.
+    pub(crate) fn import(backend: &Backend, queued: QueuedCommands) -> Self {
+        let registry = backend.options.commands.registry;
+        let mut transaction = Self { is_aborted: queued.is_aborted, ..Self::default() };
+        for command in queued.commands {
+            let owned: Vec<_> = command.into_iter().map(Arg::from).collect();
+            let args = Args::from_owned(&owned);
+            match registry.resolve_and_check_arity(registry.find(args.get(0)), args) {
+                Ok(Entry { spec, .. }) => {
+                    transaction.commands.push((spec, transaction.store.push(args), Placement::of(spec, args)))
+                }
+                Err(_) => transaction.is_aborted = true,
+            }
+        }
+        transaction
+    }
 }
 
 /// The keys that a client watches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Watch {
     /// The slot of the keys, if they have one in common.
-    slot: Option<SlotIndex>,
+    pub slot: Option<SlotIndex>,
     /// The link that watches all of the keys. If it is closed, EXEC fails.
-    link: Key,
+    pub link: Key,
 }
 
 /// A command of a transaction that runs as several transactions.

@@ -3,6 +3,7 @@
 //! Each iteration first reads all ready sockets, and then writes once to each link and client. The requests of
 //! many clients therefore reach a node in one system call.
 
+mod handoff;
 mod housekeeping;
 mod links;
 mod own_links;
@@ -13,6 +14,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::Sender;
 
 use pycluster_system::clock::Now;
 use pycluster_system::log_lines;
@@ -27,6 +29,7 @@ use super::acceptor::TICK_US;
 use super::backend::{Backend, LINK_TOKEN_BIT};
 use super::client::Client;
 use super::connection::Connection;
+use super::handoff::Parcel;
 use super::shared::{Purpose, Shared, WorkerHandle, lock};
 use super::table::{Key, Table};
 
@@ -52,6 +55,8 @@ pub(crate) struct Worker {
     /// The incarnation that served pub/sub at the last check.
     home: Option<u64>,
     rounds: rounds::Rounds,
+    /// Receives the clients that leave for the successor.
+    outbox: Option<Sender<Parcel>>,
     /// The input buffer that a connection borrows for a read.
     spare: Vec<u8>,
 }
@@ -73,6 +78,7 @@ impl Worker {
             next_sweep_us: 0,
             home: None,
             rounds: rounds::Rounds::default(),
+            outbox: None,
             spare: Vec::new(),
         })
     }
@@ -132,7 +138,9 @@ impl Worker {
 
     fn is_drained(&self) -> bool {
         let deadline_us = || self.backend.shared.drain_deadline_us.load(Ordering::SeqCst);
-        self.is_draining() && (self.clients.len() == 0 || self.backend.now_us() >= deadline_us())
+        // The count includes the clients that the successor may still refuse.
+        self.is_draining()
+            && (self.handle().clients.load(Ordering::SeqCst) == 0 || self.backend.now_us() >= deadline_us())
     }
 
     /// Returns how long to wait for events. The acceptor wakes the worker for its periodic tasks, because a
@@ -166,25 +174,32 @@ impl Worker {
                 log_lines::add(&format!("cannot serve a new client: {error}"));
             }
         }
+        self.import_clients();
         if is_draining && !self.is_draining() {
-            self.backend.draining_since_us = Some(self.backend.now_us());
-            self.next_tick_us = 0;
+            self.begin_drain();
         }
     }
 
-    fn add_client(&mut self, socket: OwnedFd) -> Result<(), Errno> {
-        let backend = &mut self.backend;
+    /// Sets the options of a socket that has received nothing yet, and returns its transport.
+    fn set_up_socket(&self, socket: &OwnedFd) -> Result<Transport, Errno> {
+        let backend = &self.backend;
         let mut transport = Transport::Plaintext;
-        if net::getsockname(&socket)?.address_family() != AddressFamily::UNIX {
+        if net::getsockname(socket)?.address_family() != AddressFamily::UNIX {
             let config = &backend.settings.config;
-            set_tcp_options(&socket, config.tcp_keepalive);
+            set_tcp_options(socket, config.tcp_keepalive);
             if let Some(acceptor) = backend.settings.tls.acceptor.clone() {
-                let allows_plaintext = !config.tls.requires_tls() || is_from_this_machine(&socket);
+                let allows_plaintext = !config.tls.requires_tls() || is_from_this_machine(socket);
                 let plaintext =
                     if allows_plaintext { PlaintextPolicy::Allowed } else { PlaintextPolicy::Rejected };
                 transport = Transport::Unknown { acceptor, plaintext };
             }
         }
+        Ok(transport)
+    }
+
+    fn add_client(&mut self, socket: OwnedFd) -> Result<(), Errno> {
+        let transport = self.set_up_socket(&socket)?;
+        let backend = &mut self.backend;
         if backend.options.purpose == Purpose::Cache {
             // REDIRECT must not mistake the ID of a client on another host for that of a local client.
             backend.shared.last_client_id.fetch_max(backend.now.unix_us.unsigned_abs(), Ordering::Relaxed);
@@ -198,16 +213,21 @@ impl Worker {
         Ok(())
     }
 
-    /// Makes a client that has been added known to its node, or as a target for REDIRECT.
-    fn register_client(&mut self, key: Key) {
-        let Some(client) = self.clients.get_mut(key) else { return };
+    /// Makes a client that has been added known to its node, or as a target for REDIRECT. Returns whether its ID
+    /// was a target already, which happens only in a handoff.
+    fn register_client(&mut self, key: Key) -> bool {
+        let Some(client) = self.clients.get_mut(key) else { return false };
         match self.backend.options.purpose {
             Purpose::Redis => enqueue(&mut self.queued, client),
             Purpose::Cache => {
-                _ = lock(&self.backend.shared.redirects).clients.insert(client.id, (self.index, key))
+                return lock(&self.backend.shared.redirects)
+                    .clients
+                    .insert(client.id, (self.index, key))
+                    .is_some();
             }
             Purpose::General => {}
         }
+        false
     }
 
     #[inline]
@@ -240,7 +260,7 @@ impl Worker {
         self.flush_links();
         for key in keys {
             let Some(client) = self.clients.get_mut(*key) else { continue };
-            if let Some(since_us) = self.backend.draining_since_us {
+            if let Some(since_us) = self.backend.draining_since_us.filter(|_| !client.is_leaving()) {
                 client.drain(&mut self.backend, since_us);
             }
             if client.flush(&self.backend) {
@@ -260,6 +280,9 @@ impl Worker {
                 self.clients.remove(*key);
                 self.handle().clients.fetch_sub(1, Ordering::Relaxed);
             }
+        }
+        if self.outbox.is_some() {
+            self.export_clients(keys);
         }
         if !self.backend.redirected.is_empty() {
             self.post_invalidations();
