@@ -86,6 +86,7 @@ async def serve(
         fsync_always=spec.files_first,
         node_timeout_ms=node_timeout_ms,
         min_replicas_kept=spec.copies_kept,
+        zone=spec.zone,
     )
     host = Host(persistent_state, rules, clock.new_rng(), now_ms=clock.boottime_ms())
     bus = Bus(host, state_file, node_timeout_ms=node_timeout_ms, has_supervisor=spec.has_supervisor)

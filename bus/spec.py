@@ -49,6 +49,7 @@ class BusSpec:
             the host does not generate one.
         node_secret: The secret with which nodes authenticate each other.
         has_supervisor: Whether a supervisor monitors and replaces this process.
+        zone: The host's availability zone; empty if it has no label.
     """
 
     cluster_id: str = attrs.field(validator=is_hex_id)
@@ -69,6 +70,7 @@ class BusSpec:
     certificate_names: tuple[str, ...] = attrs.field(default=(), converter=_to_name_tuple)
     node_secret: str = attrs.field(default="", validator=instance_of(str), repr=False)
     has_supervisor: bool = True
+    zone: str = attrs.field(default="", validator=instance_of(str))
 
 
 def spec_fields_from_settings(settings: Mapping[str, str]) -> dict[str, int | bool]:

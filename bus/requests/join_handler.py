@@ -33,6 +33,7 @@ SECRET_ROTATION_ERROR = (
     "the cluster secret is being rotated; retry once all of the cluster's nodes run this version"
 )
 OLD_RELEASE_ERROR = "the cluster has a Redis port or a cache port, which needs pycluster 0.5.0 on every host"
+ZONES_RELEASE_ERROR = "the cluster has zones, which need pycluster 0.5.0 on every host"
 
 
 class JoinHandler:
@@ -61,6 +62,8 @@ class JoinHandler:
             # A joining host of release 0.4.0 reports no version.
             if not stream.peer.version and any("purpose" in each for each in proxy_ports):
                 return JoinReply(problem=OLD_RELEASE_ERROR)
+            if not stream.peer.version and self._runner.host.cluster_map.has_zones:
+                return JoinReply(problem=ZONES_RELEASE_ERROR)
             if stream.uses_password and len(secrets_of(credentials.secret)) > 1:
                 return JoinReply(problem=SECRET_ROTATION_ERROR)
             handle = await self._join(stream.peer, request)

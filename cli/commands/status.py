@@ -15,6 +15,7 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.sockets.client_sockets import listeners_match_pids, socket_directory
 from pycluster.supervisor.backups.schedule import last_backup_error
+from pycluster.supervisor.diagnostics.fault_tolerance import describe_placement
 from pycluster.supervisor.diagnostics.history import (
     HISTORY_BYTES_MAX,
     collect_history,
@@ -93,6 +94,7 @@ def status(*, path: Path, as_json: bool) -> None:
             *certificate_warnings(config.settings, has_hosts=bool(config.bus_port)),
             *exposure_warnings(directory, config),
             *describe_hosts(host, is_up=report.bus.pid is not None),
+            *(describe_placement(host) if report.bus.pid is not None else ()),
         ]
         has_tls = bool(config.settings.get("tls-cert-file"))
         click.echo(status_text(report, up=up, width=terminal_width(), notes=notes, tls=has_tls))

@@ -79,7 +79,7 @@ OPTION_GROUPS = {
     "Memory": ("--cache", "--maxmemory", "--maxmemory-policy"),
     "Durability": ("--consistency", "--ack-replicas", "--appendonly", "--appendfsync"),
     "Backups and recovery": ("--backup-dir", "--backup-every", "--backup-keep", "--rebuild-state"),
-    "Multiple hosts": ("--bus-port", "--join", "--secret-file", "--announce-host", "--primaries"),
+    "Multiple hosts": ("--bus-port", "--join", "--secret-file", "--announce-host", "--zone", "--primaries"),
     "TLS": ("--tls", "--tls-name", "--tls-cert-file", "--tls-key-file", "--tls-ca-cert-file"),
     "Monitoring": ("--metrics-port", "--console-port", "--log-format"),
     "Advanced ports": ("--plain-port", "--proxy-port"),

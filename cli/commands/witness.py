@@ -11,6 +11,7 @@ from pycluster.runtime.bind import PORT_MAX, main_host
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.runtime.zones import ZONE_SETTING, zone_of
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
@@ -51,7 +52,7 @@ def witness(
     path: Path,
     makes_certificates: bool,
     tls_names: tuple[str, ...] | None,
-    **tls: str | None,
+    **named_settings: str | None,
 ) -> None:
     """Run a tie-breaking voter for a two-host cluster.
 
@@ -76,7 +77,7 @@ def witness(
     stored_config = directory.load_config()
     # Only the first start reads the secret file; the user may have deleted it but kept the option.
     secret = read_secret(secret_file) if stored_config is None else ""
-    settings = with_absolute_paths(settings_from_options(tls))
+    settings = with_absolute_paths(settings_from_options(named_settings))
     up_options = HostOptions(join=join, secret=secret, bus_port=bus_port, announce_host=announce_host)
     joiner = None
     if stored_config is None:
@@ -100,8 +101,8 @@ def witness(
     options = UpOptions(settings=settings, makes_certificates=makes_certificates, tls_names=tls_names)
     config = options.with_certificate(config).with_tls_directory(directory.path)
     config = attrs.evolve(config, log_format=log_format or config.log_format)
-    has_files = not config.makes_certificates
-    for note in check_tls(config.settings, has_hosts=True, is_new=bool(settings), has_files=has_files):
+    has_files, has_tls_options = not config.makes_certificates, bool(settings.keys() - {ZONE_SETTING})
+    for note in check_tls(config.settings, has_hosts=True, is_new=has_tls_options, has_files=has_files):
         click.echo(note, err=True)
     directory.make_directory()
     lock = FileLock(directory.bus_pid_file)
@@ -128,6 +129,7 @@ def witness(
             bus_host=config.public_host,
             secret=config.bus_secret,
             has_supervisor=False,
+            zone=zone_of(config.settings),
             tls=tls_settings_of(config.settings),
             certificate_names=config.certificate_names,
             **spec_fields_from_settings(config.settings),  # type: ignore[arg-type]

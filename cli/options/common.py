@@ -9,6 +9,7 @@ import click
 
 from pycluster.runtime.bind import parse_bind
 from pycluster.runtime.reporting import logs
+from pycluster.runtime.zones import ZONE_CHARS_MAX, is_zone_name
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT, DIRECTORY_DEFAULT
 
@@ -121,7 +122,7 @@ def _validate_tls_names(
 
 
 def host_options(command: F) -> F:
-    """Add the options for joining a cluster, the host's addresses, its directory and its log format."""
+    """Add the options for joining a cluster, and the host's addresses, zone, directory and log format."""
     options = (
         click.option(
             "--join",
@@ -141,6 +142,13 @@ def host_options(command: F) -> F:
             help="Address that this host advertises, if different from --bind.",
         ),
         click.option(
+            "--zone",
+            "availability_zone",
+            metavar="NAME",
+            callback=_validate_zone,
+            help="Availability zone of this host. Voters and acknowledged writes are spread over the zones.",
+        ),
+        click.option(
             "--bind",
             metavar="ADDRESS...",
             callback=validate_bind,
@@ -154,6 +162,12 @@ def host_options(command: F) -> F:
     for option in reversed(options):
         command = option(command)
     return command
+
+
+def _validate_zone(_ctx: click.Context, _option: click.Parameter, value: str | None) -> str | None:
+    if value is not None and not is_zone_name(value):
+        raise click.BadParameter(f"a zone's name has at most {ZONE_CHARS_MAX} printable characters")
+    return value
 
 
 def validate_bind(_ctx: click.Context, _option: click.Parameter, value: str | None) -> str | None:

@@ -157,18 +157,6 @@ def confirms_in_another_zone(cluster_map: ClusterMap, shard: ShardRecord, ack_re
     return len(shard.in_sync_set) - len(remote) < ack_replicas
 
 
-def is_zone_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
-    """Whether a member is outside the in-sync set and, in acknowledged mode, may stay there although it is up
-    to date: it shares the primary's zone, and replicas in other zones acknowledge the writes.
-    """
-    shard = cluster_map.shards_by_id[member.shard_id]
-    if any(each.node_id == member.node_id for each in shard.in_sync_set):
-        return False
-    return cluster_map.zone_of(member.node_id) == cluster_map.zone_of(shard.primary_id) and bool(
-        _in_other_zones(cluster_map, shard.primary_id, shard.in_sync_set)
-    )
-
-
 def is_colocated_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     """Whether a member may be up to date yet excluded from the in-sync set, because it shares the primary's
     host and replicas on other hosts acknowledge the writes.

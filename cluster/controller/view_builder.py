@@ -5,8 +5,8 @@ from types import MappingProxyType
 
 import attrs
 
-from pycluster.cluster.controller.in_sync_set import is_zone_standby
 from pycluster.cluster.controller.node_health import LocalNodeState
+from pycluster.cluster.controller.standbys import is_zone_standby
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.messages.local import ShardWait
 from pycluster.cluster.messages.peers import NodeGossip

@@ -189,6 +189,6 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
-# Constraints in addition to the built-in spread across nodes, for example to spread across zones.
+# Constraints in addition to the built-in spread across nodes and zones. One for zones replaces the built-in one.
 topologySpreadConstraints: []
 extraEnv: []

@@ -21,6 +21,7 @@ from pycluster.supervisor.diagnostics.cluster_checks import (
 )
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
+from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files
 from pycluster.supervisor.diagnostics.hosts import fenced_hosts, lease_problem
 from pycluster.supervisor.diagnostics.inspection import inspect_cluster
@@ -160,6 +161,7 @@ def _check_running_cluster(
     yield from _check_settings(host, cluster.format_cmd)
     yield from check_cache_overrides(cluster.config, cluster.format_cmd)
     yield from _check_sockets(host.directory, cluster)
+    yield from check_placement(host)
 
 
 def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[Finding]:

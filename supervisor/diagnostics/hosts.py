@@ -127,6 +127,7 @@ def format_host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping
     for host in cluster_map.hosts:
         count = sum(member.host_id == host.host_id for member in cluster_map.members)
         details = ["this host"] if host.host_id == host_id else []
+        details += [f"zone {host.zone}"] if host.zone else []
         details.append(pluralize(count, "node") if count else "no nodes")
         details += ["voter"] if host.host_id in cluster_map.voters else []
         problem = problems.get(host.host_id, "")

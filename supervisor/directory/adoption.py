@@ -11,6 +11,7 @@ import attrs
 
 from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
@@ -60,6 +61,7 @@ def bus_startup_settings(config: ClusterConfig) -> dict[str, Any]:
         "tls": tls_settings_of(config.settings) if config.bus_port else {},
         "place": f"{config.public_host} {config.bus_port}" if config.bus_port else "",
         "certificate_names": [*config.certificate_names],
+        "zone": zone_of(config.settings),
     }
 
 
@@ -73,7 +75,7 @@ def bus_has_current_settings(directory: ClusterDirectory, config: ClusterConfig)
     defaults, and missing rules are assumed to match.
     """
     record, expected = read_record(directory.bus_pid_file), bus_startup_settings(config)
-    defaults = {"rules": expected["rules"], "tls": {}, "place": ""}
+    defaults = {"rules": expected["rules"], "tls": {}, "place": "", "zone": ""}
     return bus_supports_proxy(directory, config) and all(
         record.get(name, defaults.get(name, [])) == value for name, value in expected.items()
     )

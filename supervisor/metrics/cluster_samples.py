@@ -5,6 +5,8 @@ from collections import Counter
 
 import attrs
 
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.map.fault_tolerance import effect_of_losing, hosts_by_zone
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.shared_state.history import (
@@ -117,6 +119,14 @@ def add_host_metrics(cluster: Series, host: HostState) -> None:
         address = f"{each.bus_host}:{each.bus_port}" if each.bus_port else ""
         series = cluster.with_labels(host_id=each.host_id, address=address)
         series.gauge("pycluster_host_up", help_text, int(not each.is_fenced))
+    if host.saved is not None and len(zones := hosts_by_zone(host.saved.committed_map)) > 1:
+        ack_replicas = spec_fields_from_settings(host.config.settings)["ack_replicas"]
+        help_text = "Whether all shards would accept writes again after the loss of the zone"
+        for zone, hosts in zones.items():
+            is_tolerated = effect_of_losing(host.saved.committed_map, hosts, ack_replicas).is_tolerated
+            cluster.with_labels(zone=zone).gauge(
+                "pycluster_zone_loss_tolerated", help_text, int(is_tolerated)
+            )
 
 
 def instance_label(host: str, port: int) -> str:

@@ -79,4 +79,4 @@ def readiness_problems(nodes: Mapping[NodeId, NodeRecord], local_ids: Collection
 
 def _is_ready(node: NodeRecord) -> bool:
     is_primary = node.role is Role.PRIMARY and node.run_id is not None
-    return node.health is Health.ONLINE and (is_primary or node.is_in_sync)
+    return node.health is Health.ONLINE and (is_primary or node.is_synced)

@@ -5,6 +5,7 @@ from typing import Any
 
 from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
+from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -72,5 +73,7 @@ def bus_request(directory: ClusterDirectory, config: ClusterConfig) -> dict[str,
                 (each.port, (each.plain_port, each.database)) for each in config.memcached_ports
             ],
             **spec_fields_from_settings(config.settings),
+            # Omit the default, because a fork server of an earlier release does not know this field.
+            **({"zone": zone} if (zone := zone_of(config.settings)) else {}),
         },
     }

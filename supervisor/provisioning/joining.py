@@ -20,6 +20,7 @@ from pycluster.runtime.setting_scopes import (
     UNIFORM_SETTINGS,
 )
 from pycluster.runtime.user_lines import USERS, each_line, user_name, with_password
+from pycluster.runtime.zones import ZONE_SETTING
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, file_error
@@ -157,9 +158,8 @@ class JoiningHost:
                 raise InputError(
                     f"--{name} must be the same on all hosts, and the cluster uses --{name} {cluster_value}"
                 )
-        settings = {name: value for name, value in shared.items() if name not in _LOCAL_FILE_SETTINGS} | {
-            **up_options
-        }
+        local = {*_LOCAL_FILE_SETTINGS, ZONE_SETTING}
+        settings = {name: value for name, value in shared.items() if name not in local} | {**up_options}
         if USERS in up_options:
             # Keep the cluster's users in addition to those that this host defines.
             named = each_line(up_options[USERS])
@@ -177,7 +177,9 @@ class JoiningHost:
             return config
         return config.with_own_certificate(self.cluster.tls_names)
 
-    def plan_nodes(self, *, port: int, nodes: int | None, primaries: int) -> tuple[NodePlan, ...]:
+    def plan_nodes(
+        self, *, port: int, nodes: int | None, primaries: int, zone: str = ""
+    ) -> tuple[NodePlan, ...]:
         """Plan this host's nodes: new primaries without slots first, then replicas of existing primaries.
 
         If `nodes` is None, there is one replica for each shard that can be replicated.
@@ -189,7 +191,7 @@ class JoiningHost:
 
         cluster_map = self.cluster.cluster_map
         count = primaries + replicable_shard_count(cluster_map) if nodes is None else nodes
-        primary_ids = primaries_to_replicate(cluster_map, self.identity.host_id, count - primaries)
+        primary_ids = primaries_to_replicate(cluster_map, self.identity.host_id, count - primaries, zone=zone)
         plain_ports = {shard.primary_id: shard.plain_port for shard in cluster_map.shards}
         roles = [*(None for _ in range(count - len(primary_ids))), *primary_ids]
         return tuple(

@@ -9,6 +9,7 @@ from pycluster.cluster.plan import PlanError
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime.bind import main_host
 from pycluster.runtime.reporting import logs
+from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
@@ -143,7 +144,9 @@ class UpOptions:
             raise InputError(f"--primaries {self.hosts.primaries} cannot exceed --nodes {self.nodes}")
         self._check_settings()
         port = PORT_DEFAULT if self.port is None else self.port
-        nodes = joiner.plan_nodes(port=port, nodes=self.nodes, primaries=self.hosts.primaries)
+        nodes = joiner.plan_nodes(
+            port=port, nodes=self.nodes, primaries=self.hosts.primaries, zone=zone_of(self.settings)
+        )
         if not nodes:
             raise InputError("--join needs at least one node")
         check_port_range(port, len(nodes))

@@ -6,6 +6,7 @@ import attrs
 
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.controller.in_sync_set import is_colocated_standby
+from pycluster.cluster.controller.standbys import is_zone_standby
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
 
@@ -22,12 +23,14 @@ class ClusterState:
             release, which does not report it.
         incarnations: The current incarnation of each local node, by node id.
         has_coordinator: Whether there is a coordinator.
+        is_acknowledged: Whether the cluster is in acknowledged mode.
     """
 
     report: ClusterReport
     cluster_map: ClusterMap | None = None
     incarnations: Mapping[str, str] = attrs.field(factory=dict)
     has_coordinator: bool = True
+    is_acknowledged: bool = False
 
 
 def unready_components(state: ClusterState) -> list[str]:
@@ -91,7 +94,9 @@ def _is_in_sync(state: ClusterState, cluster_map: ClusterMap, member: MemberReco
     run_id = _in_sync_incarnation(cluster_map, member)
     if run_id is None:
         # If a node need not be in the in-sync set, the node's own host checks its replication link.
-        return is_colocated_standby(cluster_map, member)
+        return is_colocated_standby(cluster_map, member) or (
+            state.is_acknowledged and is_zone_standby(cluster_map, member)
+        )
     return state.incarnations.get(member.node_id, run_id) == run_id
 
 

@@ -119,6 +119,7 @@ def collect_cluster_state(directory: ClusterDirectory, config: ClusterConfig) ->
         cluster_map=state.committed_map if isinstance(state, PersistentState) else None,
         incarnations={node_id: node.run_id for node_id, node in alive.items()},
         has_coordinator=versions is None or versions.is_led,
+        is_acknowledged=config.settings.get("consistency") == "acknowledged",
     )
 
 

@@ -82,7 +82,7 @@ def syncing_replicas(
         each
         for each in running
         if each.node_id in node_ids
-        and not each.is_in_sync
+        and not (each.is_in_sync or (ack_replicas and each.is_standby))
         and (primary := primaries[each.shard_id]).health not in _FAILED
         and counts[each.shard_id] >= ack_replicas
         and not (each.shard_id in replicated_elsewhere and _is_same_host(each, primary))

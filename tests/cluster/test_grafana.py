@@ -96,6 +96,7 @@ def test_every_dashboard_query_returns_data(
 FAULTS = {
     "PyclusterNodeDown": ('redis_up{instance="a"}', "0x10"),
     "PyclusterHostDown": ('pycluster_host_up{instance="a",host_id="b",address="b:17000"}', "1 0x9"),
+    "PyclusterZoneLossNotTolerated": ('pycluster_zone_loss_tolerated{instance="a",zone="b"}', "1 0x9"),
     "PyclusterNoQuorum": ('pycluster_has_quorum{instance="a"}', "1 0x9"),
     "PyclusterDataNotWritable": ('pycluster_waits{data="slots 0-5460",waits_for="7000"}', "1x10"),
     "PyclusterSlotsNotServed": ('redis_cluster_slots_ok{instance="a"}', "10922x10"),
@@ -139,6 +140,7 @@ def test_alerts_fire_only_for_their_faults(tmp_path: Path) -> None:
         "pycluster_proxy_up": 1,
         "pycluster_host_up": 1,
         "pycluster_has_quorum": 1,
+        "pycluster_zone_loss_tolerated": 1,
         "pycluster_lost_bytes_total": 11231,
         "redis_aof_last_write_status": 1,
     }

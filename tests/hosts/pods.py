@@ -18,6 +18,7 @@ from pycluster.chaos.namespaces import Machine
 
 STOP_TIMEOUT_S = 120
 """Longer than a pod takes to stop on any machine, and shorter than its termination grace period."""
+ZONE_FIELD = "metadata.labels['topology.kubernetes.io/zone']"
 MEMORY_MIB = 1024
 
 
@@ -101,7 +102,8 @@ class Container:
             elif "resourceFieldRef" in source:
                 value = str(MEMORY_MIB)
             elif "fieldRef" in source:
-                value = {"metadata.name": self.name}[source["fieldRef"]["fieldPath"]]
+                fields = {"metadata.name": self.name, ZONE_FIELD: f"zone-{self.name[-1]}"}
+                value = fields[source["fieldRef"]["fieldPath"]]
             else:
                 value = re.sub(r"\$\((\w+)\)", lambda match: found[match[1]], each["value"])
             found[each["name"]] = self.translate(value)

@@ -189,9 +189,15 @@ def test_values_from_the_valkey_chart_are_accepted(tmp_path: Path) -> None:
     assert claim["spec"]["storageClassName"] == "fast"
 
 
+def test_own_zone_constraint_replaces_the_built_in_one() -> None:
+    own = "topologySpreadConstraints[0].topologyKey=topology.kubernetes.io/zone"
+    pod = render("--set", own)["StatefulSet", "pycluster"]["spec"]["template"]["spec"]
+    assert pod["topologySpreadConstraints"][1:] == [{"topologyKey": "topology.kubernetes.io/zone"}]
+
+
 def test_topology_spread_ignores_tainted_machines(everything: Objects) -> None:
     pod = everything["StatefulSet", "pycluster"]["spec"]["template"]["spec"]
-    assert [each["nodeTaintsPolicy"] for each in pod["topologySpreadConstraints"]] == ["Honor"]
+    assert [each["nodeTaintsPolicy"] for each in pod["topologySpreadConstraints"]] == ["Honor", "Honor"]
 
 
 @pytest.mark.parametrize(

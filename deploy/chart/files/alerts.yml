@@ -21,6 +21,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot reach a majority of the voters and refuses writes"
+      - alert: PyclusterZoneLossNotTolerated
+        expr: min by (job, zone) (pycluster_zone_loss_tolerated) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "losing zone '{{ $labels.zone }}' would stop writes: `pycluster status` shows the fix"
       - alert: PyclusterScrapeFails
         # `pycluster_info` identifies the targets, whatever the name of their job.
         expr: up == 0 and on (job, instance) last_over_time(pycluster_info[7d])

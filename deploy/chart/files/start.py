@@ -40,6 +40,9 @@ def main() -> None:
     cluster_file = directory / "cluster.json"
     args += config_options(config, has_cluster=cluster_file.exists())
     args += proxy_options(cluster_file)
+    if zone := os.environ.get("ZONE"):
+        # Unlike `--zone`, this name also works with the images of earlier releases.
+        args += ["--availability-zone", zone]
     if cluster_file.exists():
         nodes = json.loads(cluster_file.read_text())["nodes"]
         shared_options, plain_port = memory_options(len(nodes))

@@ -56,6 +56,15 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {{- include "pycluster.selector" . | nindent 14 }}
+        {{- if not (contains "topology.kubernetes.io/zone" (toYaml .Values.topologySpreadConstraints)) }}
+        # Only a preference, because nodes without a zone label would otherwise be unschedulable.
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {{- include "pycluster.selector" . | nindent 14 }}
+        {{- end }}
         {{- with .Values.topologySpreadConstraints }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -94,6 +103,9 @@ spec:
             # The stable DNS name for other pods and cluster clients. The pod's IP address changes on every start.
             - name: POD_HOST
               value: $(POD_NAME).{{ $name }}-pods.{{ .Release.Namespace }}.svc
+            # Empty unless Kubernetes copies the label from the node to the pod.
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: MEMORY_MIB
               valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}
             - {name: MAXMEMORY, value: {{ .Values.maxmemory | quote }}}

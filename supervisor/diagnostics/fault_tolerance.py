@@ -1,0 +1,155 @@
+"""Reports which zones and hosts a cluster can lose, for `status` and `doctor`."""
+
+from collections.abc import Iterator, Set
+
+from pycluster.bus.runner.shared_lease import host_display_name
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.controller.in_sync_set import confirms_in_another_zone
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
+from pycluster.cluster.map.fault_tolerance import ShardRisk, effect_of_losing, hosts_by_zone
+from pycluster.cluster.map.voters import ZONES_MIN
+from pycluster.cluster.view import WILDCARD_HOSTS
+from pycluster.runtime.zones import zone_of
+from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.remedies import Remedy
+from pycluster.supervisor.hints import program_name
+from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.wording import join_truncated
+
+HOSTS_SHOWN_MAX = 5
+"""The number of hosts whose weaknesses are listed."""
+UNLABELLED = "the hosts without a zone"
+_CONSEQUENCES = {
+    ShardRisk.NO_REPLICA: "would have no node left",
+    ShardRisk.NOT_IN_SYNC: "would have too few in-sync replicas to fail over",
+    ShardRisk.NO_ACKS: "would have too few replicas to acknowledge writes",
+}
+_SYNC_REMEDY = Remedy("start any stopped hosts and replicas, and wait until the replicas have synced")
+
+
+def describe_placement(host: HostState) -> list[str]:
+    """Describe the losses that the cluster tolerates, and then its weaknesses. Empty for a single host."""
+    if host.saved is None or len(host.hosts) == 1:
+        return []
+    ack_replicas = spec_fields_from_settings(host.config.settings)["ack_replicas"]
+    return [
+        *describe_fault_tolerance(host.saved.committed_map, ack_replicas),
+        *(f"{each.where}: {each.problem}; {each.remedy}" for each in check_placement(host)),
+    ]
+
+
+def check_placement(host: HostState) -> Iterator[Finding]:
+    """Report the weaknesses in the placement of a multi-host cluster."""
+    if (state := host.saved) is not None and len(host.hosts) > 1:
+        cluster_map, settings = state.committed_map, host.config.settings
+        yield from check_recorded_zone(cluster_map, state.host_id, zone_of(settings))
+        yield from check_fault_tolerance(cluster_map, spec_fields_from_settings(settings)["ack_replicas"])
+
+
+def describe_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int) -> list[str]:
+    """Describe the losses that a multi-host cluster tolerates."""
+    lines = []
+    zones = hosts_by_zone(cluster_map)
+    safe_zones = [
+        zone
+        for zone, hosts in zones.items()
+        if zone and effect_of_losing(cluster_map, hosts, ack_replicas).is_tolerated
+    ]
+    if safe_zones:
+        lines.append(f"can lose any one of the zones {', '.join(safe_zones)}")
+    safe_hosts = [
+        host_display_name(host)
+        for host in cluster_map.hosts
+        if effect_of_losing(cluster_map, {host.host_id}, ack_replicas).is_tolerated
+    ]
+    if len(safe_hosts) == len(cluster_map.hosts):
+        lines.append("can lose any one host")
+    elif safe_hosts:
+        lines.append(f"can lose any one of the hosts {join_truncated(safe_hosts)}")
+    return lines
+
+
+def check_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int) -> Iterator[Finding]:
+    """Report the zones and hosts whose loss would stop writes. The findings are notes, because the cluster
+    works and its layout may be intentional.
+    """
+    zones, covered = hosts_by_zone(cluster_map), set[HostId]()
+    if len(zones) > 1:
+        for zone, hosts in zones.items():
+            name = f"zone {zone}" if zone else UNLABELLED
+            findings = list(_check_loss(cluster_map, hosts, ack_replicas, name, is_zone=True))
+            yield from findings
+            covered |= hosts if findings else set()
+        yield from _check_labels_and_acks(cluster_map, ack_replicas)
+    weak_hosts = (
+        list(_check_loss(cluster_map, {host.host_id}, ack_replicas, f"host {host_display_name(host)}"))
+        for host in cluster_map.hosts
+        if host.host_id not in covered and not host.is_fenced
+    )
+    for findings in [each for each in weak_hosts if each][:HOSTS_SHOWN_MAX]:
+        yield from findings
+
+
+def check_recorded_zone(cluster_map: ClusterMap, host_id: HostId, zone: str) -> Iterator[Finding]:
+    """Report if this host's configured `zone` has not reached the cluster map."""
+    if (host := cluster_map.hosts_by_id.get(host_id)) is not None and host.zone != zone:
+        remedy = Remedy("start any unreachable hosts, and upgrade all hosts to 0.5.0 or later")
+        yield _note("this host", "its change of zone has not taken effect yet", remedy)
+
+
+def _check_loss(
+    cluster_map: ClusterMap, lost: Set[HostId], ack_replicas: int, name: str, *, is_zone: bool = False
+) -> Iterator[Finding]:
+    effect, where = effect_of_losing(cluster_map, lost, ack_replicas), f"cannot lose {name}"
+    if not effect.has_quorum:
+        yield _note(where, "the remaining voters would have no quorum", _quorum_remedy(cluster_map, is_zone))
+    for risk, consequence in _CONSEQUENCES.items():
+        if shards := [shard for shard, each in effect.shards if each is risk]:
+            problem = f"{join_truncated([shard.display_name for shard in shards])} {consequence}"
+            elsewhere = "a host in another zone" if is_zone else "another host"
+            remedy = (
+                _SYNC_REMEDY
+                if risk is ShardRisk.NOT_IN_SYNC
+                else _add_replica(cluster_map, shards[0], elsewhere)
+            )
+            yield _note(where, problem, remedy)
+
+
+def _check_labels_and_acks(cluster_map: ClusterMap, ack_replicas: int) -> Iterator[Finding]:
+    if unlabelled := [host_display_name(host) for host in cluster_map.hosts if not host.zone]:
+        remedy = Remedy(f"run `{program_name()} up --zone NAME` on each")
+        yield _note(UNLABELLED, f"{join_truncated(unlabelled)} counted as one zone", remedy)
+    confined = [
+        shard
+        for shard in cluster_map.shards
+        if ack_replicas
+        and shard.holds_data
+        and not confirms_in_another_zone(cluster_map, shard, ack_replicas)
+    ]
+    if confined:
+        members = cluster_map.members_by_shard[confined[0].shard_id]
+        spans_zones = len({cluster_map.zone_of(member.node_id) for member in members}) > 1
+        yield _note(
+            join_truncated([shard.display_name for shard in confined]),
+            "writes are acknowledged within the primary's zone, as no replica in another zone is in sync",
+            _SYNC_REMEDY if spans_zones else _add_replica(cluster_map, confined[0], "a host in another zone"),
+        )
+
+
+def _quorum_remedy(cluster_map: ClusterMap, is_zone: bool) -> Remedy:
+    witness = f"{program_name()} witness --join HOST:BUSPORT --secret-file FILE"
+    if is_zone and len(hosts_by_zone(cluster_map)) < ZONES_MIN:
+        return Remedy(f"run `{witness} --zone NAME` in a third zone")
+    if len(cluster_map.hosts) < ZONES_MIN:
+        return Remedy(f"run `{witness}` on a third machine")
+    return Remedy("start any unreachable hosts, and wait until the cluster has reassigned its voters")
+
+
+def _add_replica(cluster_map: ClusterMap, shard: ShardRecord, where: str) -> Remedy:
+    primary = cluster_map.members_by_id[shard.primary_id]
+    name = primary.node_id if primary.host in WILDCARD_HOSTS else f"{primary.host}:{primary.port}"
+    return Remedy(f"run `{program_name()} add-node --replica-of {name}` on {where}")
+
+
+def _note(where: str, problem: str, remedy: Remedy) -> Finding:
+    return Finding(kind="placement", where=where, problem=problem, remedy=remedy, is_note=True)

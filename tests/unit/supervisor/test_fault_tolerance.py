@@ -1,0 +1,105 @@
+"""Which zones and hosts `status` and `doctor` report as safe to lose."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import attrs
+from unit.cluster.plans import incarnation_of, planned_cluster_map, run_id
+
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.supervisor.diagnostics.fault_tolerance import (
+    check_fault_tolerance,
+    check_recorded_zone,
+    describe_fault_tolerance,
+)
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.metrics.cluster_samples import add_host_metrics
+from pycluster.supervisor.metrics.exposition import MetricsPage
+from pycluster.supervisor.state import host
+
+
+def zoned_map(
+    zones: str, *, nodes: int, in_sync: tuple[int, ...], voters: tuple[int, ...] = (0, 1, 2)
+) -> ClusterMap:
+    """Return one shard with node `n` on host `n`, whose zone is `zones[n]`, or none for `-`."""
+    hosts = tuple(HostRecord(host_id=str(n) * 40, zone=zone.strip("-")) for n, zone in enumerate(zones))
+    planned, voter_ids = planned_cluster_map(nodes, nodes - 1), tuple(hosts[n].host_id for n in voters)
+    shard = attrs.evolve(
+        planned.shards[0], primary_run_id=run_id(0), in_sync_set=tuple(map(incarnation_of, in_sync))
+    )
+    members = tuple(attrs.evolve(each, host_id=hosts[n].host_id) for n, each in enumerate(planned.members))
+    return attrs.evolve(
+        planned, hosts=hosts, members=members, shards=(shard,), voters=voter_ids, previous_voters=voter_ids
+    )
+
+
+def report(cluster_map: ClusterMap, ack_replicas: int) -> list[str]:
+    findings = check_fault_tolerance(cluster_map, ack_replicas)
+    return [*describe_fault_tolerance(cluster_map, ack_replicas), *map(str, findings)]
+
+
+def test_three_zones_with_a_standby_tolerate_any_loss():
+    cluster_map = zoned_map("abca", nodes=4, in_sync=(1, 2))
+    assert report(cluster_map, 1) == [
+        "can lose any one of the zones a, b, c",
+        "can lose any one host",
+    ]
+
+
+def test_two_zones_need_a_witness():
+    safe, _hosts, weakness = report(zoned_map("aab", nodes=3, in_sync=(1, 2)), 0)
+    assert safe == "can lose any one of the zones b"
+    assert weakness.startswith("cannot lose zone a: the remaining voters would have no quorum")
+    assert weakness.endswith("--zone NAME` in a third zone")
+
+
+def test_shard_confined_to_one_zone_needs_a_replica_elsewhere():
+    cluster_map = zoned_map("aabc", nodes=2, in_sync=(1,), voters=(1, 2, 3))
+    loss, acks = report(cluster_map, 1)[2:]
+    assert loss.startswith("cannot lose zone a: 0-16383 would have no node left")
+    assert acks.startswith("0-16383: writes are acknowledged within the primary's zone")
+    assert all("add-node --replica-of" in line for line in (loss, acks))
+
+
+def test_member_in_the_primary_zone_prevents_a_failover_only_in_acknowledged_mode():
+    cluster_map = zoned_map("abca", nodes=4, in_sync=(1, 3))
+    assert "too few in-sync replicas to fail over" in report(cluster_map, 1)[2]
+    assert len(report(cluster_map, 0)) == 2
+
+
+def test_sole_replica_cannot_acknowledge_writes_after_a_loss():
+    lines = report(zoned_map("---", nodes=2, in_sync=(1,)), 1)
+    assert lines[0] == "can lose any one of the hosts 22222222"
+    assert [line.partition(";")[0] for line in lines[1:]] == [
+        f"cannot lose host {digit * 8}: 0-16383 would have too few replicas to acknowledge writes"
+        for digit in "01"
+    ]
+
+
+def test_unlabelled_hosts_count_as_one_zone():
+    text = "\n".join(report(zoned_map("a--", nodes=3, in_sync=(1, 2)), 0))
+    assert "cannot lose the hosts without a zone: the remaining voters would have no quorum" in text
+    assert "up --zone NAME" in text
+
+
+def test_fenced_host_counts_as_lost_already():
+    cluster_map = zoned_map("abc", nodes=3, in_sync=(1, 2))
+    hosts = (*cluster_map.hosts[:2], attrs.evolve(cluster_map.hosts[2], is_fenced=True))
+    lines = report(attrs.evolve(cluster_map, hosts=hosts), 0)
+    assert [line.partition(":")[0] for line in lines[2:]] == ["cannot lose zone a", "cannot lose zone b"]
+
+
+def test_label_that_has_not_reached_the_map_is_reported():
+    cluster_map = zoned_map("---", nodes=2, in_sync=(1,))
+    assert [len(list(check_recorded_zone(cluster_map, "0" * 40, zone))) for zone in ("", "a")] == [0, 1]
+
+
+def test_metric_marks_the_zones_whose_loss_stops_writes(tmp_path, monkeypatch):
+    state = SimpleNamespace(committed_map=zoned_map("aab", nodes=3, in_sync=(1, 2)))
+    monkeypatch.setattr(host, "load_persistent_state", lambda _directory: state)
+    page = MetricsPage()
+    add_host_metrics(page.series(), host.HostState(ClusterDirectory(tmp_path), Mock(settings={})))
+    assert [line for line in page.encode().decode().splitlines() if line.startswith("pycluster_zone")] == [
+        'pycluster_zone_loss_tolerated{zone="a"} 0',
+        'pycluster_zone_loss_tolerated{zone="b"} 1',
+    ]
