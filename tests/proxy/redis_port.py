@@ -20,7 +20,7 @@ def call(wire: Wire, line: str) -> bytes:
 
 def read_until(wire: Wire, expected: bytes) -> list[bytes]:
     """Read frames up to `expected`, and return the earlier ones."""
-    earlier = []
+    earlier: list[bytes] = []
     while (frame := wire.frames(1)[0]).raw != expected:
         assert frame != CLOSED, earlier
         earlier.append(frame.raw)

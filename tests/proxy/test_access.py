@@ -129,6 +129,24 @@ def test_authentication_and_permissions_match_valkey(
     assert ours == theirs
 
 
+def test_redis_port_applies_passwords_and_certificates(
+    cluster: ProxiedCluster, protected_valkey: Server, authority: Authority
+) -> None:
+    port = cluster.open_port("--redis-port")
+    for lines in CONVERSATIONS.values():
+        ours, theirs = (
+            run_conversation(server, lines) for server in (cluster.server(port), protected_valkey)
+        )
+        assert ours == theirs
+    with connect(port, **tls_options(authority, authority.issue("ada"))) as client:
+        assert client.acl_whoami() == "ada"
+        with pytest.raises(redis.exceptions.NoPermissionError):
+            client.get("bob:1")
+    options = tls_options(authority, authority.issue("retired"))
+    with connect(port, **options) as client, pytest.raises(redis.AuthenticationError):
+        client.get("k")
+
+
 def test_pipelined_commands_run_as_the_user_at_their_position(cluster: ProxiedCluster) -> None:
     lines = ["AUTH ada ada-secret", "SET ada:1 v", "SET bob:1 v", "AUTH bob bob-secret", "SET ada:1 v"]
     lines += ["SET bob:1 v", "RESET", "SET bob:1 v", "AUTH wrong", "SET bob:1 v"]

@@ -115,7 +115,8 @@ def test_noloop_omits_the_clients_own_writes(reader: Wire, writer: Wire, keys: l
     assert call(reader, "CLIENT TRACKING on BCAST NOLOOP") == OK
     for key in keys:
         assert call(reader, f"SET {key} 1") == call(writer, f"SET {{{key}}}other 1") == OK
-        assert read_until(reader, invalidation(f"{{{key}}}other")) == reader.pushes == []
+        assert read_until(reader, invalidation(f"{{{key}}}other")) == []
+        assert not reader.pushes
 
 
 def test_resp2_client_redirects_to_a_subscriber(port: int, writer: Wire, keys: list[str]) -> None:

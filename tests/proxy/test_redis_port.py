@@ -11,7 +11,7 @@ from differential.conversations import check_conversation
 from differential.pair import Pair
 from differential.server import Server, start_oracle
 from differential.wire import CLOSED, Wire, encode
-from proxy.clusters import HOST, MEBIBYTE, ProxiedCluster, connect, proxied_cluster
+from proxy.clusters import HOST, MEBIBYTE, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
 from proxy.comparison import commands, proxy_pair
 from proxy.redis_port import call, client_fields, make_busy, send
 from support.waiting import WAIT_TIMEOUT_S, wait_until
@@ -183,6 +183,14 @@ def test_paused_busy_client_does_not_delay_the_reads_of_another(port: int) -> No
         assert writer.frames(1)[0].raw == b":1\r\n"
 
 
+def test_write_pause_lets_scripts_without_writes_run(port: int) -> None:
+    script = (b"EVAL", b"#!lua flags=no-writes\nreturn 1", b"0")
+    with Wire(port) as wire:
+        assert call(wire, "CLIENT PAUSE 600000 WRITE") == b"+OK\r\n"
+        replies = wire.exchange([script, (b"MULTI",), script, (b"EXEC",), (b"CLIENT", b"UNPAUSE")])
+    assert b"".join(reply.raw for reply in replies) == b":1\r\n+OK\r\n+QUEUED\r\n*1\r\n:1\r\n+OK\r\n"
+
+
 def test_command_that_outlasts_the_timeout_succeeds(port: int) -> None:
     with Wire(port) as wire:
         assert call(wire, f"DEBUG SLEEP {1.5 * TIMEOUT_S}") == b"+OK\r\n"
@@ -312,3 +320,33 @@ def test_blocked_client_that_disconnects_consumes_nothing(port: int) -> None:
             wait_until(lambda: client.info("clients")["blocked_clients"] == 1, "the client to block")
         wait_until(lambda: client.info("clients")["blocked_clients"] == 0, "the client to leave")
         assert (client.rpush("k", "a"), client.llen("k")) == (1, 1)
+
+
+def test_idle_timeout_disconnects_a_client_but_no_subscriber(port: int) -> None:
+    with Wire(port) as subscriber, Wire(port) as idle:
+        call(subscriber, "SUBSCRIBE news")
+        assert call(idle, "CONFIG SET timeout 2") == b"+OK\r\n"
+        assert idle.frames(1) == [CLOSED]
+        wait_until(lambda: reset_timeout(port), "the timeout to be removed")
+        assert call(subscriber, "PING") == b"*2\r\n$4\r\npong\r\n$0\r\n\r\n"
+
+
+def reset_timeout(port: int) -> bool:
+    """Return False if the timeout has closed the connection first."""
+    with Wire(port) as wire:
+        return call(wire, "CONFIG SET timeout 0") == b"+OK\r\n"
+
+
+def test_outage_fails_a_command_and_ends_a_connection_whose_state_would_differ(
+    cluster: ProxiedCluster, port: int
+) -> None:
+    primary = cluster.plain_primary()
+    with Wire(port) as plain, Wire(port) as selecting:
+        assert call(plain, "SELECT 2") == call(selecting, "SET k v") == b"+OK\r\n"
+        with suspended(cluster.cli.supervisor.pid):
+            kill_process(primary.pid)
+            assert call(plain, "GET k").startswith(b"-CLUSTERDOWN")
+            error, write = selecting.exchange(commands("SELECT 1", "SET k v"))
+            assert (error.text.split()[0], write) == (b"CLUSTERDOWN", CLOSED)
+        wait_until(lambda: call(plain, "GET k") == b"$-1\r\n", "the primary to restart")
+        assert client_fields(plain)["db"] == "2"

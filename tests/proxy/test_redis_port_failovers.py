@@ -76,6 +76,7 @@ def test_state_of_every_connection_is_restored(cluster: ProxiedCluster, port: in
         queueing = client("queueing", "MULTI", "INCR n", "SELECT 5", f"EVALSHA {digest} 0")
         aborted = client("aborted", "MULTI", "INCR never")
         assert call(aborted, "NOSUCH").startswith(b"-ERR")
+        waiting = client("waiting", "SET written 1")
         watching = client("watching", "WATCH w")
         subscriber = client(
             "subscriber", "SUBSCRIBE gone", "PSUBSCRIBE p*", "SSUBSCRIBE s", "UNSUBSCRIBE gone"
@@ -99,6 +100,8 @@ def test_state_of_every_connection_is_restored(cluster: ProxiedCluster, port: in
         cluster.kill(cluster.plain_primary())
 
         wait_until(lambda: states(port) == before, "all clients to be restored")
+        # The new primary may lack the client's earlier write.
+        assert call(waiting, "WAIT 1 0") == b":0\r\n"
         assert call(queueing, "EXEC") == b"*3\r\n:1\r\n+OK\r\n:7\r\n"
         assert call(aborted, "EXEC").startswith(b"-EXECABORT")
         for expected in (b"*-1\r\n", b"*1\r\n:1\r\n"):

@@ -11,7 +11,7 @@ use twox_hash::XxHash3_64;
 use super::prepared::PreparedRequest;
 use super::reject::{reject, reject_oversized, reject_unresolved};
 use super::resolve::resolve;
-use super::{Invocation, check, proxy_link, run_invocation, run_plain};
+use super::{Invocation, check, own_link, proxy_link, run_invocation, run_plain};
 use crate::call::Call;
 use crate::once::{replay_reply, run_and_record};
 use crate::{Outcome, execute_with, handler};
@@ -55,9 +55,8 @@ fn run_attempt(
     prepared: &PreparedRequest,
 ) -> Outcome {
     let (args, inner) = prepared.unwrap_token(wrapped);
-    // A proxy adds tokens before it knows whether a pipelined MULTI has succeeded.
-    if session.flags.contains(SessionFlags::DEDICATED_LINK | SessionFlags::MULTI)
-        && inner.entry.is_some_and(|entry| !matches!(entry.spec.name, "exec" | "discard"))
+    if session.flags.contains(SessionFlags::DEDICATED_LINK)
+        && inner.entry.is_some_and(|entry| own_link::ignores_token(core, session, entry, args))
     {
         return run_plain(core, session, reply, args, &inner);
     }

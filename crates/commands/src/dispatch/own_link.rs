@@ -5,7 +5,7 @@ use pycluster_protocol::proxy_link::{
     CACHING_COMMAND, CLIENT_COMMAND, DISCONNECTED_REPLY, OWN_LINK_PREFIX, PUSH_PREFIX, READY_COMMAND,
     SCRIPT_COMMAND, TRACKING_COMMAND, is_transient,
 };
-use pycluster_protocol::{CommandError, Flags, Group};
+use pycluster_protocol::{CommandError, Entry, Flags, Group};
 use pycluster_resp::{Args, Reply, parse_i64};
 use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags, WaitReason};
@@ -50,6 +50,28 @@ pub(super) fn halts_link(core: &Core, session: &Session, error: &CommandError) -
     let loses_state = error.code() == b"BUSY" || !session.flags.contains(SessionFlags::MULTI);
     let is_retried = is_transient(error.code()) && !core.server.imports_for(session);
     is_retried || (session.flags.contains(SessionFlags::RESTORING) && loses_state)
+}
+
+/// Returns whether a command on a dedicated link must run as if the proxy had added no token.
+#[inline]
+pub(super) fn ignores_token(core: &Core, session: &Session, entry: Entry, args: Args<'_>) -> bool {
+    let (spec, server) = (entry.spec, &core.server);
+    // The proxy adds tokens before it knows whether a pipelined MULTI has succeeded.
+    if session.flags.contains(SessionFlags::MULTI) && !matches!(spec.name, "exec" | "discard") {
+        return true;
+    }
+    // A token's record is a write, so it would make a read-only script wait for the end of CLIENT PAUSE WRITE.
+    if server.waiting.pauses.client.is_none() || !spec.accepts_arg_count(args.len()) {
+        return false;
+    }
+    let flags = match &session.transaction {
+        Some(transaction) if spec.name == "exec" && !transaction.is_aborted => transaction.flags(),
+        _ if spec.flags.contains(Flags::NO_MANDATORY_KEYS) => {
+            script_command_flags(&server.scripting.scripts, &server.scripting.functions, spec, args)
+        }
+        _ => return false,
+    };
+    !flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE)
 }
 
 /// Returns whether NOREPLICAS is the only obstacle for a script that counts as a write only because the proxy has
