@@ -53,7 +53,7 @@ def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], vo
     assert client(pods[1], "hunter2", username="ada").get("key") == "value"
     # Pods are ready before they become voters, and the first pod starts as the only voter.
     wait_for_three_voters(pods[1])
-    assert client(pods[1], password).info()["availability_zone"] == "zone-1"
+    assert client(pods[1], password, NODE_PORT).info()["availability_zone"] == "zone-1"
     # The first pod created the cluster, so it runs the primary.
     stop(processes[0])
     assert not pods[0].is_ready
