@@ -78,6 +78,8 @@ async def _serve(directory: Path, inherited: Sequence[int]) -> str | None:
                     break
                 flush_engine_log()
             await ports.stop()
+            # A signal that is still pending ends the process when the receiver closes.
+            flush_engine_log()
             tasks.cancel_scope.cancel()
     return failure
 

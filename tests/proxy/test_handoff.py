@@ -1,6 +1,7 @@
 """A planned proxy restart passes each plaintext client, with its state, to the new proxy."""
 
 import itertools
+import json
 import os
 import socket
 import ssl
@@ -22,8 +23,10 @@ from pycluster.node._engine import Proxy, take_log_lines
 from pycluster.node.proxy.spec import CONTROL_SOCKET_NAME
 from pycluster.node.proxy.takeover import SUCCESSOR_RECORD_NAME
 from pycluster.runtime.frames import encode_frame
+from pycluster.runtime.sockets.client_sockets import socket_directory
 from pycluster.runtime.sockets.shared_sockets import DESCRIPTORS_MAX
 from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.processes.proxy import HANDOFF_FIELD
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 LARGE_VALUE = bytes(range(256)) * 2_000
@@ -167,6 +170,19 @@ def check_tracking(port: int, name: str) -> Check:
         assert wire.frames(1)[0].raw == b">2\r\n$10\r\ninvalidate\r\n" + encode([name.encode()])
 
 
+def check_redirected_tracking(port: int, name: str) -> Check:
+    with Wire(port) as target, Wire(port) as wire, connect(port) as other:
+        target_id = int(target.call(b"CLIENT", b"ID").text)
+        target.call(b"SUBSCRIBE", b"__redis__:invalidate")
+        other.set(name, 1)
+        assert texts(wire, f"CLIENT TRACKING ON REDIRECT {target_id}", f"GET {name}") == [b"OK", b"1"]
+        yield
+        other.set(name, 2)
+        # The invalidation of all keys may come first.
+        while not (message := target.frames(1)[0].raw).endswith(encode([name.encode()])):
+            assert message.endswith(b"$-1\r\n")
+
+
 def check_monitor(port: int, name: str) -> Check:
     with Wire(port) as wire, connect(port) as other:
         assert texts(wire, "MONITOR") == [b"OK"]
@@ -199,7 +215,8 @@ def test_clients_keep_their_state(cluster: ProxiedCluster, ports: dict[str, int]
     cases += [
         (each, ports[purpose]) for each in (check_blocked_commands,) for purpose in ("general", "redis")
     ]
-    cases += [(check_tracking, ports["redis"]), (check_tracking, ports["cache"])]
+    for port in (ports["redis"], ports["cache"]):
+        cases += [(check_tracking, port), (check_redirected_tracking, port)]
     cases += [(check_memcached, cluster.memcached_port), (check_wait, ports["general"])]
     cases += [(check_wait, ports["redis"])]
     checks = [each(port, f"{step[0]}{index}") for index, (each, port) in enumerate(cases)]
@@ -282,6 +299,38 @@ def test_tls_client_is_drained_while_many_plaintext_clients_are_passed(
         assert late.recv(100) == b"+PONG\r\n"
 
 
+def check_lost_watch(port: int, name: str) -> Check:
+    with Wire(port) as wire:
+        assert texts(wire, f"WATCH {name}", "MULTI", f"SET {name} 1") == [b"OK", b"OK", b"QUEUED"]
+        yield
+        assert wire.call(b"EXEC").is_null
+
+
+def test_links_that_use_tls_are_restored_as_after_a_failover(
+    cluster: ProxiedCluster, ports: dict[str, int]
+) -> None:
+    with ExitStack() as stack:
+        # Without their Unix sockets, the proxy connects to the nodes as if they were on another host.
+        for path in [*socket_directory(cluster.cli.directory.path).glob("*.sock")]:
+            stack.callback(path.rename(path.with_suffix(".hidden")).rename, path)
+        cluster.cli.succeed("up", "--proxy-workers", "1")
+        cases = itertools.product(
+            (check_session, check_blocked_commands, check_lost_watch), (ports["general"], ports["redis"])
+        )
+        checks = [each(port, f"tls{index}") for index, (each, port) in enumerate(cases)]
+        run_checks(checks, partial(restart, cluster))
+
+
+def test_proxy_of_a_release_without_handoff_is_drained(cluster: ProxiedCluster) -> None:
+    record = json.loads(cluster.cli.directory.proxy_pid_file.read_text())
+    del record[HANDOFF_FIELD]
+    cluster.cli.directory.proxy_pid_file.write_text(json.dumps(record))
+    with Wire(cluster.port) as wire:
+        assert texts(wire, "PING") == [b"PONG"]
+        restart(cluster)
+        assert wire.read_to_end() == b""
+
+
 def test_proxy_keeps_serving_if_its_successor_cannot_start(cluster: ProxiedCluster) -> None:
     proxy, lock = cluster.proxy_process(), FileLock(cluster.cli.directory.path / SUCCESSOR_RECORD_NAME)
     assert lock.acquire()
@@ -297,7 +346,8 @@ def receive_message(channel: socket.socket) -> list[int] | None:
     header, descriptors, _flags, _address = socket.recv_fds(channel, 8, DESCRIPTORS_MAX)
     if not header:
         return None
-    channel.recv(struct.unpack("<II", header)[1], socket.MSG_WAITALL)
+    with channel.makefile("rb") as body:
+        body.read(struct.unpack("<II", header)[1])
     return descriptors
 
 

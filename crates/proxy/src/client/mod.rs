@@ -67,7 +67,7 @@ pub(crate) enum Handled {
     Postponed,
 }
 
-/// A client of the proxy.
+/// A client of the proxy. State that must survive a restart also belongs in `handoff.rs`.
 pub(crate) struct Client {
     pub key: Key,
     pub id: u64,

@@ -51,9 +51,11 @@ impl Channel {
         }
         let header = [VERSION, body.len() as u32].map(u32::to_le_bytes).concat();
         let slices = [IoSlice::new(&header)];
-        let sent = retry_on_intr(|| net::sendmsg(&self.0, &slices, &mut ancillary, SendFlags::NOSIGNAL))?;
-        (&self.0).write_all(&header[sent..])?;
-        (&self.0).write_all(body)?;
+        retry_on_intr(|| net::sendmsg(&self.0, &slices, &mut ancillary, SendFlags::NOSIGNAL))
+            .map_err(io::Error::from)
+            .and_then(|sent| (&self.0).write_all(&header[sent..]))
+            .and_then(|()| (&self.0).write_all(body))
+            .map_err(explain)?;
         self.read_verdict().or_else(|error| {
             // The successor's reply now fails, unless it has just arrived.
             self.close();
@@ -105,13 +107,21 @@ impl Channel {
 
     fn read_verdict(&self) -> io::Result<Verdict> {
         let mut byte = [0];
-        (&self.0).read_exact(&mut byte).map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock => io::Error::other("the new proxy does not reply"),
-            _ => io::Error::other("the new proxy has ended the handoff"),
-        })?;
+        (&self.0).read_exact(&mut byte).map_err(explain)?;
         [Verdict::Accepted, Verdict::OutOfDescriptors]
             .into_iter()
             .find(|verdict| *verdict as u8 == byte[0])
             .ok_or_else(|| io::Error::other("the new proxy has sent an invalid reply"))
+    }
+}
+
+/// Rewords the predecessor's I/O errors that describe the successor.
+fn explain(error: io::Error) -> io::Error {
+    match error.kind() {
+        ErrorKind::WouldBlock => io::Error::other("the new proxy does not reply"),
+        ErrorKind::BrokenPipe | ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof => {
+            io::Error::other("the new proxy has ended the handoff")
+        }
+        _ => error,
     }
 }

@@ -1,17 +1,22 @@
 //! Receives the predecessor's clients, and gives each to the least busy worker.
 
 use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 
 use pycluster_system::log_lines;
+use rustix::process::{Resource, getrlimit};
 
 use super::Parcel;
 use super::channel::{Channel, TIMEOUT, Verdict};
 use super::record::{ClientRecord, PortRecord};
 use crate::connection::Connection;
 use crate::shared::{Shared, lock};
+
+/// The descriptors that passed clients must leave for links and control requests.
+const RESERVED_FDS: u64 = 128;
 
 /// Receives clients in another thread while `accept` runs. `accept` starts after the first message, which
 /// reserves the IDs of the predecessor's clients.
@@ -56,7 +61,9 @@ fn receive(shared: &Shared, channel: &Channel) -> io::Result<bool> {
             scripts.accept(&digest, *node_id);
         }
     }
-    if sockets.len() != records.iter().map(ClientRecord::socket_count).sum::<usize>() {
+    if sockets.len() != records.iter().map(ClientRecord::socket_count).sum::<usize>()
+        || uses_reserved_fds(&sockets)
+    {
         drop(sockets);
         return channel.reply(Verdict::OutOfDescriptors).map(|()| true);
     }
@@ -70,4 +77,10 @@ fn receive(shared: &Shared, channel: &Channel) -> io::Result<bool> {
     }
     shared.wake_workers();
     Ok(true)
+}
+
+/// The kernel assigns the lowest free descriptor, so all below a new one are in use.
+fn uses_reserved_fds(sockets: &[OwnedFd]) -> bool {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    sockets.iter().any(|socket| socket.as_raw_fd() as u64 + RESERVED_FDS >= limit)
 }
