@@ -1,14 +1,12 @@
 nav:
   - Connect an application:
       - choose-a-port.md
+      - redis-port.md
+      - cache-port.md
       - redis-py.md
       - django.md
       - fastapi.md
       - celery.md
-      - proxy.md
-      - proxy-differences.md
-      - plain-port.md
-      - sentinel.md
       - memcached.md
       - redis-server.md
       - testing.md

@@ -6,9 +6,12 @@ nav:
   - Compatibility:
       - compatibility.md
       - compatibility-cluster.md
+      - compatibility-redis-port.md
+      - compatibility-cache-port.md
       - compatibility-settings.md
       - compatibility-files.md
       - compatibility-memcached.md
+  - plain-and-proxy-ports.md
   - Data types:
       - json.md
       - search.md

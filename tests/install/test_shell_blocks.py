@@ -24,8 +24,12 @@ def test_readme_examples_run_without_redis_cli(tmp_path: Path) -> None:
     lines = [line for line in shell_lines(README) if line != "scripts/test"]
     assert len(lines) > 4
     assert not any("redis-cli" in line for line in lines)
-    [example] = re.findall(r"^```python\n(.*?)^```", README.read_text(), re.MULTILINE | re.DOTALL)
-    output = run_shell_lines([*lines, shlex.join([sys.executable, "-c", example])], tmp_path, timeout_s=580)
-    assert "6 nodes are serving" in output
+    examples = re.findall(r"^```python\n(.*?)^```", README.read_text(), re.MULTILINE | re.DOTALL)
+    lines += [shlex.join([sys.executable, "-c", example]) for example in examples]
+    lines.append('echo "queued: $(scripts/pycluster cli --port 6379 LLEN celery)"')
+    output = run_shell_lines(lines, tmp_path, timeout_s=580)
+    assert "8 nodes are serving" in output
     assert output.count("\nOK\n") == 2
+    assert "\n{'home': 1, 'news': 2}\n" in output
+    assert "\nqueued: 1\n" in output
     assert "\nhello\n{'name': 'user 7'}\n" in output

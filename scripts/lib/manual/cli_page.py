@@ -20,7 +20,10 @@ at least the first 8 digits of its ID. See also [exit status and signals](proces
 
 # The handwritten pages that explain each command. Paths are relative to the generated page.
 SEE_ALSO: Final = {
-    "up": "[Configuration](configuration.md), [settings](../settings.md)",
+    "up": (
+        "[Configuration](configuration.md), [ports](../../guides/choose-a-port.md), "
+        "[settings](../settings.md)"
+    ),
     "down": "[Signals](processes.md#signals)",
     "restart": "[Restarts](processes.md#restart), [upgrading](../../guides/upgrading.md)",
     "node": "[Standalone nodes](node.md)",

@@ -66,8 +66,8 @@ def _describe_unsupported() -> str:
     return (
         f"These commands are not supported: {', '.join(names)}, time series (`TS.*`), Redis 8's arrays "
         "(`AR*`) and Sentinel's administrative commands. See the "
-        "[alternatives](compatibility.md#unsupported-commands). A proxy port "
-        "[refuses some more commands](../guides/proxy-differences.md#unsupported-commands)."
+        "[alternatives](compatibility.md#unsupported-commands). The cache port "
+        "[refuses some more commands](compatibility-cache-port.md#unsupported-commands)."
     )
 
 

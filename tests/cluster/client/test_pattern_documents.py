@@ -53,15 +53,9 @@ def run_python(folder: Path, *args: str) -> str:
 
 @pytest.fixture(scope="module")
 def ports() -> Iterator[dict[int, int]]:
-    """Maps the ports in the guides to those of a cluster with a plain port and a proxy port."""
-    with LocalCluster(
-        nodes=1, replicas=0, plain_port=0, proxy_port=0, proxy_transactions="per-shard"
-    ) as cluster:
-        yield {
-            7000: cluster.address[1],
-            6379: cluster.status().redis_ports[0],
-            6380: cluster.proxy_address[1],
-        }
+    """Maps the ports in the guides to those of a cluster with a Redis port and a cache port."""
+    with LocalCluster(nodes=1, replicas=0, redis_port=0, cache_port=0) as cluster:
+        yield {7000: cluster.address[1], 6379: cluster.redis_address[1], 6380: cluster.cache_address[1]}
 
 
 @pytest.mark.parametrize(
@@ -125,8 +119,8 @@ assert SessionStore(session.session_key)["user"] == "Ada"
 def test_django_example_caches_pages_and_sessions(
     ports: dict[int, int], tmp_path: Path, backend: str
 ) -> None:
-    own_settings, urls, shell, django_settings = examples("django.md")
-    settings = with_ports(own_settings if backend == "pycluster" else django_settings, ports)
+    django_settings, urls, own_settings, shell = examples("django.md")
+    settings = with_ports(django_settings + (own_settings if backend == "pycluster" else ""), ports)
     project = 'SECRET_KEY = "test"\nALLOWED_HOSTS = ["testserver"]\nROOT_URLCONF = "urls"\n'
     (tmp_path / "settings.py").write_text(project + settings)
     (tmp_path / "urls.py").write_text(urls)
@@ -148,8 +142,8 @@ def test_celery_example_runs_a_task(ports: dict[int, int], tmp_path: Path) -> No
     run_python(tmp_path, "-c", CELERY_CHECK)
 
 
-def test_proxy_example_stores_keys_of_several_slots(ports: dict[int, int]) -> None:
-    with run(examples("proxy.md")[0], {6379: ports[6380]})["client"] as client:
+def test_cache_port_example_stores_keys_of_several_slots(ports: dict[int, int]) -> None:
+    with run(examples("cache-port.md")[0], ports)["client"] as client:
         assert client.mget("a", "b", "c") == [b"1", b"2", b"3"]
 
 
@@ -165,7 +159,7 @@ def test_pytest_fixture_example_passes(tmp_path: Path) -> None:
     (ini,) = re.findall(r"^```ini\n(.*?)^```", page, re.M | re.S)
     (tmp_path / "pytest.ini").write_text(ini)
     (tmp_path / "test_example.py").write_text(examples("testing.md")[0])
-    assert "2 passed" in run_python(tmp_path, "-m", "pytest", "-p", "no:pytest_redis", "--strict-config")
+    assert "3 passed" in run_python(tmp_path, "-m", "pytest", "-p", "no:pytest_redis", "--strict-config")
 
 
 @pytest.mark.parametrize("number", range(1, len(examples("testing.md"))))

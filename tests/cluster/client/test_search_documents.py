@@ -11,12 +11,12 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
 @pytest.mark.parametrize("page", ["guides/semantic-caching.md", "reference/client-search.md"])
-def test_examples_of_a_page_run_in_order(page: str, pycluster_proxy_cluster: LocalCluster) -> None:
-    cluster = pycluster_proxy_cluster
+def test_examples_of_a_page_run_in_order(page: str, pycluster_ports_cluster: LocalCluster) -> None:
+    cluster = pycluster_ports_cluster
     source = "".join(
         re.findall(r"^```python\n(.*?)^```", (CHECKOUT / "docs" / page).read_text(), re.M | re.S)
     )
-    source = source.replace("7000", str(cluster.address[1])).replace(":6379", f":{cluster.proxy_address[1]}")
+    source = source.replace("7000", str(cluster.address[1])).replace(":6380", f":{cluster.cache_address[1]}")
     names = {"check": check}
     exec(
         compile(ast.fix_missing_locations(InsertChecks(source).visit(ast.parse(source))), page, "exec"), names
