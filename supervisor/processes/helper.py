@@ -54,7 +54,7 @@ class HelperManager(ABC):
         """Keep the process running until cancelled. Cancellation does not stop the process."""
         backoff = Backoff()
         while not self._is_stopping:
-            changed, request = self._changed, self._config and self._fork_request(self._config)
+            changed, request = self._changed, self._fork_request(self._config) if self._config else None
             if not (self.identity and self.identity.is_alive()):
                 self.identity = adoption.lock_holder(self._record_file)
             if self.identity and (not request or self._is_outdated(request)):

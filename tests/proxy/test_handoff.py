@@ -192,17 +192,18 @@ def check_monitor(port: int, name: str) -> Check:
             assert not wire.closed
 
 
-def check_memcached(port: int, _name: str) -> Check:
-    store = b"set text 0 0 %d\r\n%s\r\n" % (len(LARGE_VALUE), LARGE_VALUE)
+def check_memcached(port: int, name: str) -> Check:
+    key = name.encode()
+    store = b"set %s 0 0 %d\r\n%s\r\n" % (key, len(LARGE_VALUE), LARGE_VALUE)
     noop = struct.pack(">BB22x", 0x80, 0x0A)
     with open_socket(port) as text, open_socket(port) as binary:
         text.sendall(store[:100_000])
         binary.sendall(noop + noop[:10])
         response = binary.recv(len(noop), socket.MSG_WAITALL)
         yield
-        text.sendall(store[100_000:] + b"get text\r\nquit\r\n")
+        text.sendall(store[100_000:] + b"get %s\r\nquit\r\n" % key)
         with text.makefile("rb") as replies:
-            expected = b"STORED\r\nVALUE text 0 %d\r\n%s\r\nEND\r\n" % (len(LARGE_VALUE), LARGE_VALUE)
+            expected = b"STORED\r\nVALUE %s 0 %d\r\n%s\r\nEND\r\n" % (key, len(LARGE_VALUE), LARGE_VALUE)
             assert replies.read() == expected
         binary.sendall(noop[10:])
         assert binary.recv(len(noop), socket.MSG_WAITALL) == response == b"\x81" + noop[1:]
