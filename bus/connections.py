@@ -15,6 +15,7 @@ from pycluster.bus.requests.host_removal import remove_host
 from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.requests.node_links import NodeLinks
 from pycluster.bus.requests.node_requests import handle_move_replica, handle_switchover
+from pycluster.bus.requests.placement_handler import send_port_replica
 from pycluster.bus.requests.query_handler import HostQueryHandler
 from pycluster.bus.requests.request_handler import Request, Session
 from pycluster.bus.requests.sessions import SessionManager, reply_sender
@@ -49,6 +50,7 @@ from pycluster.cluster.messages.membership import (
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import WatchSettings
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
+from pycluster.cluster.placement.messages import AwaitPortReplica
 from pycluster.cluster.view import UnknownNodeError
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
@@ -223,6 +225,8 @@ class Bus:
                 await frames.send(encode(await self._queries.handle(message, call)))
             case WatchSettings():
                 await stream_settings(self.runner, frames)
+            case AwaitPortReplica():
+                await send_port_replica(self.runner, frames)
             case WatchView():
                 await stream_view(self.runner, frames)
             case VersionsQuestion():

@@ -1,24 +1,28 @@
-"""The coordinator's duties in addition to Paxos: running the controller, fencing hosts and sending
-heartbeats.
+"""The coordinator's duties in addition to Paxos: running the controller and automatic placement, fencing
+hosts and sending heartbeats.
 """
 
 from collections.abc import Iterable
 
 from pycluster.cluster.consensus.outbox import Outbox
-from pycluster.cluster.consensus.proposer import Coordinator
+from pycluster.cluster.consensus.proposer import Coordinator, Proposal
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.gossip import Gossip
 from pycluster.cluster.controller.host_health import HostHealth
+from pycluster.cluster.map.changes import Change
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.voters import VoterSelector
 from pycluster.cluster.messages.peers import Heartbeat, LeaseRequest, VoterReport
+from pycluster.cluster.placement.driver import PlacementDriver
+from pycluster.cluster.placement.retirement import RETIRE_INTERVAL_MS, retirement_changes
 from pycluster.cluster.rules import FailoverRules
 
 HEARTBEAT_INTERVAL_MS = 250
 
 
 class CoordinatorDuties:
-    """The work that a host does while it is the coordinator. :attr:`controller` is None at all other times.
+    """The work that a host does while it is the coordinator. :attr:`controller` and :attr:`placement` are
+    None at all other times.
 
     Args:
         host_id: This host.
@@ -45,6 +49,8 @@ class CoordinatorDuties:
         self._gossip = gossip
         self._outbox = outbox
         self.controller: Controller | None = None
+        self.placement: PlacementDriver | None = None
+        self._retire_ms = 0
         self._host_health = HostHealth()
         self._voter_selector = VoterSelector()
         self._next_heartbeat_ms = now_ms
@@ -84,11 +90,12 @@ class CoordinatorDuties:
 
         `report` is this host's own voter report, or None in a single-host cluster.
         """
-        if self.controller is None:
+        if self.controller is None or self.placement is None:
             self.controller = Controller(self._rules, election_ms=now_ms - self._coordinator_seen_ms)
             # The host of the previous coordinator may be lost, and would then never report.
             self.controller.incarnations.record_up_to_date_replicas(self._gossip.up_to_date_replicas())
             self.controller.handle_cluster_map(cluster_map)
+            self.placement = PlacementDriver(self.controller, self._propose, self._rules.ack_replicas)
             self._host_health.clear()
             self._voter_selector = VoterSelector()
             self._next_heartbeat_ms = now_ms + HEARTBEAT_INTERVAL_MS
@@ -108,6 +115,7 @@ class CoordinatorDuties:
         changes, directives = self.controller.reconcile(now_ms=now_ms)
         for change in changes:
             self._coordinator.propose(change)
+        self.placement.reconcile(cluster_map, now_ms=now_ms)
         for directive in directives:
             self._outbox.send(cluster_map.members_by_id[directive.incarnation.node_id].host_id, directive)
         if changes:
@@ -119,13 +127,14 @@ class CoordinatorDuties:
         """
         if self.controller is not None:
             self.controller.abort_requests()
-            self.controller = None
+            self.controller = self.placement = None
 
     def next_deadline_ms(self, *, has_peers: bool) -> int | None:
         """Return when :meth:`run_duties` must next be called, or None if no timer is pending."""
-        if self.controller is None:
+        if self.controller is None or self.placement is None:
             return None
         deadlines = [self.controller.next_deadline_ms(), self._next_heartbeat_ms if has_peers else None]
+        deadlines.append(self.placement.next_deadline_ms())
         return min((each for each in deadlines if each is not None), default=None)
 
     def _reconcile_hosts(
@@ -139,10 +148,25 @@ class CoordinatorDuties:
         for change in verdict.changes:
             self._coordinator.propose(change)
         controller.handle_host_verdict(unreachable=verdict.unreachable, lease_expired=verdict.lease_expired)
-        if (
-            voter_change := self._voter_selector.decide(cluster_map, self._host_id, now_ms=now_ms)
-        ) is not None:
+        voter_change = self._voter_selector.decide(cluster_map, self._host_id, now_ms=now_ms)
+        if cluster_map.draining_hosts and cluster_map.voters == cluster_map.previous_voters:
+            unresponsive = self._voter_selector.unresponsive_hosts(cluster_map, now_ms=now_ms)
+            retirement = retirement_changes(cluster_map, unresponsive - {self._host_id})
+            # The selector would make a drained host a voter again.
+            voter_change = None if retirement else voter_change
+            self._retire(retirement, now_ms)
+        if voter_change is not None:
             self._coordinator.propose(voter_change)
+
+    def _retire(self, changes: list[Change], now_ms: int) -> None:
+        """Propose the changes that remove drained hosts, unless the previous ones may still be queued."""
+        if changes and now_ms >= self._retire_ms:
+            self._retire_ms = now_ms + RETIRE_INTERVAL_MS
+            for change in changes:
+                self._coordinator.propose(change)
+
+    def _propose(self, change: Change) -> Proposal:
+        return self._coordinator.propose(change) or Proposal(change, problem="too many changes are queued")
 
     def _send_heartbeats(self, host_ids: Iterable[HostId], cluster_map: ClusterMap) -> None:
         for host_id in sorted(host_ids):

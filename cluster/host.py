@@ -50,6 +50,7 @@ from pycluster.cluster.messages.peers import (
     NodeGossip,
     VoterReport,
 )
+from pycluster.cluster.placement.driver import PlacementDriver
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.step import Step, StepQueue
 from pycluster.cluster.view import NodeId, ShardId
@@ -155,6 +156,21 @@ class Host:
         the coordinator.
         """
         return {} if self._duties.controller is None else self._duties.controller.shard_wait_reasons()
+
+    @property
+    def placement(self) -> PlacementDriver | None:
+        """The driver of automatic placement. None unless this host is the coordinator."""
+        return self._duties.placement
+
+    @property
+    def unconfirmed_releases(self) -> list[HostRecord]:
+        """The hosts that have not reported to this coordinator that they run release 0.5.0 or later."""
+        controller = self._duties.controller
+        return [
+            host
+            for host in self.cluster_map.hosts
+            if controller is None or controller.incarnations.reported_zone(host.host_id) is None
+        ]
 
     @property
     def incarnation(self) -> int:

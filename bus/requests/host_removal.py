@@ -3,9 +3,11 @@
 import trio
 
 from pycluster.bus.runner.runner import HostRunner
+from pycluster.cluster.consensus.recovery import lost_shards
 from pycluster.cluster.map.changes import Change, ChangeVoter, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.host_changes import RemoveHost
+from pycluster.cluster.map.placement_changes import SetDraining
 from pycluster.runtime import clock
 
 REMOVAL_TIMEOUT_S = 20.0
@@ -22,12 +24,25 @@ async def remove_host(runner: HostRunner, host_id: HostId) -> str:
     removal = RemoveHost(host_id=host_id)
     if not host.is_fenced:
         return _rejection_reason(runner.host.cluster_map, removal)
+    if runner.host.cluster_map.placement.is_auto:
+        return await _declare_lost(runner, host_id)
     with trio.move_on_after(REMOVAL_TIMEOUT_S):
         if host_id in runner.host.cluster_map.voters:
             await _propose_until_committed(runner, ChangeVoter(host_id=host_id, is_voter=False))
         await _propose_until_committed(runner, removal)
         return ""
     return _rejection_reason(runner.host.cluster_map, removal) or runner.commit_error
+
+
+async def _declare_lost(runner: HostRunner, host_id: HostId) -> str:
+    """Leave a lost host to automatic placement, which rebuilds its replicas and then removes it."""
+    if lost := [each for each in lost_shards(runner.host.cluster_map, [host_id]) if each.holds_data]:
+        return f"{lost[0].display_name}: no other host has this data"
+    change = SetDraining(host_ids=(host_id,))
+    with trio.move_on_after(REMOVAL_TIMEOUT_S):
+        await _propose_until_committed(runner, change)
+        return ""
+    return _rejection_reason(runner.host.cluster_map, change) or runner.commit_error
 
 
 async def _propose_until_committed(runner: HostRunner, change: Change) -> None:

@@ -32,6 +32,7 @@ HostRequest = ClusterInfoRequest | JoinRequest
 SECRET_ROTATION_ERROR = (
     "the cluster secret is being rotated; retry once all of the cluster's nodes run this version"
 )
+PLACEMENT_RELEASE_ERROR = "the cluster uses automatic placement, which needs pycluster 0.5.0 on every host"
 OLD_RELEASE_ERROR = "the cluster has a Redis port or a cache port, which needs pycluster 0.5.0 on every host"
 ZONES_RELEASE_ERROR = "the cluster has zones, which need pycluster 0.5.0 on every host"
 
@@ -62,6 +63,8 @@ class JoinHandler:
             # A joining host of release 0.4.0 reports no version.
             if not stream.peer.version and any("purpose" in each for each in proxy_ports):
                 return JoinReply(problem=OLD_RELEASE_ERROR)
+            if not stream.peer.version and self._runner.host.cluster_map.placement.is_auto:
+                return JoinReply(problem=PLACEMENT_RELEASE_ERROR)
             if not stream.peer.version and self._runner.host.cluster_map.has_zones:
                 return JoinReply(problem=ZONES_RELEASE_ERROR)
             if stream.uses_password and len(secrets_of(credentials.secret)) > 1:

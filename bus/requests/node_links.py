@@ -190,9 +190,11 @@ class NodeLinks:
             case MoveRequest() as message:
                 tasks.start_soon(handle_move_replica, self._runner, send_reply, incarnation, message)
             case NodeStats() as message:
-                # A node that has left the cluster keeps reporting until its process exits.
-                if (life := self._runner.host.nodes.node_states.get(incarnation.node_id)) is not None:
-                    life.status = message
+                self._runner.host.nodes.update_stats(incarnation.node_id, message)
+                if self._runner.host.cluster_map.placement.goals is not None:
+                    # Report to the coordinator now, instead of at the next health check.
+                    with self._runner.handling_events():
+                        pass
             case NodeHello(node_id=node_id) as hello if node_id == incarnation.node_id:
                 self._handle_hello(incarnation, hello)
             case message if isinstance(message, FromNode):

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from pycluster.bus.requests.member_handler import MemberHandler
+from pycluster.bus.requests.placement_handler import placement_problem
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.controller.migration import Migration
 from pycluster.cluster.map.changes import AtomicChanges
@@ -21,6 +22,7 @@ from pycluster.cluster.messages.requests import (
     TransferState,
 )
 from pycluster.cluster.messages.settings import ChangeSettingsRequest
+from pycluster.cluster.placement.messages import ChangePlacement, DrainHosts, PlacementQuery
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -30,7 +32,8 @@ REQUESTS_MAX = 1_000
 
 PROGRESS_INTERVAL_S = 0.1
 
-RequestWithReply = ChangeSlots | ChangeSettingsRequest | JoinShard | ForgetNode | TransferSlots
+MapChangeRequest = ChangeSlots | ChangeSettingsRequest | JoinShard | ChangePlacement | DrainHosts
+RequestWithReply = MapChangeRequest | ForgetNode | TransferSlots | PlacementQuery
 Request = RequestWithReply | CancelTransfer
 
 
@@ -98,12 +101,14 @@ class Session:
         with scope:
             try:
                 match request:
-                    case ChangeSlots() | ChangeSettingsRequest() | JoinShard():
-                        problem = await self._commit_changes(request)
+                    case PlacementQuery():
+                        problem = await self._send_placement(request)
                     case ForgetNode():
                         problem = await self._members.forget(request.node_id)
                     case TransferSlots():
                         problem = await self._transfer_slots(request)
+                    case _:
+                        problem = await self._commit_changes(request)
                 version = self._runner.host.cluster_map.version
                 await self._send(RequestDone(request_id=request.request_id, problem=problem, version=version))
             except (trio.BrokenResourceError, trio.ClosedResourceError):
@@ -113,9 +118,20 @@ class Session:
             finally:
                 del self._scopes[request.request_id]
 
-    async def _commit_changes(self, request: ChangeSlots | ChangeSettingsRequest | JoinShard) -> str:
+    async def _send_placement(self, request: PlacementQuery) -> str:
+        host = self._runner.host
+        if not await self._runner.wait_until_coordinator() or host.placement is None:
+            return self._runner.commit_error
+        await self._send(host.placement.state(host.cluster_map, request.request_id))
+        return ""
+
+    async def _commit_changes(self, request: MapChangeRequest) -> str:
         if not await self._runner.wait_until_coordinator():
             return self._runner.commit_error
+        if isinstance(request, ChangePlacement) and (
+            problem := placement_problem(self._runner.host, request)
+        ):
+            return problem
         with self._runner.handling_events() as host:
             proposal = host.propose(AtomicChanges(request.changes), now_ms=clock.boottime_ms())
         if proposal is not None:

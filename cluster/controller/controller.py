@@ -60,6 +60,8 @@ class Controller:
             if shard.shard_id not in self._shard_controllers:
                 waits = WaitLog(self._election_ms if before is None else 0)
                 self._shard_controllers[shard.shard_id] = ShardController(waits=waits)
+        for shard_id in self._shard_controllers.keys() - cluster_map.shards_by_id.keys():
+            self._shard_controllers[shard_id].abort_requests()
         self._shard_controllers = {
             shard.shard_id: self._shard_controllers[shard.shard_id] for shard in cluster_map.shards
         }
@@ -120,6 +122,12 @@ class Controller:
         for shard_controller in self._shard_controllers.values():
             shard_controller.abort_requests()
 
+    def operations(self) -> list[Switchover | ReplicaMove | Migration]:
+        """Return the switchovers, replica moves and migrations in progress."""
+        shards = self._shard_controllers.values()
+        in_shards = (each for shard in shards for each in (shard.switchover, shard.move) if each is not None)
+        return [*in_shards, *self._migrations.migrations]
+
     def shard_wait_reasons(self) -> dict[ShardId, str]:
         """Return the shards that cannot accept writes, each with a description of what it is waiting for."""
         return {
@@ -164,7 +172,10 @@ class Controller:
             )
             changes += moves
             directives += exports
-        if has_changes or _is_due(self._replica_balancer.next_deadline_ms(), now_ms):
+        if self._cluster_map.placement.is_auto:
+            # The planner assigns the replicas, and an outage must not move any.
+            self._replica_balancer = ReplicaBalancer()
+        elif has_changes or _is_due(self._replica_balancer.next_deadline_ms(), now_ms):
             reassignment = self._replica_balancer.decide(
                 self._cluster_map,
                 self.incarnations,

@@ -7,6 +7,7 @@ import attrs
 from pycluster.cluster.map.cluster_map import HostId, Incarnation, MemberRecord, RunId, ShardRecord
 from pycluster.cluster.messages.constants import SEQ_NUMBERS_PER_INCARNATION
 from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
+from pycluster.cluster.messages.local import NodeMemory
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId
@@ -20,6 +21,7 @@ class _HostEntry:
     ack_replicas: int | None = None
     fsync_always: bool | None = None
     zone: str | None = None
+    memory: Mapping[NodeId, NodeMemory] = attrs.field(factory=dict)
 
 
 class IncarnationTable:
@@ -55,6 +57,7 @@ class IncarnationTable:
             ack_replicas=report.ack_replicas,
             fsync_always=report.fsync_always,
             zone=report.zone,
+            memory=report.memory or {},
         )
         self._final_positions.update({end.incarnation.node_id: end for end in report.final_positions})
         self.record_up_to_date_replicas(
@@ -107,6 +110,11 @@ class IncarnationTable:
         """
         known = self._hosts.get(host_id)
         return None if known is None else known.zone
+
+    def memory_of(self, node_id: NodeId) -> NodeMemory | None:
+        """Return the memory of a running node. It is only reported while placement is automatic."""
+        host_id, report = self._by_node.get(node_id, ("", None))
+        return None if report is None else self._hosts[host_id].memory.get(node_id)
 
     def live_report(self, incarnation: Incarnation) -> IncarnationReport | None:
         """Return the report on exactly this incarnation, if it is alive and connected to its bus."""

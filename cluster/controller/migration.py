@@ -73,6 +73,7 @@ class Migration:
         source, target: The two shards. Either may fail over during the migration.
         slots: Normalized ranges, all owned by the source.
         last_progress_ms: The time of the last progress; initially the time of the request.
+        bytes_max: The target's free memory, which the source checks before it starts; 0 for no check.
         report: The source primary's latest export report, or None until the export has started.
     """
 
@@ -80,6 +81,7 @@ class Migration:
     target: ShardId
     slots: tuple[SlotRange, ...] = attrs.field(converter=normalize_ranges)
     last_progress_ms: int
+    bytes_max: int = 0
     has_succeeded: bool = False
     problem: str = ""
     report: ExportReport | None = None
@@ -201,6 +203,7 @@ class Migration:
             import_id=slot_import.import_id,
             slots=slot_import.slots,
             target=target.primary_id,
+            bytes_max=self.bytes_max,
         )
         source_report = incarnations.live_report(source.primary)
         report = None if source_report is None or source_report.data is None else source_report.data.export

@@ -28,6 +28,11 @@ class MigrationScheduler:
         """The time since which each target shard has had no running replica."""
         self._wake_ms: int | None = None
 
+    @property
+    def migrations(self) -> Sequence[Migration]:
+        """The migrations that are queued or in progress."""
+        return self._migrations
+
     def begin(
         self, source: ShardId, target: ShardId, slots: Sequence[SlotRange], *, now_ms: int
     ) -> Migration:

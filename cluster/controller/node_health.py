@@ -20,7 +20,7 @@ from pycluster.cluster.messages.incarnations import (
     IncarnationReport,
     ReplicationState,
 )
-from pycluster.cluster.messages.local import NodeStats
+from pycluster.cluster.messages.local import NodeMemory, NodeStats
 from pycluster.cluster.messages.peers import ReplicationFault
 from pycluster.cluster.view import NOTHING_ANNOUNCED, AnnouncedAddress, Health, LinkState, NodeId
 
@@ -31,6 +31,9 @@ restarts.
 
 CHECKS_PER_TIMEOUT = 10
 """How many health checks run per node timeout."""
+
+MEMORY_CHANGE_MIN = 0.005
+"""A node's data must grow or shrink by this fraction of its capacity to cause a report to the coordinator."""
 
 
 class HelloRefusedError(Exception):
@@ -50,6 +53,7 @@ class LocalNodeState:
         empty_ms: How long the node has been observed without a copy of its shard's data.
         is_empty: `empty_ms` has reached the node timeout. A quick first sync therefore changes no view.
         is_spared: The node is hung, but is not killed yet because it may hold the only current data.
+        memory: The memory in `status`, as of its last significant change.
         replication_fault: Set by :class:`ReplicationHealth`.
         replication_id: The replication id that the node's offsets refer to.
         clean_shutdown: The clean-shutdown notice that the process sent before exiting, if any.
@@ -65,6 +69,7 @@ class LocalNodeState:
     health: Health = Health.LOADING
     link: LinkState = LinkState.DISCONNECTED
     status: NodeStats | None = None
+    memory: NodeMemory | None = None
     data: ReplicationState | None = None
     unresponsive_ms: int = 0
     empty_ms: int = 0
@@ -154,6 +159,7 @@ class NodeHealth:
         self.node_states = {node_id: LocalNodeState(node_id=node_id) for node_id in nodes}
         self.change_count = 0
         """Incremented on every change that may have to be reported to other hosts."""
+        self.memory_change_count = 0
 
     def set_members(self, nodes: Collection[NodeId]) -> None:
         """Set which nodes are the members on this host."""
@@ -244,6 +250,19 @@ class NodeHealth:
             # is detected.
             node_state.replication_id = data.replication_id or node_state.replication_id
             self.change_count += 1
+
+    def update_stats(self, node_id: NodeId, stats: NodeStats) -> None:
+        """Record a node's stats. A node that has left the cluster keeps reporting until its process exits."""
+        if (node_state := self.node_states.get(node_id)) is None:
+            return
+        node_state.status = stats
+        if not _is_similar(node_state.memory, stats.memory):
+            node_state.memory = stats.memory
+            self.memory_change_count += 1
+
+    def memory_reports(self) -> dict[NodeId, NodeMemory]:
+        """Return the memory of each node that has reported it."""
+        return {node_id: each.memory for node_id, each in self.node_states.items() if each.memory is not None}
 
     def handle_clean_shutdown(self, incarnation: Incarnation, clean_shutdown: CleanShutdown) -> None:
         """Record a connected incarnation's notice that it is shutting down cleanly."""
@@ -352,7 +371,7 @@ class NodeHealth:
                 None,
                 "",
             )
-            node_state.is_spared = False
+            node_state.is_spared, node_state.memory = False, None
             self.change_count += 1
         node_state.run_id, node_state.pid, node_state.unresponsive_ms, node_state.has_started = (
             run_id,
@@ -365,6 +384,13 @@ class NodeHealth:
         if (node_state.health, node_state.link) != (health, link):
             node_state.health, node_state.link, node_state.changed_unix_ms = health, link, unix_ms
             self.change_count += 1
+
+
+def _is_similar(before: NodeMemory | None, after: NodeMemory | None) -> bool:
+    if before is None or after is None:
+        return before is after
+    is_close = abs(after.data_bytes - before.data_bytes) < MEMORY_CHANGE_MIN * after.capacity_bytes
+    return is_close and attrs.evolve(before, data_bytes=after.data_bytes) == after
 
 
 def _final_position(

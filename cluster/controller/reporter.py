@@ -23,7 +23,7 @@ class HostReporter:
     def __init__(self, first_seq: int, outbox: Outbox, rules: FailoverRules, *, now_ms: int) -> None:
         self._outbox = outbox
         self._rules = rules
-        self._reported: tuple[int, Ballot] | None = None
+        self._reported: tuple[int, int, Ballot] | None = None
         self._seq = first_seq
         self._acked_seq = -1
         self._resend_ms = now_ms
@@ -45,7 +45,12 @@ class HostReporter:
         `ballot` identifies the coordinator's term. The host id would not be enough, because the same host can
         be re-elected after losing all reports.
         """
-        state = (nodes.change_count + cluster_map.version, ballot)
+        is_auto = cluster_map.placement.is_auto
+        state = (
+            nodes.change_count + cluster_map.version,
+            nodes.memory_change_count if is_auto else 0,
+            ballot,
+        )
         if state != self._reported:
             self._reported = state
             self._seq += 1
@@ -68,6 +73,7 @@ class HostReporter:
             ack_replicas=self._rules.ack_replicas,
             fsync_always=self._rules.fsync_always,
             zone=self._rules.zone,
+            memory=nodes.memory_reports() if is_auto else None,
             final_positions=tuple(
                 end for incarnation in exited if (end := nodes.final_position_of(incarnation)) is not None
             ),

@@ -16,6 +16,7 @@ import cbor2
 from attrs.validators import and_, instance_of, max_len, optional
 
 from pycluster.cluster.map.cluster_settings import NO_SETTINGS, ClusterSettings
+from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
 from pycluster.cluster.slots import SlotRange, are_normalized, first_overlap, is_subset
 from pycluster.cluster.view import (
     NODE_COUNT_MAX,
@@ -174,6 +175,7 @@ class ClusterMap:
             quorum).
         voters_version: The map version that last changed the voters.
         settings: The cluster-wide settings, which apply to all nodes.
+        placement: Whether the coordinator places the nodes and slots, and its plan for them.
 
     Raises:
         ValueError: an id is duplicated or unknown, a slot or plain port has two owners, or an epoch exceeds
@@ -189,6 +191,7 @@ class ClusterMap:
     members: tuple[MemberRecord, ...]
     shards: tuple[ShardRecord, ...]
     settings: ClusterSettings = attrs.field(default=NO_SETTINGS, metadata={LATER: True})
+    placement: Placement = attrs.field(default=MANUAL_PLACEMENT, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if len(self.members) > NODE_COUNT_MAX:
@@ -258,7 +261,8 @@ class ClusterMap:
         # Earlier releases have no cluster-wide settings, so the digest matches that of earlier releases until
         # settings are used.
         settings = self.settings.encoded if self.has_settings else b""
-        return _digest(cbor2.dumps((numbers, counts)) + b"".join(each.digest for each in entries) + settings)
+        records = b"".join(each.digest for each in entries)
+        return _digest(cbor2.dumps((numbers, counts)) + records + settings + self.placement.encoded)
 
     @property
     def has_settings(self) -> bool:
@@ -269,6 +273,11 @@ class ClusterMap:
     def has_zones(self) -> bool:
         """Whether any host has a zone. The hosts without a label then count as one more zone."""
         return any(host.zone for host in self.hosts)
+
+    @cached_property
+    def draining_hosts(self) -> frozenset[HostId]:
+        """The hosts that automatic placement removes once their data is on other hosts."""
+        return frozenset(self.placement.draining).intersection(self.hosts_by_id)
 
     @cached_property
     def hosts_by_id(self) -> Mapping[HostId, HostRecord]:

@@ -11,6 +11,7 @@ import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.placement import Placement
 from pycluster.cluster.view import NodeId, ShardId, is_counter
 from pycluster.cluster.wire import LATER, wire_names
 
@@ -31,7 +32,7 @@ class MapDelta:
     ones.
 
     `digest` is the digest of the complete resulting map. The other fields are as in :class:`ClusterMap`,
-    except that `settings` is None if the cluster-wide settings are unchanged.
+    except that `settings` and `placement` are None if they are unchanged.
     """
 
     base_version: int = attrs.field(validator=is_counter)
@@ -47,6 +48,7 @@ class MapDelta:
     shards: tuple[ShardRecord, ...] = attrs.field(default=(), metadata={LATER: True})
     removed_shards: tuple[ShardId, ...] = attrs.field(default=(), metadata={LATER: True})
     settings: ClusterSettings | None = attrs.field(default=None, metadata={LATER: True})
+    placement: Placement | None = attrs.field(default=None, metadata={LATER: True})
 
 
 def compute_delta(older: ClusterMap, newer: ClusterMap) -> MapDelta:
@@ -65,6 +67,7 @@ def compute_delta(older: ClusterMap, newer: ClusterMap) -> MapDelta:
         shards=_changed_records(older.shards_by_id.get, newer.shards, _shard_id),
         removed_shards=_removed_ids(older.shards_by_id, newer.shards_by_id),
         settings=None if older.settings == newer.settings else newer.settings,
+        placement=None if older.placement == newer.placement else newer.placement,
     )
 
 
@@ -81,6 +84,7 @@ def apply_delta(cluster_map: ClusterMap, delta: MapDelta) -> ClusterMap | None:
             members=_merge_records(cluster_map.members, delta.members, delta.removed_members, _node_id),
             shards=_merge_records(cluster_map.shards, delta.shards, delta.removed_shards, _shard_id),
             settings=cluster_map.settings if delta.settings is None else delta.settings,
+            placement=delta.placement or cluster_map.placement,
         )
     except ValueError:
         return None

@@ -44,7 +44,7 @@ class SetHostZone:
 
 @attrs.frozen(kw_only=True)
 class RemoveHost:
-    """Permanently remove a fenced host and its nodes."""
+    """Permanently remove a fenced or drained host and its nodes."""
 
     host_id: HostId
 
@@ -52,7 +52,7 @@ class RemoveHost:
         host = draft.hosts_by_id.get(self.host_id)
         if host is None:
             raise ChangeRejectedError(f"host {self.host_id} is not part of the cluster")
-        if not host.is_fenced:
+        if not host.is_fenced and not is_drained(draft, self.host_id):
             raise ChangeRejectedError(f"host {self.host_id:.8} is not lost: it was reachable a moment ago")
         if self.host_id in (*draft.voters, *draft.previous_voters):
             raise ChangeRejectedError(f"host {self.host_id:.8} is still a voter")
@@ -82,3 +82,13 @@ class RemoveHost:
             members=members,
             shards=tuple(shards),
         )
+
+
+def is_drained(cluster_map: ClusterMap, host_id: HostId) -> bool:
+    """Whether a host is draining, and each of its nodes is alone in a shard without data."""
+    return host_id in cluster_map.draining_hosts and all(
+        len(cluster_map.members_by_shard[member.shard_id]) == 1
+        and not cluster_map.shards_by_id[member.shard_id].holds_data
+        for member in cluster_map.members
+        if member.host_id == host_id
+    )

@@ -270,6 +270,7 @@ class ExportDirective:
         target: The node that receives them.
         pause_version: Pause writes to these slots. The value is the import's `since` version; 0 for no pause
             yet.
+        bytes_max: Fail instead of starting if the keys are estimated to be larger; 0 for no limit.
     """
 
     wire_name = "ExportErrand"
@@ -279,3 +280,4 @@ class ExportDirective:
     slots: tuple[SlotRange, ...]
     target: NodeId = attrs.field(validator=is_hex_id)
     pause_version: int = attrs.field(default=0, validator=is_counter)
+    bytes_max: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})

@@ -119,16 +119,36 @@ class NodeHello:
     )
 
 
+@attrs.frozen(kw_only=True)
+class NodeMemory:
+    """A node's memory, as automatic placement needs it.
+
+    Attributes:
+        capacity_bytes: Its memory limit, less the replication backlog.
+        is_shared: It has no limit. `capacity_bytes` is the memory of the machine, which all its nodes share.
+        data_bytes: The memory of its keys, including the hash tables.
+        slots_count: The number of slots that it owned, as a primary, when it measured `data_bytes`.
+        is_saving: It is writing a snapshot.
+    """
+
+    capacity_bytes: int = attrs.field(validator=is_counter)
+    is_shared: bool = False
+    data_bytes: int = attrs.field(default=0, validator=is_counter)
+    slots_count: int = attrs.field(default=0, validator=is_counter)
+    is_saving: bool = False
+
+
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeStats:
-    """A node's stats, sent every few seconds. They are informational; no decision depends on them."""
+    """A node's stats, sent every few seconds and when its slots change."""
 
     wire_name = "NodeStatus"
 
     keys_count: int = attrs.field(validator=is_counter)
     memory_used_bytes: int = attrs.field(validator=is_counter)
     clients_count: int = attrs.field(validator=is_counter)
+    memory: NodeMemory | None = attrs.field(default=None, metadata={LATER: True})
 
 
 # Bus to node

@@ -1,6 +1,7 @@
 """The messages between the buses of different hosts: Paxos, leases, host reports and gossip."""
 
 import zlib
+from collections.abc import Mapping
 from functools import cached_property
 
 import attrs
@@ -8,7 +9,12 @@ import attrs
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, RunId, is_zone
 from pycluster.cluster.map.delta import MapDelta
 from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
-from pycluster.cluster.messages.local import PROTOCOL_VERSION, VERSION_WITH_SETTINGS, message_class
+from pycluster.cluster.messages.local import (
+    PROTOCOL_VERSION,
+    VERSION_WITH_SETTINGS,
+    NodeMemory,
+    message_class,
+)
 from pycluster.cluster.view import AnnouncedAddress, Health, LinkState, NodeId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names
 
@@ -268,6 +274,7 @@ class HostReport:
         None if the host runs an earlier release that does not report them.
         final_positions: The final stream positions of the exited incarnations, where known.
         zone: The host's zone; empty if it has no label. None if the host runs a release before 0.5.0.
+        memory: The memory of its nodes, by node id. None unless placement is automatic.
     """
 
     wire_name = "HostReport"
@@ -281,6 +288,7 @@ class HostReport:
     zone: str | None = attrs.field(
         default=None, validator=attrs.validators.optional(is_zone), metadata={LATER: True}
     )
+    memory: Mapping[str, NodeMemory] | None = attrs.field(default=None, hash=False, metadata={LATER: True})
 
 
 @message_class

@@ -1,6 +1,7 @@
 nav:
   - failover.md
   - consensus.md
+  - placement.md
   - node.md
   - engine.md
   - storage.md

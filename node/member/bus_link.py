@@ -80,6 +80,10 @@ class LinkedMember(Protocol):
     def status(self) -> NodeStats:
         """The node's current stats."""
 
+    @property
+    def slots_count(self) -> int:
+        """The number of slots that the node owns."""
+
     def apply(self, view: ClusterView) -> None:
         """Replace the current view."""
 
@@ -400,12 +404,16 @@ class BusLink:
 
     async def _send_replication_state(self, frames: FrameStream) -> None:
         sent: ReplicationState | None = None
+        slots_count = self._member.slots_count
         with suppress(trio.BrokenResourceError):
             while True:
                 changed = self._shard_state.changed
                 if (data := self._shard_state.replication_state()) is not None and data != sent:
                     sent = data
                     await self._send(frames, ReplicationStateUpdate(data=data))
+                if slots_count != (slots_count := self._member.slots_count):
+                    # Automatic placement waits for the new size before it moves further slots.
+                    await self._send(frames, self._member.status)
                 await changed.wait()
 
     async def _send_pubsub(self, frames: FrameStream) -> None:

@@ -26,6 +26,7 @@ from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.server_import import Link
 from pycluster.node.file_names import NODE_RECORD_FILE_NAME
 from pycluster.node.member.plain_port import PlainPort
+from pycluster.node.process.memory_report import INFO_SECTIONS, memory_report
 from pycluster.node.replication.import_link import MigrationTarget
 from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.node.replication.slot_export import SlotExport
@@ -123,12 +124,18 @@ class Member:
     @property
     def status(self) -> NodeStats:
         """The node's current stats."""
-        info = self._engine.info("memory", "clients")
+        info = self._engine.info("clients", *INFO_SECTIONS)
         return NodeStats(
             keys_count=self._engine.dbsize(),
             memory_used_bytes=int(info.get("used_memory", "0")),
             clients_count=int(info.get("connected_clients", "0")),
+            memory=memory_report(info, self.slots_count),
         )
+
+    @property
+    def slots_count(self) -> int:
+        """The number of slots that the view assigns to this node; 0 for a replica."""
+        return self._own_record.slot_count
 
     def cluster_state(self, counters: LinkCounters) -> ClusterState:
         """Return the state from which ``CLUSTER`` commands reply. ``counters`` come from the bus link."""

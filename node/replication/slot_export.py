@@ -15,6 +15,7 @@ from pycluster.cluster.messages.local import TopologyUpdate
 from pycluster.cluster.slots import is_subset, to_bitmap
 from pycluster.cluster.view import NodeRecord
 from pycluster.node._engine import Engine, EngineError
+from pycluster.node.process.memory_report import estimate_size
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.handshake import HandshakeError, NotReadyError
 from pycluster.node.replication.import_link import MigrationTarget, open_import_link
@@ -164,6 +165,16 @@ class SlotExport:
         self._changed = trio.Event()
 
     async def _run_export(self, directive: ExportDirective, node: PrimaryAddress) -> None:
+        if (
+            directive.bytes_max
+            and (size := estimate_size(self._engine, directive.slots)) > directive.bytes_max
+        ):
+            self._error = (
+                f"OOM: the keys of slots {_format_slots(directive)} take about {size} bytes, but {node} has "
+                f"room for {directive.bytes_max}; raise its memory limit"
+            )
+            self.on_change()
+            return
         try:
             stream, received = await self._connect(directive, node)
             try:

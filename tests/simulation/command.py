@@ -30,6 +30,7 @@ def main() -> int:
         node_timeout_ms=options.node_timeout,
         kept_faults=options.keep,
         only=options.only,
+        is_auto_placement=options.auto_placement,
     )
     violations = 0
     for number in range(options.runs):
@@ -109,6 +110,11 @@ def _parse_options() -> argparse.Namespace:
         "--traffic",
         action="store_true",
         help="inject no faults: measure idle bus traffic and how fast all hosts learn of a crash",
+    )
+    parser.add_argument(
+        "--auto-placement",
+        action="store_true",
+        help="use automatic placement, and also add, drain and lose hosts and zones",
     )
     parser.add_argument("--verbose", action="store_true", help="print the injected faults")
     options = parser.parse_args()

@@ -3,7 +3,7 @@ while.
 """
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from simulation.host_faults import HostFaults
 from simulation.node_faults import NodeFaults
@@ -63,6 +63,10 @@ class FaultInjector:
             self._kinds = [
                 getattr(source, name) for name in only for source in sources if hasattr(source, name)
             ]
+
+    def add_kinds(self, kinds: Iterable[Callable[[random.Random], str]]) -> None:
+        """Add further kinds of faults or actions to choose from."""
+        self._kinds += kinds
 
     def inject(self, rng: random.Random) -> str:
         """Inject one random fault and return its description."""

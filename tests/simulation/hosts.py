@@ -15,11 +15,14 @@ from pycluster.cluster.controller.node_health import CHECKS_PER_TIMEOUT, HelloRe
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import HostId, Incarnation
 from pycluster.cluster.messages.incarnations import ExportDirective, FinalPosition, NodeDirective
+from pycluster.cluster.messages.local import NodeMemory, NodeStats
 from pycluster.cluster.messages.peers import LeaseRequest
 from pycluster.cluster.step import Step
 
 if TYPE_CHECKING:
     from simulation.world import World
+
+NODE_CAPACITY_BYTES = 1 << 30
 
 
 @attrs.define(eq=False)
@@ -43,6 +46,7 @@ class SimulatedHost:
     disk_ms: float = 3.0
     is_disk_full: bool = False
     is_stopped: bool = False
+    is_destroyed: bool = False
     lease_until_ms: int | None = None
     _deposed: DeposedPrimaries = attrs.field(factory=DeposedPrimaries)
     _wake_at: float = float("inf")
@@ -89,6 +93,8 @@ class SimulatedHost:
 
     def start(self) -> None:
         """Start the bus from the state on disk."""
+        if self.is_destroyed:
+            return
         self.started_at = self.world.timeline.now
         rng = random.Random(self.world.rng.random())
         self._deposed = DeposedPrimaries()
@@ -99,6 +105,12 @@ class SimulatedHost:
             # The supervisor reports the processes that it finds alive; they send their hello themselves.
             self.core.nodes.handle_started(process.incarnation, 1, unix_ms=0)
             self.world.timeline.after(5 + rng.random() * 20, partial(self.deliver_hello, process))
+
+    def destroy(self) -> None:
+        """Stop the bus and the nodes permanently."""
+        self.core, self.is_destroyed = None, True
+        for process in self.world.live_processes(self.host_id):
+            self.world.kill(process.incarnation, restart=False)
 
     def receive(self, sender: HostId, message: object) -> None:
         """Deliver a message from another bus."""
@@ -134,6 +146,8 @@ class SimulatedHost:
             if self.host_id in self.world.older_hosts:
                 data = attrs.evolve(data, data_version=0, up_to_date_replicas=None, write_error="")
             self.core.nodes.update_replication_state(process.incarnation, data)
+            if self.world.reports_memory:
+                self.core.nodes.update_stats(process.incarnation.node_id, _stats_of(process))
 
     def handle_loaded(self, process: SimulatedNode) -> None:
         """Report that a node has finished loading its files."""
@@ -258,3 +272,13 @@ class SimulatedHost:
         self.world.timeline.after(
             self.world.rules.node_timeout_ms / CHECKS_PER_TIMEOUT, partial(self._check_nodes, core)
         )
+
+
+def _stats_of(process: SimulatedNode) -> NodeStats:
+    shard = process.shard
+    is_primary = shard is not None and shard.primary_id == process.incarnation.node_id
+    slots_count = sum(map(len, shard.slots)) if shard is not None and is_primary else 0
+    memory = NodeMemory(
+        capacity_bytes=NODE_CAPACITY_BYTES, data_bytes=len(process.log), slots_count=slots_count
+    )
+    return NodeStats(keys_count=len(process.log), memory_used_bytes=0, clients_count=0, memory=memory)

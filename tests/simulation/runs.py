@@ -3,15 +3,19 @@ recovers.
 """
 
 import random
+from itertools import cycle
 
 import attrs
 from simulation.faults import FaultInjector
 from simulation.invariants import InvariantViolationError
+from simulation.placement_actions import PlacementActions
+from simulation.placement_invariants import convergence_problem
 from simulation.world import NODE_TIMEOUT_MS, World
 
 from pycluster.cluster.controller.failover import BACKOFF_MAX_MS
 from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.controller.view_builder import build_view
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.peers import NodeGossip
 
 FIRST_FAULT_MS = 3_000
@@ -25,6 +29,18 @@ PAUSE_MS = 1_500
 MIXED_VERSION_INTERVAL = 4
 """One seed in this many runs a mixed-version cluster."""
 
+CONVERGE_MS = 180_000
+"""Time allowed for automatic placement to finish after the faults end, including the backoff of its steps."""
+CALM_MS_MAX = 12_000
+PLACEMENT_PACE = 4.0
+PLACEMENT_ZONES = (("",), ("a", "b", "c"), ("a", "b"), ("a", "b", "c"))
+"""The zones of a run with automatic placement, chosen by its seed."""
+PLACEMENT_FAULTS = (
+    *("kill_node", "stop_node", "slow_copy", "end_node", "flap_link", "refuse_writes", "switch_over"),
+    *("kill_bus", "stop_host", "crash_host", "slow_disk", "cut_link", "cut_off_host", "bad_network"),
+)
+"""The default faults with automatic placement, which leaves the membership of the shards to the planner."""
+
 
 @attrs.frozen(kw_only=True)
 class Plan:
@@ -35,6 +51,7 @@ class Plan:
         pause_ms: The mean time between faults.
         kept_faults: The numbers of the faults to inject, or None for all.
         only: The fault kinds to choose from, by their names in `KINDS`. Empty means all.
+        is_auto_placement: Whether placement is automatic, with hosts and zones that join, drain and are lost.
     """
 
     seed: int
@@ -47,6 +64,7 @@ class Plan:
     node_timeout_ms: int = NODE_TIMEOUT_MS
     kept_faults: tuple[int, ...] | None = None
     only: tuple[str, ...] = ()
+    is_auto_placement: bool = False
 
     @property
     def command(self) -> str:
@@ -58,6 +76,8 @@ class Plan:
             options += f" --copies {self.ack_replicas}"
         if self.node_timeout_ms != NODE_TIMEOUT_MS:
             options += f" --node-timeout {self.node_timeout_ms}"
+        if self.is_auto_placement:
+            options += " --auto-placement"
         if self.only:
             options += f" --only {','.join(self.only)}"
         if self.kept_faults is not None:
@@ -78,8 +98,10 @@ class Run:
         violated.
         """
         plan, world = self.plan, self.world
-        faults, when = FaultInjector(world, plan.only), float(FIRST_FAULT_MS)
+        faults = FaultInjector(world, plan.only or (PLACEMENT_FAULTS if plan.is_auto_placement else ()))
+        when = float(FIRST_FAULT_MS)
         try:
+            actions = self._start_placement(faults) if plan.is_auto_placement else None
             for number in range(plan.steps):
                 # Each fault has its own generator, so that omitting other faults does not change it.
                 rng = random.Random(f"{plan.seed}/{number}")
@@ -87,14 +109,32 @@ class Run:
                 if plan.kept_faults is None or number in plan.kept_faults:
                     world.run_until(when)
                     now = world.timeline.now
+                    if actions is not None:
+                        # Faults choose from the current shards. A plan needs calm periods to make progress.
+                        world.cluster_map = _coordinator_map(world)
+                        when = now + (rng.uniform(0, CALM_MS_MAX) if rng.random() < 0.5 else 0)
                     self.log.append(f"{now:9.0f} ms  {number:3} {faults.inject(rng)}")
             faults.heal_all()
             self.log.append(f"{world.timeline.now:9.0f} ms      faults end")
+            if actions is not None:
+                check_converged(world, actions)
             check_healed(world)
         except InvariantViolationError as exc:
             exc.add_note("\n".join(self.log[-FAULTS_SHOWN:]))
             exc.add_note(f"{world.timeline.now:9.0f} ms      {exc}\n\nto replay: {plan.command}")
             raise
+
+    def _start_placement(self, faults: FaultInjector) -> PlacementActions:
+        """Label the hosts, turn on automatic placement, and add its events to the faults."""
+        world, zones = self.world, PLACEMENT_ZONES[self.plan.seed % len(PLACEMENT_ZONES)]
+        for host, zone in zip(world.hosts.values(), cycle(zones)):
+            host.zone = zone
+            host.start()
+        replicas = len(world.cluster_map.members) // len(world.cluster_map.shards) - 1
+        actions = PlacementActions(world, replicas, zones, faults.heal_all)
+        faults.add_kinds([actions.add_host, actions.add_zone, actions.drain_host, actions.lose_host] * 2)
+        faults.add_kinds([actions.add_host, actions.drain_zone, actions.lose_zone])
+        return actions
 
     def summary(self) -> str:
         """Return one line of statistics about the run."""
@@ -120,9 +160,9 @@ def run_plan(plan: Plan) -> Run:
         shards=shards,
         replicas=replicas,
         ack_replicas=plan.ack_replicas,
-        pace=plan.pace,
+        pace=max(plan.pace, PLACEMENT_PACE) if plan.is_auto_placement else plan.pace,
         node_timeout_ms=plan.node_timeout_ms,
-        has_mixed_versions=plan.seed % MIXED_VERSION_INTERVAL == 0,
+        has_mixed_versions=plan.seed % MIXED_VERSION_INTERVAL == 0 and not plan.is_auto_placement,
     )
     run = Run(plan, world)
     run.execute()
@@ -151,6 +191,36 @@ def shrink(plan: Plan) -> tuple[Plan, InvariantViolationError] | None:
         if size == 1:
             return plan, found
         size //= 2
+
+
+def check_converged(world: World, actions: PlacementActions) -> None:
+    """L3: automatic placement finishes.
+
+    In acknowledged mode, the plan may report that it needs the operator. A shard that cannot acknowledge
+    writes cannot receive slots, and if that leaves no way to free a node, a host joins. A shard that has lost
+    both its replica and its primary's process takes a forced failover.
+    """
+    end_ms, may_join = world.timeline.now + CONVERGE_MS, world.ack_replicas > 0
+    force_ms = world.timeline.now + HEAL_MS + BACKOFF_MAX_MS
+    world.advance(500)
+    while problem := convergence_problem(world):
+        if world.timeline.now >= end_ms:
+            raise InvariantViolationError(f"L3: {problem}")
+        if may_join and "join another host" in problem:
+            actions.join(world.invariants.newest.hosts[0].zone)
+            may_join = False
+        if world.ack_replicas and "the failover of" in problem and world.timeline.now > force_ms:
+            actions.force_failovers()
+        world.advance(500)
+    world.cluster_map = world.invariants.newest
+    for host in world.hosts.values():
+        if host.host_id not in world.cluster_map.hosts_by_id:
+            host.destroy()
+
+
+def _coordinator_map(world: World) -> ClusterMap:
+    host = world.coordinator()
+    return world.invariants.newest if host is None or host.core is None else host.core.cluster_map
 
 
 def check_healed(world: World) -> None:

@@ -68,7 +68,8 @@ class SlotWriters:
         assert process.shard is not None
         committed = self.world.invariants.committed
         return any(
-            committed[version].shards_by_id[process.shard.shard_id].primary != process.incarnation
+            (shard := committed[version].shards_by_id.get(process.shard.shard_id)) is None
+            or shard.primary != process.incarnation
             for version in range(since + 1, process.shard.entry_version)
         )
 

@@ -83,6 +83,8 @@ class World:
         self.files: dict[NodeId, DataFiles] = {}
         self.is_idle = False
         """While true, clients do not write."""
+        self.reports_memory = False
+        """Whether nodes report their memory, which only automatic placement needs."""
         self.restarts_at: dict[NodeId, float] = {}
         """When each exited node will be restarted, if a restart is scheduled."""
         self.load_ms: dict[NodeId, float] = {}
@@ -93,7 +95,7 @@ class World:
         self._by_incarnation: dict[Incarnation, SimulatedNode] = {}
         self._incarnation_count = self._write_count = 0
         self.cluster_map = cluster_map = new_cluster_map(hosts, shards, replicas, has_witness=has_witness)
-        """The initial cluster map. Its shards never change, but nodes join and leave."""
+        """The initial cluster map. Nodes join and leave, but only automatic placement changes its shards."""
         self.invariants.handle_cluster_map(cluster_map)
         versions = random.Random(f"{seed}/versions")
         self.older_hosts = {
@@ -174,7 +176,7 @@ class World:
         """Start a host that was added to the cluster map, and its nodes."""
         members = [member for member in cluster_map.members if member.host_id == host_id]
         self.hosts[host_id] = host = SimulatedHost(self, host_id, initial_state(cluster_map, host_id))
-        host.clock_offset = self.rng.randrange(1_000_000)
+        host.clock_offset, host.zone = self.rng.randrange(1_000_000), cluster_map.hosts_by_id[host_id].zone
         host.start()
         for member in members:
             self.start_node(member.node_id)
@@ -271,9 +273,10 @@ class World:
 
     def restart(self, node_id: NodeId) -> None:
         """Start a node unless it already has a process or has left the cluster."""
-        if node_id in self.members and not any(
-            incarnation.node_id == node_id for incarnation in self._live[self.members[node_id].host_id]
-        ):
+        host = self.hosts.get(self.members[node_id].host_id) if node_id in self.members else None
+        if host is None or host.is_destroyed:
+            return
+        if all(incarnation.node_id != node_id for incarnation in self._live.get(host.host_id, ())):
             self.start_node(node_id)
 
     # Queries

@@ -121,7 +121,7 @@ def _of_type(hint: Any) -> st.SearchStrategy[Any]:
     if origin is tuple:
         return st.lists(_of_type(arguments[0]), max_size=3).map(tuple)
     if origin is Mapping:
-        return st.dictionaries(hex_ids, counters, max_size=3)
+        return st.dictionaries(hex_ids, _of_type(arguments[1]), max_size=3)
     if issubclass(hint, enum.Enum):
         return st.sampled_from(hint)
     return instances(hint)

@@ -69,6 +69,7 @@ class RecordingMember:
     def __init__(self) -> None:
         self.hello: NodeHello = hello(0)
         self.status: NodeStats = STATS
+        self.slots_count = 0
         self._send, self.views = trio.open_memory_channel[ClusterView](100)
 
     def apply(self, view: ClusterView) -> None:

@@ -275,3 +275,21 @@ async def test_refusal_by_the_target_is_reported(
     harness.export.handle_directive(directive())
     assert (await harness.report()).problem.endswith(problem)
     assert harness.engine.calls == []
+
+
+async def test_export_that_exceeds_the_room_of_the_target_does_not_start(
+    target: FakeTarget, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    harness = ExportHarness(target, nursery)
+    slots_count = sum(map(len, SLOTS))
+    stats = {
+        "count_keys_in_slot": lambda _slot: 1,
+        "dbsize": lambda: 2 * slots_count,
+        "info": lambda _section: {"used_memory": "2100", "used_memory_startup": "100"},
+    }
+    for name, function in stats.items():
+        monkeypatch.setattr(harness.engine, name, function, raising=False)
+    harness.set_imports((1, 7))
+    harness.export.handle_directive(attrs.evolve(directive(), bytes_max=999))
+    assert "take about 1000 bytes" in (await harness.report()).problem
+    assert target.received == []

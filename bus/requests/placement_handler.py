@@ -1,0 +1,46 @@
+"""Validates the requests of automatic placement, and directs the supervisor to start replicas."""
+
+import trio
+
+from pycluster.bus.runner.runner import HostRunner
+from pycluster.bus.runner.shared_lease import host_display_name
+from pycluster.cluster.host import Host
+from pycluster.cluster.map.placement_changes import current_goals
+from pycluster.cluster.messages.local import encode
+from pycluster.cluster.placement.messages import ChangePlacement, StartPortReplica
+from pycluster.runtime.frames import FrameStream
+
+
+def placement_problem(host: Host, request: ChangePlacement) -> str:
+    """Return why the coordinator refuses a change of the placement, or an empty string."""
+    if request.replicas is None:
+        return ""
+    if request.replicas < host.ack_replicas:
+        return f"writes must be acknowledged by {host.ack_replicas} of the replicas; raise --replicas"
+    if not host.cluster_map.placement.is_auto and (unconfirmed := host.unconfirmed_releases):
+        return (
+            f"automatic placement needs pycluster 0.5.0 on every host, but host "
+            f"{host_display_name(unconfirmed[0])} is down or runs an earlier release"
+        )
+    return ""
+
+
+async def send_port_replica(runner: HostRunner, frames: FrameStream) -> None:
+    """Reply once the plan needs a replica of a plain port on this host. Return when the peer disconnects."""
+
+    async def reply() -> None:
+        await runner.wait_until(lambda: bool(_wanted_ports(runner.host)))
+        await frames.send(encode(StartPortReplica(plain_port=_wanted_ports(runner.host)[0])))
+
+    async with trio.open_nursery() as tasks:
+        tasks.start_soon(reply)
+        await frames.receive()
+        tasks.cancel_scope.cancel()
+
+
+def _wanted_ports(host: Host) -> list[int]:
+    goals = host.cluster_map.placement.goals
+    ports = [
+        each.plain_port for each in (goals.port_replicas if goals else ()) if each.host_id == host.host_id
+    ]
+    return ports if ports and current_goals(host.cluster_map) else []

@@ -1,0 +1,195 @@
+"""Runs the plans of automatic placement on the coordinator.
+
+Everything else takes precedence. No step starts while a node is down, a shard is failing over, or another
+switchover, replica move or migration is in progress, nor for a few seconds after that.
+"""
+
+import attrs
+
+from pycluster.cluster.consensus.proposer import Proposal
+from pycluster.cluster.controller.controller import Controller
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.placement import Goals
+from pycluster.cluster.map.placement_changes import SetGoals, fingerprint, is_placement_pending
+from pycluster.cluster.placement.execution import Propose, RunningStep, start_step
+from pycluster.cluster.placement.goals import choose_goals
+from pycluster.cluster.placement.layout import Layout
+from pycluster.cluster.placement.messages import PlacementState
+from pycluster.cluster.placement.observation import missing_report, observe_layout, shards_on_hold
+from pycluster.cluster.placement.scheduler import schedule_steps
+from pycluster.cluster.placement.steps import shard_ids_of
+from pycluster.cluster.view import ShardId
+
+QUIET_MS = 3_000
+"""How long the cluster must be undisturbed before a step starts. Hosts that join within this time share a
+plan, which moves less data than one plan for each.
+"""
+CHECK_INTERVAL_MS = 200
+CHECK_DELAY_MS = 30
+"""The delay between the end of a step and the next check, in which the nodes report their new state."""
+REPLAN_INTERVAL_MS = 10_000
+"""How often a plan that has met an obstacle is made again."""
+PORT_REPLICA_TIMEOUT_MS = 60_000
+"""A replica of a port that has not started after this long is reported as an obstacle."""
+BACKOFF_MIN_MS, BACKOFF_MAX_MS = 1_000, 300_000
+"""The delay before another step involves a shard whose step has failed. It doubles with each failure."""
+
+
+@attrs.frozen
+class _Failure:
+    text: str
+    backoff_ms: int
+    retry_ms: int
+
+
+class PlacementDriver:
+    """Makes a plan when the hosts or nodes have changed, and executes its steps.
+
+    Args:
+        controller: Executes the steps and holds the hosts' reports.
+        propose: Proposes a change of the cluster map.
+        ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
+    """
+
+    def __init__(self, controller: Controller, propose: Propose, ack_replicas: int) -> None:
+        self._controller = controller
+        self._propose = propose
+        self._ack_replicas = ack_replicas
+        self._cluster_map: ClusterMap | None = None
+        self._is_pending = False
+        self._fingerprint = b""
+        self._running: list[RunningStep] = []
+        self._failures: dict[ShardId, _Failure] = {}
+        self._proposed_goals: Proposal | None = None
+        self._incarnations: object = None
+        self._quiet_until_ms = self._check_ms = self._replan_ms = 0
+        self._waits_for = self._obstacle = ""
+
+    def reconcile(self, cluster_map: ClusterMap, *, now_ms: int) -> None:
+        """Record the steps that have ended, and start further steps if a check is due."""
+        if cluster_map is not self._cluster_map:
+            self._adopt(cluster_map, now_ms)
+        for running in [each for each in self._running if each.outcome is not None]:
+            self._record_outcome(running, now_ms)
+        if self._is_pending and now_ms >= self._check_ms:
+            self._check_ms = now_ms + CHECK_INTERVAL_MS
+            self._check(cluster_map, now_ms)
+
+    def next_deadline_ms(self) -> int | None:
+        """Return when :meth:`reconcile` must next be called, or None if there is no plan to run."""
+        return self._check_ms if self._is_pending else None
+
+    def state(self, cluster_map: ClusterMap, request_id: int) -> PlacementState:
+        """Return the layout and the progress of the plan, as the reply to a request."""
+        problems = [self._obstacle, *(each.text for each in self._failures.values())]
+        return PlacementState(
+            request_id=request_id,
+            cluster_map=cluster_map,
+            layout=self._layout(cluster_map),
+            missing_report=missing_report(cluster_map, self._controller.incarnations),
+            running=tuple(str(each.step) for each in self._running),
+            waits_for=self._waits_for,
+            problems=tuple(dict.fromkeys(filter(None, problems))),
+        )
+
+    def _adopt(self, cluster_map: ClusterMap, now_ms: int) -> None:
+        self._cluster_map, self._is_pending = cluster_map, is_placement_pending(cluster_map)
+        current = fingerprint(cluster_map) if self._is_pending else b""
+        if current != self._fingerprint:
+            self._fingerprint, self._quiet_until_ms = current, now_ms + QUIET_MS
+            for running in self._running:
+                running.cancel()
+        if not self._is_pending or cluster_map.placement.planned_for != current:
+            self._failures, self._waits_for, self._obstacle = {}, "", ""
+
+    def _record_outcome(self, running: RunningStep, now_ms: int) -> None:
+        self._running.remove(running)
+        self._check_ms = min(self._check_ms, now_ms + CHECK_DELAY_MS)
+        shard_id = running.step.shard.shard_id
+        previous = self._failures.pop(shard_id, None)
+        if running.outcome and self._is_pending:
+            backoff_ms = BACKOFF_MIN_MS if previous is None else min(2 * previous.backoff_ms, BACKOFF_MAX_MS)
+            text = f"the step `{running.step}` failed and will be retried: {running.outcome}"
+            self._failures[shard_id] = _Failure(text, backoff_ms, now_ms + backoff_ms)
+
+    def _check(self, cluster_map: ClusterMap, now_ms: int) -> None:
+        incarnations = self._controller.incarnations
+        reports = map(incarnations.get, cluster_map.members_by_id)
+        current = {report.incarnation for report in reports if report is not None}
+        self._waits_for = self._disturbance(cluster_map)
+        if self._waits_for or current != self._incarnations:
+            self._incarnations, self._quiet_until_ms = current, now_ms + QUIET_MS
+        if now_ms < self._quiet_until_ms or (self._proposed_goals and not self._proposed_goals.is_done):
+            return
+        layout, goals = self._layout(cluster_map), cluster_map.placement.goals
+        if goals is not None and cluster_map.placement.planned_for == self._fingerprint:
+            self._advance(cluster_map, layout, goals, now_ms)
+        elif not self._running:
+            self._commit(choose_goals(layout))
+
+    def _disturbance(self, cluster_map: ClusterMap) -> str:
+        """Describe the event that takes precedence over the plan, or return an empty string."""
+        if missing := missing_report(cluster_map, self._controller.incarnations):
+            return missing
+        own = [each.operation for each in self._running]
+        if any(all(each is not other for other in own) for each in self._controller.operations()):
+            return "a switchover, replica move or migration that is not part of the plan"
+        reasons = self._controller.shard_wait_reasons()
+        for shard in cluster_map.shards:
+            if shard.open_slots:
+                return f"the key-by-key migration of slot {shard.open_slots[0].slot}"
+            if shard.holds_data and shard.shard_id in reasons:
+                return f"the failover of {shard.display_name}, which needs {reasons[shard.shard_id]}"
+        return ""
+
+    def _advance(self, cluster_map: ClusterMap, layout: Layout, goals: Goals, now_ms: int) -> None:
+        on_hold = shards_on_hold(layout, self._controller.incarnations)
+        on_hold.update(shard_id for shard_id, each in self._failures.items() if now_ms < each.retry_ms)
+        # An import that outlives its migration is about to be aborted.
+        on_hold.update(shard.shard_id for shard in cluster_map.shards if shard.imports)
+        schedule = schedule_steps(
+            layout, goals, running=[each.step for each in self._running], on_hold=on_hold
+        )
+        for step in schedule.steps:
+            self._running.append(
+                start_step(step, self._controller, self._propose, version=cluster_map.version, now_ms=now_ms)
+            )
+        involved = {shard_id for each in self._running for shard_id in shard_ids_of(each.step)}
+        self._failures = {
+            shard_id: each
+            for shard_id, each in self._failures.items()
+            if shard_id in involved or now_ms < each.retry_ms + BACKOFF_MAX_MS
+        }
+        self._obstacle = schedule.obstacle
+        if schedule.steps or schedule.is_waiting:
+            self._waits_for = "" if self._running else _describe_wait(layout)
+            return
+        for replica in goals.port_replicas:
+            host = cluster_map.hosts_by_id[replica.host_id].bus_host or "this host"
+            self._waits_for = f"a replica of port {replica.plain_port} on {host}"
+            if now_ms >= self._quiet_until_ms + PORT_REPLICA_TIMEOUT_MS:
+                self._obstacle = f"{self._waits_for} has not started; see the supervisor's log on that host"
+        if not (schedule.obstacle or goals.port_replicas) or now_ms >= self._replan_ms:
+            self._replan_ms = now_ms + REPLAN_INTERVAL_MS
+            self._replan(layout, goals)
+
+    def _replan(self, layout: Layout, previous: Goals) -> None:
+        """Start the next plan after one that is complete or stuck, or record that nothing is left to do."""
+        goals = choose_goals(layout)
+        schedule = schedule_steps(layout, goals)
+        if not (schedule.steps or schedule.is_waiting or schedule.obstacle or goals.port_replicas):
+            self._commit(None)
+        elif goals != previous:
+            self._commit(goals)
+
+    def _commit(self, goals: Goals | None) -> None:
+        self._failures = {}
+        self._proposed_goals = self._propose(SetGoals(planned_for=self._fingerprint, goals=goals))
+
+    def _layout(self, cluster_map: ClusterMap) -> Layout:
+        return observe_layout(cluster_map, self._controller.incarnations, ack_replicas=self._ack_replicas)
+
+
+def _describe_wait(layout: Layout) -> str:
+    syncing = (node.name for shard in layout.shards for node in shard.running_nodes if not node.is_synced)
+    return next((f"{name} to sync" for name in syncing), "a snapshot, a memory report or a retry")

@@ -1,0 +1,199 @@
+"""The placement planner on seeded random clusters, and its figures for a growing cluster."""
+
+import random
+from collections import Counter
+
+import attrs
+import pytest
+from support.layouts import (
+    GIB,
+    even_cluster,
+    host_nodes,
+    new_layout,
+    with_lost_host,
+    with_spares,
+    without_leaving,
+)
+from support.tiers import RUN_ALL
+
+from pycluster.cluster.map.placement import PortReplica
+from pycluster.cluster.placement.layout import Layout, Node, Redundancy, Shard, capacity_of
+from pycluster.cluster.placement.preview import Preview, apply_step, preview_plan
+from pycluster.cluster.placement.steps import MoveSlots, Promote, Release, Replicate
+from pycluster.cluster.slots import SLOT_COUNT, first_overlap
+
+
+def slot_shards(layout: Layout) -> list[Shard]:
+    return [shard for shard in layout.shards if shard.slots]
+
+
+def capacity_ratio(layout: Layout) -> float:
+    """Return the data that fits before the first shard is full, relative to all memory over the copies."""
+    fitting = min(capacity_of(shard.nodes) * SLOT_COUNT / shard.slots_count for shard in slot_shards(layout))
+    return fitting * layout.copies / sum(node.capacity_bytes for node in layout.nodes_by_id.values())
+
+
+def checked_plan(layout: Layout) -> Preview:
+    """Preview a plan, and check that each of its steps is safe and that a second plan moves nothing."""
+    plan = preview_plan(layout)
+    for step in plan.steps:
+        if isinstance(step, PortReplica):
+            continue
+        after = apply_step(Layout(copies=layout.copies, shards=shards_of(step)), step)
+        if isinstance(step, Release):
+            before, rest = step.shard.synced_nodes, after.shards_by_id[step.shard.shard_id].synced_nodes
+            floor = Redundancy.of(before).capped(layout.required._replace(zones=1))
+            assert Redundancy.of(rest).covers(floor), step
+        elif isinstance(step, Promote):
+            assert step.node.is_synced
+            assert not step.node.is_leaving
+        elif isinstance(step, Replicate | MoveSlots):
+            target = after.shards_by_id[step.target.shard_id]
+            assert target.data_bytes <= capacity_of(target.running_nodes), step
+        if isinstance(step, MoveSlots):
+            assert len(step.target.synced_nodes) >= min(len(step.shard.synced_nodes), layout.copies), step
+    assert first_overlap(slots for shard in plan.result.shards for slots in shard.slots) is None
+    assert sum(shard.slots_count for shard in plan.result.shards) == SLOT_COUNT
+    assert not preview_plan(plan.result).steps
+    return plan
+
+
+def shards_of(step) -> tuple[Shard, ...]:
+    return (step.shard, step.target) if isinstance(step, Replicate | MoveSlots) else (step.shard,)
+
+
+def check_balanced(layout: Layout) -> None:
+    """Check that the hosts are equally used, and that every shard has the full redundancy."""
+    shards = slot_shards(layout)
+    assert {Redundancy.of(shard.nodes).capped(layout.required) for shard in shards} == {layout.required}
+    assert {len(shard.nodes) for shard in shards} == {layout.copies}
+    assert capacity_ratio(layout) >= 0.97
+    primaries = Counter(shard.primary.host_id for shard in shards)
+    assert len(primaries) == len({node.host_id for node in layout.nodes_by_id.values()})
+    assert max(primaries.values()) - min(primaries.values()) <= 1
+
+
+@pytest.mark.parametrize("seed", range(300 if RUN_ALL else 30))
+def test_any_layout_converges_by_safe_steps(seed):
+    rng = random.Random(seed)
+    copies, zones = rng.randint(1, 3), rng.choice([[""], ["a", "b"], ["a", "b", "c"], ["a", "a", "b", ""]])
+    sizes = rng.choice([[GIB], [GIB, GIB, 2 * GIB, 5 * GIB]])
+
+    def new_host(number: int) -> list[Node]:
+        return host_nodes(number, rng.randint(1, 6), rng.choice(zones), rng.choice(sizes))
+
+    nodes = [node for host in range(rng.randint(1, 6)) for node in new_host(host)]
+    rng.shuffle(nodes)
+    count = rng.randint(1, len(nodes))
+    layout = new_layout(
+        [nodes[start::count] for start in range(count)], copies, rng.choice([0.01, 0.3, 0.95])
+    )
+    if rng.random() < 0.3:
+        port = attrs.evolve(nodes[0], node_id="port", name="port")
+        layout = attrs.evolve(
+            layout, shards=(*layout.shards, Shard(shard_id="p", nodes=(port,), plain_port=1))
+        )
+    for number in range(10, 14):
+        plan = checked_plan(layout)
+        if plan.obstacle:
+            assert "join another host" in plan.obstacle
+            return
+        assert not any(
+            node.is_leaving for shard in plan.result.shards if shard.holds_data for node in shard.nodes
+        )
+        layout = without_leaving(plan.result)
+        total = sum(capacity_of(shard.nodes) for shard in slot_shards(layout))
+        for shard in slot_shards(layout):
+            assert shard.slots_count >= 0.95 * int(SLOT_COUNT * capacity_of(shard.nodes) / total)
+        for shard in layout.shards:
+            assert not shard.plain_port or Redundancy.of(shard.nodes).covers(
+                layout.required._replace(copies=1)
+            )
+        hosts = sorted({node.host_id for node in layout.nodes_by_id.values()})
+        host_id, event = rng.choice(hosts), rng.choice(["join", "drain", "lose"])
+        survives = all({node.host_id for node in shard.nodes} != {host_id} for shard in slot_shards(layout))
+        if event == "join" or len(hosts) == 1:
+            layout = with_spares(layout, new_host(number))
+        elif event == "lose" and survives and copies > 1:
+            layout = with_lost_host(layout, host_id)
+        else:
+            layout = layout.with_leaving_hosts([host_id])
+
+
+@pytest.mark.parametrize(("copies", "extra"), [(1, 0.0), (2, 1 / 2), (3, 2 / 3)])
+@pytest.mark.parametrize(("first", "last"), [(3, 12), pytest.param(5, 50, marks=pytest.mark.extended)])
+def test_each_joining_host_adds_its_capacity_and_copies_little_more_than_its_share(
+    first, last, copies, extra
+):
+    """The minimum is the data that the new host must receive. All copies of a new shard but one are on old
+    hosts, whose nodes must first be replaced in their shards: that is `extra`. The first of these
+    replacements cannot wait for its shard to shrink.
+    """
+    layout, nodes, ratios, capacities = even_cluster(first, copies), 6, [], []
+    stored_bytes = copies * sum(shard.data_bytes for shard in layout.shards)
+    for host in range(first, last):
+        plan = checked_plan(with_spares(layout, host_nodes(host, nodes, "z0")))
+        layout = plan.result
+        check_balanced(layout)
+        capacities.append(capacity_ratio(layout))
+        ratios.append(plan.copied_bytes / (stored_bytes / (host + 1)))
+        assert ratios[-1] <= 1 + extra + (copies - 1) / (host * nodes) + 0.02
+    print(f"capacity {min(capacities):.3f}, moved {min(ratios):.3f} to {max(ratios):.3f}")
+
+
+@pytest.mark.parametrize("copies", [2, 3])
+def test_hosts_that_join_together_receive_only_their_share(copies):
+    layout = even_cluster(3, copies, zones=3)
+    joining = [node for host in (3, 4, 5) for node in host_nodes(host, 6, f"z{host % 3}")]
+    plan = checked_plan(with_spares(layout, joining))
+    check_balanced(plan.result)
+    assert plan.copied_bytes <= 1.01 * copies * sum(shard.data_bytes for shard in layout.shards) / 2
+
+
+@pytest.mark.parametrize("copies", [2, 3])
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_cluster_shrinks_host_by_host(copies, is_lost):
+    layout = even_cluster(7, copies, fill=0.2)
+    for host_id in "6543":
+        plan = checked_plan(
+            with_lost_host(layout, host_id) if is_lost else layout.with_leaving_hosts([host_id])
+        )
+        assert not plan.obstacle
+        check_balanced(layout := without_leaving(plan.result))
+
+
+def test_one_primary_with_eleven_replicas_becomes_six_shards():
+    nodes = [node for host in range(6) for node in host_nodes(host, 2, f"z{host % 3}")]
+    result = checked_plan(new_layout([nodes], 2)).result
+    check_balanced(result)
+    assert len(slot_shards(result)) == 6
+
+
+def test_copies_in_one_zone_are_separated_even_without_a_spare():
+    a, b, c, d = (host_nodes(host, 2, zone) for host, zone in enumerate("xxyy"))
+    check_balanced(checked_plan(new_layout([*zip(a, b, strict=True), *zip(c, d, strict=True)], 2)).result)
+
+
+def test_first_host_of_a_second_zone_costs_no_capacity():
+    result = checked_plan(with_spares(even_cluster(5, 2), host_nodes(5, 6, "other"))).result
+    assert len(slot_shards(result)) >= 15
+    assert sum(Redundancy.of(shard.nodes).zones == 2 for shard in result.shards) == 6
+
+
+def test_growth_never_takes_a_zone_from_a_shard():
+    assert not checked_plan(with_spares(even_cluster(3, 3, zones=3), host_nodes(3, 6, "z0"))).steps
+
+
+def test_small_host_stays_spare_if_it_would_lower_the_capacity():
+    assert not checked_plan(with_spares(even_cluster(3, 2, fill=0.1), host_nodes(3, 6, "z0", GIB // 4))).steps
+
+
+def test_full_cache_grows():
+    plan = checked_plan(with_spares(even_cluster(3, 2, fill=1.0), host_nodes(3, 6, "z0")))
+    check_balanced(plan.result)
+
+
+def test_drain_that_does_not_fit_moves_no_data():
+    plan = checked_plan(even_cluster(3, 2, fill=0.7).with_leaving_hosts(["2"]))
+    assert "no node can replace 2." in plan.obstacle
+    assert plan.copied_bytes == 0
