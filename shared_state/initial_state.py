@@ -15,6 +15,7 @@ from pycluster.cluster.consensus.persistent_state import (
 from pycluster.cluster.map.changes import apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
+from pycluster.cluster.map.placement import Placement
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import NodeId
@@ -37,9 +38,15 @@ class MultiHostClusterError(Exception):
 
 
 def create_state(
-    directory: Path, cluster_id: str, nodes: Sequence[PlannedNode], *, has_slots: bool = True
+    directory: Path,
+    cluster_id: str,
+    nodes: Sequence[PlannedNode],
+    *,
+    has_slots: bool = True,
+    auto_replicas: int | None = None,
 ) -> None:
     """Write the state file of a new cluster. If `has_slots` is true, the slots are split among the primaries.
+    With `auto_replicas`, placement is automatic with that number of replicas.
 
     Raises:
         PlanError: the plan is invalid.
@@ -47,6 +54,8 @@ def create_state(
     """
     host_id = clock.new_node_id()
     cluster_map = initial_cluster_map(cluster_id, nodes, host_id, new_id=clock.new_node_id)
+    if auto_replicas is not None:
+        cluster_map = attrs.evolve(cluster_map, placement=Placement(is_auto=True, replicas=auto_replicas))
     if not has_slots:
         cluster_map = attrs.evolve(
             cluster_map, shards=tuple(attrs.evolve(each, slots=()) for each in cluster_map.shards)

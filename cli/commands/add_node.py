@@ -14,7 +14,7 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
 from pycluster.supervisor.connections import control
-from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
+from pycluster.supervisor.directory.bus_state import has_auto_placement, has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
@@ -112,6 +112,8 @@ def add_node(
     joined = reply["joined"]
     if as_json:
         click.echo(json.dumps({"joined": joined}))
+    elif has_auto_placement(directory):
+        click.echo(f"{join_with_and(joined)} {_conjugate_verb(joined, 'has')} joined; placement is automatic")
     elif replica_of is not None:
         # Older supervisors do not report which primary the new nodes replicate.
         click.echo(

@@ -1,18 +1,26 @@
 """`pycluster rebalance`: distributes the slots evenly over the primaries."""
 
+import json
 from collections.abc import Container, Sequence
 from pathlib import Path
 
 import click
 
 from pycluster.cli.options.common import directory_option
+from pycluster.cli.slots.auto_placement import complete_state, describe_steps, follow_plan, print_preview
 from pycluster.cli.slots.resharding import Resharding, open_resharding
 from pycluster.cli.slots.slot_costs import costs_by_cpu_load, costs_by_key_count
 from pycluster.cluster.controller.primary_balancing import ShardPlacement, balance_primaries
+from pycluster.cluster.map.placement_changes import current_goals, is_placement_pending
 from pycluster.cluster.map.rebalancing import UNIFORM_COSTS, NoRecipientError, Transfer, rebalance
+from pycluster.cluster.placement.messages import ChangePlacement
+from pycluster.cluster.placement.preview import preview_plan
 from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.connections.placement_requests import local_client
 from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, query_node, query_shards, shard_of
-from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.directory.bus_state import has_auto_placement
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
 
 TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
@@ -42,7 +50,8 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
     Moves as few slots as necessary, while the cluster keeps serving clients. Ctrl-C cancels the migration;
     slots that have already moved stay on their new shard.
 
-    In a multi-host cluster, it also promotes replicas to spread the primaries evenly over the hosts.
+    In a multi-host cluster, it also promotes replicas to spread the primaries evenly over the hosts. With
+    `up --placement auto`, it runs the cluster's own plan, which weights the shards by their memory.
 
     \b
     Examples:
@@ -53,6 +62,12 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
     from pycluster.supervisor.state.convergence import wait_for_view
 
     ignore_hangup()
+    if has_auto_placement(directory := ClusterDirectory(path)):
+        if by != "slots" or weights:
+            command = format_command("up --placement manual", path)
+            raise InputError(f"--by and --weight need manual placement; switch to it with `{command}`")
+        _run_placement(directory, dry_run=dry_run, as_json=as_json)
+        return
     change, config = open_resharding(path)
     transfers = _plan(change, by, weights)
     moved = 0
@@ -81,6 +96,27 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
         click.echo("the cluster is already balanced")
     for node, before in switchovers:
         click.echo(f"{node.name} {'would replace' if dry_run else 'replaces'} {before.name} as primary")
+
+
+def _run_placement(directory: ClusterDirectory, *, dry_run: bool, as_json: bool) -> None:
+    """Print the plan of automatic placement or, unless `dry_run`, start it and wait for its end."""
+    client = local_client(directory)
+    state = complete_state(client)
+    cluster_map = state.cluster_map
+    preview = preview_plan(state.layout, current_goals(cluster_map))
+    if not dry_run:
+        if preview.steps and not is_placement_pending(cluster_map):
+            client.change(ChangePlacement(replicas=cluster_map.placement.replicas))
+        if preview.steps or not preview.obstacle:
+            follow_plan(client, lambda now: now is not None and not is_placement_pending(now.cluster_map))
+        else:
+            raise SupervisorError(preview.obstacle)
+    if as_json:
+        click.echo(json.dumps({"steps": describe_steps(preview, cluster_map), "obstacle": preview.obstacle}))
+    elif dry_run:
+        print_preview(preview, cluster_map)
+    else:
+        click.echo("the cluster is now balanced" if preview.steps else "the cluster is already balanced")
 
 
 def _choose_switchovers(shards: Sequence[Shard]) -> list[tuple[ShardNode, ShardNode]]:

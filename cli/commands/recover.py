@@ -12,16 +12,15 @@ from pycluster.cli.options.common import directory_option
 from pycluster.runtime import clock
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.bus_state import load_persistent_state
+from pycluster.supervisor.directory.host_names import find_host
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 
-ID_PREFIX_LENGTH_MIN = 4
 LEASE_POLL_INTERVAL_S = 0.02
 REMOVE_TIMEOUT_S = 30.0
 """Timeout for a request to the bus; longer than the bus needs for any reply."""
@@ -42,6 +41,7 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     """Remove permanently lost hosts and restore the quorum.
 
     If the remaining hosts have no quorum and therefore refuse writes, this host becomes the only voter.
+    With `up --placement auto`, the lost replicas are rebuilt on the remaining hosts.
 
     Make sure that the lost hosts are really off. A host that is still running could keep accepting writes,
     and those writes would be lost.
@@ -73,6 +73,10 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
         if not yes:
             click.confirm("Are these hosts permanently off?", abort=True, err=True)
         _remove_hosts(directory, lost)
+        if cluster_map.placement.is_auto:
+            click.echo(
+                f"the lost replicas are being rebuilt; follow it with `{format_command('status', path)}`"
+            )
         return
     for shard in lost_shards(cluster_map, {host.host_id for host in lost}):
         click.echo(
@@ -147,18 +151,7 @@ def _describe_consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord
 
 def _find_host(name: str, cluster_map: "ClusterMap", host_id: str) -> "HostRecord":
     """Find a host by address or id prefix. Raise `InputError` unless exactly one other host matches."""
-    found = [
-        host
-        for host in cluster_map.hosts
-        if name in (host.bus_host, f"{host.bus_host}:{host.bus_port}")
-        or (len(name) >= ID_PREFIX_LENGTH_MIN and host.host_id.startswith(name))
-    ]
-    if len(found) != 1:
-        from pycluster.bus.runner.shared_lease import host_display_name
-
-        known = join_truncated([host_display_name(host) for host in found or cluster_map.hosts])
-        problem = "is ambiguous; it matches" if found else "matches no host; the hosts are"
-        raise InputError(f"--lost {name!r} {problem} {known}")
-    if found[0].host_id == host_id:
+    found = find_host(name, cluster_map, label="--lost")
+    if found.host_id == host_id:
         raise InputError(f"--lost {name!r} is this host, which cannot remove itself")
-    return found[0]
+    return found

@@ -14,7 +14,7 @@ from pycluster.supervisor.connections import control
 from pycluster.supervisor.diagnostics.shards import shard_of
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.errors import NotRunningError, SupervisorError
+from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.node_removal import plan_removal
 from pycluster.supervisor.shutdown.nodes import disk_problem
@@ -55,7 +55,15 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
             if problem := disk_problem(directory.path):
                 raise SupervisorError(f"{problem}; no slots were moved")
             leaving = shard_of(plan.node_id, change.shards).shard_id
-            transfers = plan_drain(change.weighted_shards(), [leaving])
+            shards = change.weighted_shards()
+            if cluster_map.placement.is_auto:
+                # A spare has no replicas, so it must not receive slots.
+                shards = [shard for shard in shards if shard.slots]
+                if len(shards) == 1:
+                    raise InputError(
+                        f"{plan.name} has all slots; run CLUSTER FAILOVER on one of its replicas first"
+                    )
+            transfers = plan_drain(shards, [leaving])
             moved_count = change.execute(transfers, resume_command=resume_command)
         request = {"t": "RemoveNode", "node": plan.node_id, "is_forced": force}
         try:

@@ -15,6 +15,7 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.sockets.client_sockets import listeners_match_pids, socket_directory
 from pycluster.supervisor.backups.schedule import last_backup_error
+from pycluster.supervisor.diagnostics.auto_placement import placement_report
 from pycluster.supervisor.diagnostics.fault_tolerance import describe_placement
 from pycluster.supervisor.diagnostics.history import (
     HISTORY_BYTES_MAX,
@@ -83,16 +84,19 @@ def status(*, path: Path, as_json: bool) -> None:
     directory, config = open_cluster(path)
     host = HostState(directory, config)
     report = cluster_report(host)
+    placement = placement_report(host)
     if as_json:
-        click.echo(json.dumps(report.to_plain(), indent=2))
+        extra = {} if placement is None else {"placement": attrs.asdict(placement)}
+        click.echo(json.dumps(report.to_plain() | extra, indent=2))
     else:
         up = format_command("up", path)
         notes = [
             *ack_replicas_warnings(config, min_replica_count(directory, config)),
             *unassigned_slot_warnings(report, path),
-            *missing_replica_warnings(report, config, path),
+            *(() if placement else missing_replica_warnings(report, config, path)),
             *certificate_warnings(config.settings, has_hosts=bool(config.bus_port)),
             *exposure_warnings(directory, config),
+            *(placement.lines() if placement else ()),
             *describe_hosts(host, is_up=report.bus.pid is not None),
             *(describe_placement(host) if report.bus.pid is not None else ()),
         ]

@@ -29,7 +29,7 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.backups.options import BackupOptions, backup_options
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
-from pycluster.supervisor.directory.bus_state import min_replica_count
+from pycluster.supervisor.directory.bus_state import load_cluster_map, min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
@@ -45,6 +45,7 @@ from pycluster.supervisor.provisioning.machine import (
     memory_warnings,
     ownership_warnings,
 )
+from pycluster.supervisor.provisioning.placement_options import PlacementOptions
 from pycluster.supervisor.provisioning.ports import console_url, parse_console_port
 from pycluster.supervisor.provisioning.proxy_ports import cache_database_warnings
 from pycluster.supervisor.provisioning.start_users import config_file_user_notes
@@ -74,7 +75,7 @@ from pycluster.supervisor.wording import join_truncated
 # The sections of `pycluster up --help`.
 OPTION_GROUPS = {
     "General": ("--dir", "--detach", "--config", "--yes", "--help"),
-    "Topology": ("--nodes", "--replicas"),
+    "Topology": ("--nodes", "--replicas", "--placement"),
     "Network": ("--bind", "--port", "--redis-port", "--cache-port", "--memcached-port", "--proxy-workers"),
     "Memory": ("--cache", "--maxmemory", "--maxmemory-policy"),
     "Durability": ("--consistency", "--ack-replicas", "--appendonly", "--appendfsync"),
@@ -99,6 +100,12 @@ OPTION_GROUPS = {
     metavar="N",
     type=click.IntRange(0),
     help=f"Replicas per primary.  [default: {REPLICAS_DEFAULT}]",
+)
+@click.option(
+    "--placement",
+    type=click.Choice(["auto", "manual"]),
+    help="With auto, the cluster keeps --replicas replicas of each shard on other hosts, and grows when a "
+    "host joins.  [default: manual]",
 )
 @click.option(
     "--port",
@@ -230,6 +237,7 @@ def up(
     *,
     nodes: int | None,
     replicas: int | None,
+    placement: str | None,
     port: int | None,
     redis_ports: tuple[str, ...],
     cache_ports: tuple[str, ...],
@@ -294,6 +302,7 @@ def up(
     up_options = UpOptions(
         nodes=nodes,
         replicas=replicas,
+        placement=PlacementOptions(placement, replicas) if placement else PlacementOptions(),
         port=port,
         bind=bind,
         log_format=log_format,
@@ -360,6 +369,8 @@ def up(
         if USED_CONFIG_FILE_KEY in click.get_current_context().meta:
             notes += config_file_user_notes(path, config, settings)
         print_notes(notes)
+    if placement is not None:
+        claimed = _change_placement(directory, up_options.placement, claimed)
     if claimed is None:
         if config is not None and up_options.affects_memory:
             print_notes(describe_running_limits(config))
@@ -369,6 +380,24 @@ def up(
     supervise(
         claimed, path, started_ms=started_ms, detach=detach, lifeline=lifeline, own_pid_file=process.pid_file
     )
+
+
+def _change_placement(
+    directory: ClusterDirectory, options: PlacementOptions, claimed: DirectoryClaim | None
+) -> DirectoryClaim | None:
+    """Change the placement of a running cluster, or return `claimed` with the change for its supervisor."""
+    if not options.differs_from(load_cluster_map(directory).placement):
+        return claimed
+    if claimed is not None:
+        print_notes([f"placement will be {options} once all hosts are up; check with `status`"])
+        return attrs.evolve(claimed, placement=options)
+
+    from pycluster.cluster.placement.messages import ChangePlacement
+    from pycluster.supervisor.connections.placement_requests import local_client
+
+    local_client(directory).change(ChangePlacement(replicas=options.replicas if options.is_auto else None))
+    print_notes([f"placement is now {options}"])
+    return None
 
 
 def _validate(directory: ClusterDirectory, up_options: UpOptions, backups: BackupOptions) -> None:

@@ -21,6 +21,7 @@ nav:
       - semantic-caching.md
   - Deployment:
       - hosts.md
+      - placement.md
       - zones.md
       - kubernetes.md
       - sizing.md

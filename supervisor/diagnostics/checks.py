@@ -13,6 +13,7 @@ from pycluster.runtime.sockets.client_sockets import socket_directory, socket_pa
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view
+from pycluster.supervisor.diagnostics.auto_placement import check_auto_placement
 from pycluster.supervisor.diagnostics.cluster_checks import (
     check_open_slots,
     check_replies,
@@ -162,6 +163,7 @@ def _check_running_cluster(
     yield from check_cache_overrides(cluster.config, cluster.format_cmd)
     yield from _check_sockets(host.directory, cluster)
     yield from check_placement(host)
+    yield from check_auto_placement(host, cluster.format_cmd)
 
 
 def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[Finding]:

@@ -148,6 +148,8 @@ def _quorum_remedy(cluster_map: ClusterMap, is_zone: bool) -> Remedy:
 def _add_replica(cluster_map: ClusterMap, shard: ShardRecord, where: str) -> Remedy:
     primary = cluster_map.members_by_id[shard.primary_id]
     name = primary.node_id if primary.host in WILDCARD_HOSTS else f"{primary.host}:{primary.port}"
+    if cluster_map.placement.is_auto:
+        return Remedy(f"let the placement finish, or join {where}")
     return Remedy(f"run `{program_name()} add-node --replica-of {name}` on {where}")
 
 

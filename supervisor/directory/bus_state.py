@@ -15,13 +15,14 @@ from pycluster.supervisor.hints import format_command
 if TYPE_CHECKING:
     from pycluster.cluster.consensus.persistent_state import PersistentState
     from pycluster.cluster.map.cluster_map import ClusterMap
+    from pycluster.cluster.map.placement import Placement
     from pycluster.cluster.plan import PlannedNode
 
 
 def write_initial_state(
-    directory: ClusterDirectory, config: ClusterConfig, *, has_slots: bool = True
+    directory: ClusterDirectory, config: ClusterConfig, *, has_slots: bool = True, is_auto: bool = False
 ) -> None:
-    """Write the initial state of a new cluster, optionally with no slots assigned.
+    """Write the initial state of a new cluster, optionally without slots or with automatic placement.
 
     Raises:
         SupervisorError: the directory cannot be written.
@@ -30,7 +31,13 @@ def write_initial_state(
 
     try:
         nodes = to_planned_nodes(config, config.nodes)
-        create_state(directory.path, config.cluster_id, nodes, has_slots=has_slots)
+        create_state(
+            directory.path,
+            config.cluster_id,
+            nodes,
+            has_slots=has_slots,
+            auto_replicas=config.replicas if is_auto else None,
+        )
     except OSError as exc:
         raise file_error(f"cannot write to {directory.path}", exc) from exc
 
@@ -156,6 +163,19 @@ def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
 def has_other_hosts(directory: ClusterDirectory) -> bool:
     """True if the state file lists other hosts. False if it cannot be read."""
     return multi_host_state(directory) is not None
+
+
+def has_auto_placement(directory: ClusterDirectory) -> bool:
+    """True if the state file records automatic placement. False if it cannot be read."""
+    return (placement := saved_placement(directory)) is not None and placement.is_auto
+
+
+def saved_placement(directory: ClusterDirectory) -> "Placement | None":
+    """Return the placement in the state file, or None if the file cannot be read."""
+    try:
+        return load_cluster_map(directory).placement
+    except SupervisorError:
+        return None
 
 
 def multi_host_state(directory: ClusterDirectory) -> "PersistentState | None":

@@ -12,13 +12,14 @@ def member_display_name(member: MemberRecord, config: ClusterConfig) -> str:
 
 
 def find_member(name: str, config: ClusterConfig, cluster_map: ClusterMap) -> MemberRecord:
-    """Find a local node like `ClusterConfig.find_node`, or a remote node by `HOST:PORT`.
+    """Find a local node like `ClusterConfig.find_node`, or a remote node by `HOST:PORT` or its full id.
 
     Raises:
         InputError: the node does not exist or is being removed.
     """
+    is_local = any(plan.node_id == name for plan in config.nodes)
     for member in cluster_map.members:
-        if name == f"{member.host}:{member.port}":
+        if name == f"{member.host}:{member.port}" or (name == member.node_id and not is_local):
             return member
     plan = config.find_node(name)
     if plan.is_leaving or plan.node_id not in cluster_map.members_by_id:

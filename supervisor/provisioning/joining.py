@@ -1,6 +1,7 @@
 """Adds this host to a cluster that runs on other hosts, for `up --join`."""
 
 import time
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
@@ -108,7 +109,7 @@ class JoiningHost:
             host_id=clock.new_node_id(), version=VERSION[:VERSION_CHARS_MAX], reads_hidden=True
         )
         query = partial(
-            _query_bus, identity=new_identity, request=ClusterInfoRequest(), kind=ClusterInfoReply
+            query_remote_bus, identity=new_identity, request=ClusterInfoRequest(), kind=ClusterInfoReply
         )
         try:
             cluster, secrets, local_host = query(target)
@@ -182,7 +183,8 @@ class JoiningHost:
     ) -> tuple[NodePlan, ...]:
         """Plan this host's nodes: new primaries without slots first, then replicas of existing primaries.
 
-        If `nodes` is None, there is one replica for each shard that can be replicated.
+        If `nodes` is None, there is one replica for each shard that can be replicated. With automatic
+        placement, all nodes start as spares, and by default there are as many as on most other hosts.
         """
         from pycluster.cluster.controller.replica_placement import (
             primaries_to_replicate,
@@ -190,6 +192,8 @@ class JoiningHost:
         )
 
         cluster_map = self.cluster.cluster_map
+        if cluster_map.placement.is_auto:
+            nodes = primaries = max(_usual_node_count(cluster_map), primaries) if nodes is None else nodes
         count = primaries + replicable_shard_count(cluster_map) if nodes is None else nodes
         primary_ids = primaries_to_replicate(cluster_map, self.identity.host_id, count - primaries, zone=zone)
         plain_ports = {shard.primary_id: shard.plain_port for shard in cluster_map.shards}
@@ -240,7 +244,7 @@ class JoiningHost:
             peer = self._coordinator()
             try:
                 addressed_request = attrs.evolve(request, contacted_address=peer.host)
-                reply, secrets, _ = _query_bus(peer, self.identity, addressed_request, JoinReply)
+                reply, secrets, _ = query_remote_bus(peer, self.identity, addressed_request, JoinReply)
             except UnreachableError:
                 if peer == self.target or clock.monotonic_ms() > deadline_ms:
                     raise
@@ -266,7 +270,7 @@ class JoiningHost:
         """Look up the current coordinator. Return True if it has changed."""
         from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
 
-        newer, _, _ = _query_bus(self.target, self.identity, ClusterInfoRequest(), ClusterInfoReply)
+        newer, _, _ = query_remote_bus(self.target, self.identity, ClusterInfoRequest(), ClusterInfoReply)
         before, self.cluster = self.cluster, attrs.evolve(self.cluster, coordinator=newer.coordinator)
         return newer.coordinator != before.coordinator
 
@@ -278,6 +282,13 @@ class JoiningHost:
         if record is None or not record.bus_port:
             return self.target
         return attrs.evolve(self.target, host=record.bus_host, port=record.bus_port)
+
+
+def _usual_node_count(cluster_map: "ClusterMap") -> int:
+    """Return the most common number of sharded nodes on a host."""
+    sharded = (each for each in cluster_map.members if not cluster_map.shards_by_id[each.shard_id].plain_port)
+    frequencies = Counter(Counter(each.host_id for each in sharded).values())
+    return max(frequencies, key=frequencies.__getitem__, default=1)
 
 
 def write_joined_state(
@@ -306,16 +317,20 @@ def fetch_secrets(peer: JoinTarget) -> "ClusterSecrets | None":
 
     identity = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
     try:
-        _reply, secrets, _local_host = _query_bus(peer, identity, ClusterInfoRequest(), ClusterInfoReply)
+        _reply, secrets, _local_host = query_remote_bus(
+            peer, identity, ClusterInfoRequest(), ClusterInfoReply
+        )
     except InputError:
         return None
     return secrets
 
 
-def _query_bus(
-    peer: JoinTarget, identity: "PeerIdentity", request: object, kind: type[T]
+def query_remote_bus(
+    peer: JoinTarget, identity: "PeerIdentity", request: object, kind: type[T], *, preamble: object = None
 ) -> tuple[T, "ClusterSecrets | None", str]:
     """Send a request to a bus. Return the reply, the secrets in it, and the connection's local address.
+
+    `preamble` is a message to send first.
 
     Raises:
         InputError: the peer does not respond, or is not a cluster bus.
@@ -338,6 +353,8 @@ def _query_bus(
             tls = HostTls(settings)
             async with await connect(peer.host, peer.port, identity, peer.secret, tls) as stream:
                 is_connected = True
+                if preamble is not None:
+                    await stream.send(encode(preamble))
                 await stream.send(encode(request))
                 frame = await stream.receive()
         reply = None if frame is None else decode(frame)

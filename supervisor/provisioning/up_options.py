@@ -10,6 +10,7 @@ from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime.bind import main_host
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.zones import zone_of
+from pycluster.supervisor.directory.bus_state import saved_placement
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
@@ -18,6 +19,7 @@ from pycluster.supervisor.hints import BIND_DEFAULT, format_command
 from pycluster.supervisor.provisioning.host_options import HostOptions, check_bus_port_conflict
 from pycluster.supervisor.provisioning.joining import JoiningHost
 from pycluster.supervisor.provisioning.machine import check_socket_group
+from pycluster.supervisor.provisioning.placement_options import PlacementOptions
 from pycluster.supervisor.provisioning.ports import check_port_range, with_http_ports
 from pycluster.supervisor.provisioning.proxy_ports import (
     check_proxy_targets,
@@ -72,6 +74,7 @@ class UpOptions:
 
     nodes: int | None = None
     replicas: int | None = None
+    placement: PlacementOptions = attrs.field(factory=PlacementOptions)
     port: int | None = None
     bind: str | None = None
     log_format: logs.LogFormat | None = None
@@ -117,7 +120,10 @@ class UpOptions:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
         config = with_default_databases(self._with_proxy(config))
-        config = self.hosts.applied_to(self.with_ports(self._with_memory_settings(config)))
+        # Automatic placement starts the replicas of the ports on the hosts that join.
+        port_replicas = 0 if self.placement.is_auto and self.hosts.bus_port else replicas
+        config = self.with_ports(attrs.evolve(self._with_memory_settings(config), replicas=port_replicas))
+        config = self.hosts.applied_to(attrs.evolve(config, replicas=replicas))
         check_maxmemory_share(config)
         return with_http_ports(config, self.metrics_port, self.console)
 
@@ -133,7 +139,11 @@ class UpOptions:
 
     def config_for_join(self, joiner: JoiningHost) -> ClusterConfig:
         """Build the config of a host that is joining a cluster. Raises `InputError`."""
-        if self.replicas is not None or self.plain_ports or self.memcached_ports:
+        if (
+            (self.replicas is not None and not self.placement.is_auto)
+            or self.plain_ports
+            or self.memcached_ports
+        ):
             raise InputError("--replicas, --plain-port and --memcached-port cannot be combined with --join")
         if unknown := sorted({*self.redis_ports.opened} - {*joiner.plain_ports}):
             raise InputError(
@@ -162,6 +172,7 @@ class UpOptions:
             proxy_ports=joiner.proxy_ports,
             proxy_workers=joiner.cluster.proxy_workers,
         )
+        self.placement.check(config, joiner.cluster.cluster_map.placement)
         config = self._with_proxy(config)
         check_proxy_targets(config)
         config = self.with_certificate(joiner.with_certificate(self._with_memory_settings(config)))
@@ -196,19 +207,28 @@ class UpOptions:
                 f"it, run `{format_command(command, directory.path)}` while it is running"
             )
         fixed_values = {"replicas": config.replicas, "port": config.port}
+        placement = saved_placement(directory) if self.placement.mode or self.replicas is not None else None
+        if self.placement.is_auto or (
+            placement and placement.is_auto and self.replicas == placement.replicas
+        ):
+            del fixed_values["replicas"]
         for name, actual in fixed_values.items():
             requested = getattr(self, name)
             if requested not in (None, actual):
+                hint = " without --placement auto" if name == "replicas" else ""
                 raise InputError(
                     f"the cluster in {directory.path} was created with --{name} {actual}, which "
-                    f"cannot be changed to {requested}"
+                    f"cannot be changed to {requested}{hint}"
                 )
         self._check_settings()
         changed = self.with_settings(config)
         if self.settings:
             check_password(changed.settings, self.settings)
             check_combination(changed.settings)
-        replicas = None if self.hosts.bus_port or config.bus_port else config.replicas
+        self.placement.check(changed, placement)
+        replicas = (
+            None if self.hosts.bus_port or config.bus_port or self.placement.is_auto else config.replicas
+        )
         _check_consistency(changed.settings, replicas, up_options=self.settings)
         changed = attrs.evolve(changed, log_format=self.log_format or config.log_format)
         if self.bind is not None:

@@ -37,6 +37,7 @@ from pycluster.supervisor.provisioning.live_settings import (
     drop_node_overrides,
 )
 from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noeviction_on_join
+from pycluster.supervisor.provisioning.placement_options import PlacementOptions
 from pycluster.supervisor.provisioning.ports import check_ports
 from pycluster.supervisor.provisioning.secrets import without_weak_secrets
 from pycluster.supervisor.provisioning.start_users import without_user_changes
@@ -80,6 +81,7 @@ class DirectoryClaim:
         initial_files: The initial persistence files that running nodes are writing for the new settings.
         is_password_ignored: `up` was given a password that differs from the cluster-wide one.
         new_password: That password, unless it is the one that this host has stored from an earlier `up`.
+        placement: The placement to change to once the cluster serves; None to keep it.
     """
 
     directory: ClusterDirectory
@@ -90,6 +92,7 @@ class DirectoryClaim:
     initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
     is_password_ignored: bool = False
     new_password: str | None = attrs.field(default=None, repr=False)
+    placement: PlacementOptions | None = None
 
     def describe_origin(self) -> str:
         """Return the line of `up`'s output that distinguishes a new cluster from an existing one."""
@@ -234,7 +237,9 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> Director
         raise InputError(already_running_message(directory))
     with _release_on_error(lock):
         if joiner is None:
-            write_initial_state(directory, config, has_slots=up_options.has_slots)
+            write_initial_state(
+                directory, config, has_slots=up_options.has_slots, is_auto=up_options.placement.is_auto
+            )
             directory.create_cluster_files(config)
             return DirectoryClaim(directory=directory, config=config, lock=lock, origin="created")
         cluster_map, config = joiner.join(config)

@@ -51,6 +51,7 @@ from pycluster.supervisor.supervision.cluster_meet import meet
 from pycluster.supervisor.supervision.display import Display
 from pycluster.supervisor.supervision.join_password import current_join_password
 from pycluster.supervisor.supervision.membership import Membership
+from pycluster.supervisor.supervision.placement_agent import PlacementAgent
 from pycluster.supervisor.supervision.port_changes import PortChanges
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.supervision.reporter import ClusterReporter
@@ -103,6 +104,7 @@ class SupervisorRun:
         self._stop_requested = trio.Event()
         self._serving = False
         self._change_lock = trio.Lock()
+        self._placement = PlacementAgent(directory, lambda: self._config, self._membership, self._change_lock)
         self._secrets = SecretRotation(self._tree, self._change_lock)
         self._settings_retrier = SettingsRetrier(
             self._tree, self._unapplied, self._restarter.restart_each, self._change_lock
@@ -163,6 +165,9 @@ class SupervisorRun:
                 tasks.start_soon(self._settings_retrier.run)
                 self._may_sync_settings.set()
                 tasks.start_soon(self._backups.run)
+                tasks.start_soon(self._placement.start_port_replicas)
+                if self._claimed.placement is not None:
+                    tasks.start_soon(self._placement.apply, self._claimed.placement)
                 await self._stop_requested.wait()
             if self.replacement is not None:
                 # Until this returns, a `Down` request or a signal can still cancel the replacement.

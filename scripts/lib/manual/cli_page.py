@@ -28,6 +28,7 @@ SEE_ALSO: Final = {
     "restart": "[Restarts](processes.md#restart), [upgrading](../../guides/upgrading.md)",
     "node": "[Standalone nodes](node.md)",
     "witness": "[Multiple hosts](../../guides/hosts.md)",
+    "remove-host": "[Remove a host](../../guides/hosts.md#remove-a-host)",
     "recover": "[Remove a lost host](../../guides/hosts.md#remove-a-lost-host)",
     **dict.fromkeys(("status", "doctor"), "[Output of `status` and `doctor`](status.md)"),
     **dict.fromkeys(("top", "hotkeys", "history", "logs"), "[Logs and hot keys](../../guides/inspect.md)"),

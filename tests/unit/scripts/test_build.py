@@ -161,6 +161,7 @@ USES_ENGINE = {
     "restart": False,
     "add-node": False,
     "remove-node": False,
+    "remove-host": False,
     "move-slots": False,
     "rebalance": False,
     "config": False,

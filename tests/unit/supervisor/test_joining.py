@@ -183,7 +183,7 @@ def test_join_retries_at_new_coordinator_if_old_one_is_unreachable(
             return JoinReply(cluster_map=joiner.cluster.cluster_map), None, ""
         return attrs.evolve(joiner.cluster, coordinator=other), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.provisioning.joining._query_bus", fake_query_bus)
+    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.query_remote_bus", fake_query_bus)
     monkeypatch.setattr("pycluster.supervisor.provisioning.joining.POLL_INTERVAL_S", 0)
     joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
     assert requests == [
@@ -220,7 +220,7 @@ def test_join_retries_at_new_coordinator_after_no_quorum(
         requests.append(target.host)
         return JoinReply(problem=NO_QUORUM_ERROR), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.provisioning.joining._query_bus", fake_query_bus)
+    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.query_remote_bus", fake_query_bus)
     with pytest.raises(InputError, match="could not decide"):
         joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
     assert requests == ["10.0.0.1", "10.0.0.3"]

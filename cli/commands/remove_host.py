@@ -1,0 +1,101 @@
+"""`pycluster remove-host`: drains hosts and removes them from the cluster."""
+
+from collections.abc import Iterable
+from functools import partial
+from pathlib import Path
+
+import click
+
+from pycluster.bus.runner.shared_lease import host_display_name
+from pycluster.cli.options.common import directory_option, settings_from_options
+from pycluster.cli.slots.auto_placement import complete_state, print_preview
+from pycluster.cli.slots.host_drain import drain_hosts, preview_drain
+from pycluster.cli.slots.remote_placement import remote_client
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.placement.messages import DrainHosts
+from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.connections.placement_requests import local_client
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.host_names import find_host, matching_hosts
+from pycluster.supervisor.directory.opening import open_running_cluster
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.provisioning.host_options import read_secret
+from pycluster.supervisor.provisioning.joining import JoinTarget
+
+
+@click.command("remove-host")
+@click.argument("names", nargs=-1, required=True, metavar="HOST...")
+@click.option("--dry-run", is_flag=True, help="Print the plan without moving anything.")
+@click.option("--force", is_flag=True, help="Proceed even if shards end up on fewer hosts or zones.")
+@click.option("--cancel", is_flag=True, help="Keep hosts that are being drained.")
+@click.option("--missing-ok", is_flag=True, help="Skip addresses that belong to no host of the cluster.")
+@directory_option
+@click.option("--via", metavar="HOST:BUSPORT", help="From outside the cluster: the bus of a host that stays.")
+@click.option(
+    "--secret-file", type=click.Path(path_type=Path), help="With --via: a copy of the cluster's secret."
+)
+@click.option("--tls-cert-file", metavar="FILE", help="With --via: the certificate to present.")
+@click.option("--tls-key-file", metavar="FILE", help="With --via: the private key of the certificate.")
+@click.option("--tls-ca-cert-file", metavar="FILE", help="With --via: the CA certificate of the hosts.")
+def remove_host(
+    *,
+    names: tuple[str, ...],
+    dry_run: bool,
+    force: bool,
+    cancel: bool,
+    missing_ok: bool,
+    path: Path,
+    via: str | None,
+    secret_file: Path | None,
+    **tls: str | None,
+) -> None:
+    """Move a host's data to the other hosts, and remove it.
+
+    HOST is an address or a prefix of a host's id. The cluster must use `up --placement auto`, and keeps
+    serving clients. Nothing moves if the data does not fit on the other hosts.
+
+    The drain continues after Ctrl-C. For a host that is permanently down, use `recover`.
+
+    \b
+    Examples:
+      pycluster remove-host 10.0.0.4
+      pycluster remove-host 10.0.0.4 10.0.0.5 --dry-run
+    """
+    ignore_hangup()
+    if cancel and dry_run:
+        raise InputError("--cancel cannot be combined with --dry-run")
+    if via is None:
+        if secret_file or any(tls.values()):
+            raise InputError("--secret-file and the TLS options require --via")
+        directory, _config = open_running_cluster(path)
+        client, known_map = local_client(directory), partial(load_cluster_map, directory)
+    elif secret_file is None:
+        raise InputError("--via requires --secret-file; use a copy of `secret` in the cluster's directory")
+    else:
+        target = JoinTarget.parse(via, read_secret(secret_file), settings_from_options(tls))
+        client, known_map = remote_client(target), None
+    cluster_map = client.query().cluster_map
+    if not cluster_map.placement.is_auto:
+        command = format_command("up --placement auto --replicas N", path)
+        raise InputError(f"hosts can only be drained with automatic placement; turn it on with `{command}`")
+    if not (hosts := _find_hosts(names, cluster_map, missing_ok=missing_ok)):
+        click.echo("none of these hosts is part of the cluster")
+    elif cancel:
+        client.change(DrainHosts(host_ids=tuple(hosts), is_draining=False))
+        click.echo("cancelled the drain; the data is balanced again in the background")
+    elif dry_run:
+        state = complete_state(client)
+        print_preview(preview_drain(state, hosts, is_forced=force), state.cluster_map)
+    else:
+        preview_drain(complete_state(client), hosts, is_forced=force)
+        drain_hosts(client, hosts, known_map)
+        for name in map(host_display_name, hosts.values()):
+            click.echo(f"host {name} has left the cluster; stop it with `down`, and delete its directory")
+
+
+def _find_hosts(
+    names: Iterable[str], cluster_map: ClusterMap, *, missing_ok: bool
+) -> dict[HostId, HostRecord]:
+    present = (name for name in names if not missing_ok or matching_hosts(name, cluster_map))
+    return {host.host_id: host for host in (find_host(name, cluster_map, label="HOST") for name in present)}

@@ -1,0 +1,96 @@
+"""Previews and follows the plans of automatic placement, for `rebalance` and `remove-host`."""
+
+import time
+from collections.abc import Callable
+
+import click
+
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.placement import PortReplica
+from pycluster.cluster.placement.messages import PlacementState
+from pycluster.cluster.placement.preview import Preview
+from pycluster.runtime import clock
+from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.supervisor.connections.placement_requests import PlacementClient
+from pycluster.supervisor.diagnostics.auto_placement import report_of
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.progress import LINE_INTERVAL_MS
+from pycluster.supervisor.wording import pluralize
+
+POLL_INTERVAL_S = 0.5
+READY_TIMEOUT_MS = 15_000
+"""How long the nodes may take to report, as they must after an election or a change of the placement."""
+STUCK_TIMEOUT_MS = 120_000
+"""How long a command follows a plan that has a problem and makes no progress."""
+CONTINUES_HINT = "the plan continues in the background, and `status` shows its progress"
+
+
+def complete_state(client: PlacementClient) -> PlacementState:
+    """Return the coordinator's state once every node has reported. Raises `SupervisorError`."""
+    deadline_ms = clock.monotonic_ms() + READY_TIMEOUT_MS
+    while (state := client.query()).missing_report and state.cluster_map.placement.is_auto:
+        if clock.monotonic_ms() >= deadline_ms:
+            raise SupervisorError(f"cannot plan: waiting for {state.missing_report}")
+        time.sleep(POLL_INTERVAL_S)
+    return state
+
+
+def describe_steps(preview: Preview, cluster_map: ClusterMap) -> list[str]:
+    """Return one line for each step of a plan."""
+    return [
+        f"host {cluster_map.hosts_by_id[step.host_id].bus_host} starts a replica of port {step.plain_port}"
+        if isinstance(step, PortReplica)
+        else str(step)
+        for step in preview.steps
+    ]
+
+
+def print_preview(preview: Preview, cluster_map: ClusterMap) -> None:
+    """Print the steps of a plan and their total."""
+    for line in describe_steps(preview, cluster_map):
+        click.echo(escape_line(line))
+    shards_count = sum(bool(shard.slots) for shard in preview.result.shards)
+    total = f"would copy about {preview.copied_bytes / 2**20:.1f} MiB, for {pluralize(shards_count, 'shard')}"
+    click.echo(total if preview.steps else "nothing would move")
+    if preview.obstacle:
+        click.echo(escape_line(f"the plan would stop there: {preview.obstacle}"))
+
+
+def follow_plan(client: PlacementClient, is_done: Callable[[PlacementState | None], bool]) -> None:
+    """Print the progress until `is_done`, which receives None while the coordinator does not reply.
+
+    Raises:
+        SupervisorError: the plan is stuck.
+    """
+    printed_ms = progress_ms = clock.monotonic_ms()
+    last_position: object = None
+    try:
+        while True:
+            state, problem, line, position = _poll(client)
+            if is_done(state):
+                return
+            now_ms = clock.monotonic_ms()
+            if not problem or position not in (None, last_position):
+                last_position, progress_ms = position, now_ms
+            if now_ms - progress_ms >= STUCK_TIMEOUT_MS:
+                raise SupervisorError(f"{problem}; {CONTINUES_HINT}")
+            if now_ms - printed_ms >= LINE_INTERVAL_MS:
+                printed_ms = now_ms
+                click.echo(escape_line(problem or line), err=True)
+            time.sleep(POLL_INTERVAL_S)
+    except KeyboardInterrupt:
+        click.echo(f"interrupted: {CONTINUES_HINT}", err=True)
+        raise
+
+
+def _poll(client: PlacementClient) -> tuple[PlacementState | None, str, str, object]:
+    """Return the state, its first problem, a line of progress, and a value that changes with progress."""
+    try:
+        state = client.query()
+    except SupervisorError as exc:
+        return None, str(exc), "", None
+    report = report_of(state)
+    problem = next(
+        iter(state.problems), f"waiting for {state.missing_report}" if state.missing_report else ""
+    )
+    return state, problem, report.progress, (state.cluster_map.members, report.slots_left)

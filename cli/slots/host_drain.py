@@ -1,0 +1,53 @@
+"""Checks, starts and follows the drain of hosts."""
+
+from collections.abc import Callable, Collection
+
+from pycluster.cli.slots.auto_placement import follow_plan
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.placement.assessment import lost_redundancy
+from pycluster.cluster.placement.messages import DrainHosts, PlacementState
+from pycluster.cluster.placement.preview import Preview, preview_plan
+from pycluster.supervisor.connections.placement_requests import PlacementClient
+from pycluster.supervisor.errors import InputError, SupervisorError
+
+
+def preview_drain(state: PlacementState, host_ids: Collection[HostId], *, is_forced: bool) -> Preview:
+    """Return the plan that drains these hosts.
+
+    Raises:
+        InputError: the data does not fit on the other hosts or, unless `is_forced`, would be less protected.
+    """
+    layout = state.layout.with_leaving_hosts(host_ids)
+    if not any(shard.staying_nodes for shard in layout.shards):
+        raise InputError("no other host has nodes")
+    preview = preview_plan(layout)
+    if any(node.is_leaving for shard in preview.result.shards if shard.holds_data for node in shard.nodes):
+        raise InputError(
+            f"the data does not fit on the other hosts, so nothing was moved: {preview.obstacle}"
+        )
+    if not is_forced and (weaker := lost_redundancy(state.layout, preview.result)):
+        raise InputError(f"{weaker}; join another host first, or pass --force")
+    return preview
+
+
+def drain_hosts(
+    client: PlacementClient, host_ids: Collection[HostId], known_map: Callable[[], ClusterMap] | None = None
+) -> None:
+    """Drain hosts, and wait until they have left the cluster.
+
+    `known_map` returns this host's own map, which is needed if this host leaves and loses the coordinator.
+
+    Raises:
+        SupervisorError: the drain was refused or cancelled, or is stuck.
+    """
+
+    def is_done(state: PlacementState | None) -> bool:
+        if state is not None:
+            remaining = state.cluster_map.hosts_by_id.keys() & host_ids
+            if remaining - state.cluster_map.draining_hosts:
+                raise SupervisorError("the drain was cancelled")
+            return not remaining
+        return known_map is not None and known_map().hosts_by_id.keys().isdisjoint(host_ids)
+
+    client.change(DrainHosts(host_ids=tuple(host_ids)))
+    follow_plan(client, is_done)

@@ -1,0 +1,131 @@
+"""Reports the progress and the problems of automatic placement, for `status` and `doctor`."""
+
+from collections.abc import Iterator
+
+import attrs
+
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.placement_changes import current_goals, is_placement_pending
+from pycluster.cluster.placement.assessment import describe_weaknesses
+from pycluster.cluster.placement.messages import PlacementState
+from pycluster.cluster.placement.progress import slots_to_move
+from pycluster.supervisor.connections.placement_requests import local_client
+from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.wording import join_truncated, pluralize
+
+QUERY_TIMEOUT_S = 3.0
+EXTRA_REPLICAS_MAX = 2
+"""A shard may have this many replicas more than requested, or than one, before `doctor` points it out."""
+
+
+@attrs.frozen(kw_only=True)
+class PlacementReport:
+    """The state of automatic placement.
+
+    Attributes:
+        is_done: No plan is pending and no host is draining.
+        draining: The addresses of the hosts that are being removed.
+        has_left: This host has been removed from the cluster.
+        slots_left: The number of slots that the current plan has yet to move.
+        problems: The steps that have failed, and any obstacle to the plan.
+        notes: The weaknesses that remain after the last plan.
+    """
+
+    replicas: int
+    is_done: bool
+    draining: tuple[str, ...]
+    has_left: bool = False
+    slots_left: int = 0
+    running: tuple[str, ...] = ()
+    waits_for: str = ""
+    problems: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+    @property
+    def progress(self) -> str:
+        """A summary of the remaining work."""
+        details = [f"draining {join_truncated(self.draining)}"] if self.draining else []
+        details += [f"{pluralize(self.slots_left, 'slot')} to move"] if self.slots_left else []
+        details += [f"waiting for {self.waits_for}"] if self.waits_for else []
+        return "; ".join((*details, *self.running)) or ("complete" if self.is_done else "in progress")
+
+    def lines(self) -> list[str]:
+        """Format the report for `status`."""
+        if self.has_left:
+            return ["this host has been removed from the cluster; stop it and delete its directory"]
+        summary = f"automatic, {pluralize(self.replicas, 'replica')} per shard: {self.progress}"
+        return [f"placement: {line}" for line in (summary, *self.problems, *self.notes)]
+
+
+def placement_report(host: HostState) -> PlacementReport | None:
+    """Query the coordinator for the state of automatic placement. Return None if placement is manual."""
+    if host.saved is None or not host.saved.committed_map.placement.is_auto:
+        return None
+    if host.saved.host_id not in host.saved.committed_map.hosts_by_id:
+        return attrs.evolve(_report_of_map(host.saved.committed_map), has_left=True)
+    if host.bus is None:
+        return attrs.evolve(_report_of_map(host.saved.committed_map), waits_for="this host's bus")
+    try:
+        return report_of(local_client(host.directory, timeout_s=QUERY_TIMEOUT_S).query())
+    except SupervisorError as exc:
+        return attrs.evolve(_report_of_map(host.saved.committed_map), waits_for=f"the coordinator ({exc})")
+
+
+def report_of(state: PlacementState) -> PlacementReport:
+    """Build the report from the coordinator's reply."""
+    report, goals = _report_of_map(state.cluster_map), current_goals(state.cluster_map)
+    is_known = not state.missing_report
+    return attrs.evolve(
+        report,
+        slots_left=slots_to_move(state.layout, goals) if goals is not None and is_known else 0,
+        running=state.running,
+        waits_for=state.waits_for,
+        problems=state.problems,
+        notes=tuple(describe_weaknesses(state.layout)) if report.is_done or state.problems else (),
+    )
+
+
+def check_auto_placement(host: HostState, format_cmd: CommandFormatter) -> Iterator[Finding]:
+    """Find a plan that is stuck, and shards with far more replicas than were requested."""
+    if (report := placement_report(host)) is not None:
+        remedy = Remedy("resolve the cause; the plan then continues by itself")
+        for problem in report.problems:
+            yield Finding(kind="plan", where="placement", problem=problem, remedy=remedy)
+    elif host.saved is not None:
+        yield from check_replica_counts(host.saved.committed_map, host.config.replicas, format_cmd)
+
+
+def check_replica_counts(
+    cluster_map: ClusterMap, requested: int, format_cmd: CommandFormatter
+) -> Iterator[Finding]:
+    """Point out the shard with the most replicas, if it has far more than `requested`."""
+    counts = {
+        shard.display_name: len(cluster_map.members_by_shard[shard.shard_id]) - 1
+        for shard in cluster_map.shards
+        if shard.slots
+    }
+    name, wanted = max(counts, key=counts.__getitem__, default=""), max(requested, 1)
+    if counts.get(name, 0) > wanted + EXTRA_REPLICAS_MAX:
+        yield Finding(
+            kind="many-replicas",
+            where=f"slots {name}",
+            problem=f"{counts[name]} replicas, although --replicas is {requested}; replicas add no capacity",
+            remedy=Remedy(
+                "turn the extra replicas into shards",
+                format_cmd(f"up --placement auto --replicas {wanted}"),
+                needs_supervisor=True,
+            ),
+            is_note=True,
+        )
+
+
+def _report_of_map(cluster_map: ClusterMap) -> PlacementReport:
+    draining = [host for host in cluster_map.hosts if host.host_id in cluster_map.draining_hosts]
+    return PlacementReport(
+        replicas=cluster_map.placement.replicas,
+        is_done=not (draining or is_placement_pending(cluster_map)),
+        draining=tuple(f"{host.bus_host}:{host.bus_port}" for host in draining),
+    )

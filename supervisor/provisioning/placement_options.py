@@ -1,0 +1,43 @@
+"""The `--placement` and `--replicas` options of `up`."""
+
+from typing import TYPE_CHECKING
+
+import attrs
+
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.errors import InputError
+
+if TYPE_CHECKING:
+    from pycluster.cluster.map.placement import Placement
+
+
+@attrs.frozen
+class PlacementOptions:
+    """The requested placement. `mode` is `auto`, `manual`, or None to keep the current one."""
+
+    mode: str | None = None
+    replicas: int | None = None
+
+    @property
+    def is_auto(self) -> bool:
+        return self.mode == "auto"
+
+    def check(self, config: ClusterConfig, current: "Placement | None") -> None:
+        """Raise `InputError` if the options do not suit an existing cluster."""
+        if not self.is_auto:
+            return
+        if self.replicas is None:
+            if current is None or not current.is_auto:
+                raise InputError("--placement auto needs --replicas N, the number of replicas of each shard")
+        elif self.replicas < (required := spec_fields_from_settings(config.settings)["ack_replicas"]):
+            raise InputError(f"writes must be acknowledged by {required} of the replicas; raise --replicas")
+
+    def differs_from(self, placement: "Placement") -> bool:
+        """Whether applying the options changes the cluster's placement."""
+        if self.mode is None or self.is_auto != placement.is_auto:
+            return self.mode is not None
+        return self.is_auto and self.replicas not in (None, placement.replicas)
+
+    def __str__(self) -> str:
+        return f"automatic, with --replicas {self.replicas}" if self.is_auto else "manual"

@@ -1,0 +1,95 @@
+"""The supervisor's part of automatic placement."""
+
+import logging
+from collections.abc import Callable
+from math import inf
+
+import trio
+
+from pycluster.cluster.placement.messages import AwaitPortReplica, ChangePlacement, StartPortReplica
+from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.connections.placement_requests import check_reply, send_to_bus
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import check_maxmemory_share
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.provisioning.data_loss import predict_impact
+from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
+from pycluster.supervisor.provisioning.placement_options import PlacementOptions
+from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
+from pycluster.supervisor.supervision.membership import Membership
+
+log = logging.getLogger(__name__)
+
+RETRY_DELAY_S, RETRY_DELAY_MAX_S = 1.0, 60.0
+APPLY_ATTEMPTS_MAX = 15
+"""With the delay doubling, the attempts to apply `--placement` span about ten minutes."""
+
+
+class PlacementAgent:
+    """Applies the `--placement` of a start, and starts the replicas of plain ports that a plan needs."""
+
+    def __init__(
+        self,
+        directory: ClusterDirectory,
+        get_config: Callable[[], ClusterConfig],
+        membership: Membership,
+        change_lock: trio.Lock,
+    ) -> None:
+        self._directory = directory
+        self._get_config = get_config
+        self._membership = membership
+        self._change_lock = change_lock
+
+    async def apply(self, options: PlacementOptions) -> None:
+        """Change the placement. Other hosts may still be starting or upgrading, so failures are retried."""
+        request = ChangePlacement(replicas=options.replicas if options.is_auto else None)
+        for attempt in range(APPLY_ATTEMPTS_MAX):
+            try:
+                check_reply(await send_to_bus(self._directory, request))
+            except SupervisorError as exc:
+                log.warning("cannot change the placement yet: %s", exc)
+                await trio.sleep(min(RETRY_DELAY_S * 2**attempt, RETRY_DELAY_MAX_S))
+            else:
+                log.info("placement is now %s", options)
+                return
+        log.error("the placement was not changed; run `up --placement %s` again", options.mode)
+
+    async def start_port_replicas(self) -> None:
+        """Start replicas as the bus directs, until cancelled. While there are none, the bus sends nothing."""
+        delay_s = RETRY_DELAY_S
+        while True:
+            started_s = trio.current_time()
+            try:
+                directive = await query_bus(
+                    self._directory.bus_socket, AwaitPortReplica(), StartPortReplica, timeout_s=inf
+                )
+                async with self._change_lock:
+                    plans = await trio.to_thread.run_sync(self._plan_replica, directive.plain_port)
+                    await self._membership.add(plans)
+                log.info("started %s as a replica of port %d", plans[0].name, directive.plain_port)
+                delay_s = 0.0
+            except BusUnresponsiveError as exc:
+                log.debug("the bus is restarting, or does not support automatic placement: %s", exc)
+            except SupervisorError as exc:
+                log.warning("cannot start the replica that automatic placement needs: %s", exc)
+            is_fresh = trio.current_time() - started_s > RETRY_DELAY_MAX_S
+            delay_s = RETRY_DELAY_S if is_fresh else min(max(2 * delay_s, RETRY_DELAY_S), RETRY_DELAY_MAX_S)
+            await trio.sleep(delay_s)
+
+    def _plan_replica(self, plain_port: int) -> tuple[NodePlan, ...]:
+        """Plan a replica of a port's shard. Blocks; raises `SupervisorError` if it would evict data."""
+        config, cluster_map = self._get_config(), load_cluster_map(self._directory)
+        primary_id = next(
+            (each.primary_id for each in cluster_map.shards if each.plain_port == plain_port), None
+        )
+        if primary_id is None or plain_port not in config.plain_ports:
+            raise SupervisorError(f"this host does not serve port {plain_port}; open it here with `up`")
+        plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
+        after = config.with_nodes(plans)
+        check_maxmemory_share(after)
+        check_maxmemory_shares(self._directory, config, after)
+        if losses := predict_impact(self._directory, config, after).losses:
+            raise SupervisorError(f"another node would lower the shares of --cache: {losses[0]}")
+        return plans

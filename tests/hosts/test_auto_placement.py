@@ -1,0 +1,76 @@
+"""Automatic placement between real hosts."""
+
+import pytest
+from hosts.clients import LONG_TIMEOUTS, Counter
+from hosts.machines import PORT, Host, connect
+from support.waiting import wait_until
+
+from pycluster.chaos.namespaces import Lan
+from pycluster.client import Cluster
+from pycluster.cluster.map.placement_changes import is_placement_pending
+
+pytestmark = pytest.mark.extended
+
+KEYS = {f"key:{number}": b"x" * 100 for number in range(2_000)}
+REDIS_PORT = 6379
+
+
+def wait_for_layout(host: Host, *, hosts_count: int, shards_count: int) -> None:
+    """Wait until the plan is complete, and check that every shard is on two hosts."""
+
+    def is_complete() -> bool:
+        cluster_map = host.cluster_map
+        return len(cluster_map.hosts) == hosts_count and not is_placement_pending(cluster_map)
+
+    wait_until(is_complete, "the end of the plan")
+    cluster_map = host.cluster_map
+    assert sum(bool(shard.slots) for shard in cluster_map.shards) == shards_count
+    for shard in cluster_map.shards:
+        assert len({member.host_id for member in cluster_map.members_by_shard[shard.shard_id]}) == 2
+
+
+def test_cluster_grows_and_shrinks_without_a_client_error(lan: Lan, hosts: tuple[Host, ...]) -> None:
+    first, second, third = hosts
+    first.up("--nodes", "2", "--placement", "auto", "--replicas", "1", "--redis-port", str(REDIS_PORT))
+    address, machine = (first.machine.address, PORT), lan.machines[3]
+
+    def fill() -> None:
+        with Cluster(*address, **LONG_TIMEOUTS) as client:
+            client.mset(KEYS)
+        connect(first.machine.address, REDIS_PORT).set("job", "queued")
+
+    machine.run(fill)
+    with Counter(machine, address).running() as counter:
+        second.join(first)
+        third.join(first)
+        wait_for_layout(first, hosts_count=3, shards_count=3)
+        assert "nothing would move" in second.cli.succeed("rebalance", "--dry-run")
+        assert "has left the cluster" in first.cli.succeed("remove-host", first.machine.address)
+        wait_for_layout(second, hosts_count=2, shards_count=2)
+        first.cli.succeed("down")
+        count = counter.count
+        wait_until(lambda: counter.count > count or bool(counter.errors), "a further write")
+    assert not counter.errors
+    refusal = second.cli.run("remove-host", third.machine.address)
+    assert "would be on 1 host instead of 2" in refusal.stderr
+
+    def check() -> None:
+        with Cluster(second.machine.address, PORT, **LONG_TIMEOUTS) as client:
+            assert client.mget(list(KEYS)) == list(KEYS.values())
+        assert connect(third.machine.address, REDIS_PORT).get("job") == "queued"
+
+    machine.run(check)
+
+
+def test_replicas_of_a_lost_host_are_rebuilt(hosts: tuple[Host, ...]) -> None:
+    first, second, third = hosts
+    first.up("--nodes", "2", "--replicas", "0", "--consistency", "acknowledged")
+    second.join(first)
+    third.join(first)
+    first.cli.succeed("up", "--placement", "auto", "--replicas", "1")
+    wait_for_layout(first, hosts_count=3, shards_count=3)
+    third.machine.kill_all()
+    wait_until(lambda: any(host.is_fenced for host in first.cluster_map.hosts), "the fence")
+    first.cli.succeed("recover", "--lost", third.machine.address, "--yes")
+    wait_for_layout(first, hosts_count=2, shards_count=2)
+    assert first.cli.status()["placement"]["is_done"]

@@ -1,0 +1,62 @@
+"""The checks that the command line makes before automatic placement moves anything."""
+
+import attrs
+import pytest
+from support.layouts import even_cluster, host_nodes, with_spares
+from unit.cluster.plans import planned_cluster_map
+
+from pycluster.cli.slots.host_drain import preview_drain
+from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
+from pycluster.cluster.placement.assessment import describe_weaknesses
+from pycluster.cluster.placement.layout import Layout
+from pycluster.cluster.placement.messages import PlacementState
+from pycluster.supervisor.diagnostics.auto_placement import check_replica_counts
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning.placement_options import PlacementOptions
+
+
+def state_of(layout: Layout) -> PlacementState:
+    return PlacementState(request_id=0, cluster_map=planned_cluster_map(), layout=layout)
+
+
+def test_drain_is_refused_if_the_data_does_not_fit() -> None:
+    with pytest.raises(InputError, match="does not fit on the other hosts, so nothing was moved"):
+        preview_drain(state_of(even_cluster(3, 2, nodes=2, fill=0.7)), ["2"], is_forced=True)
+
+
+def test_drain_of_the_last_host_of_a_zone_needs_force() -> None:
+    state = state_of(even_cluster(3, 3, nodes=3, zones=3, fill=0.1))
+    state = attrs.evolve(state, layout=with_spares(state.layout, host_nodes(3, 3, "z0")))
+    with pytest.raises(InputError, match="on 2 zones instead of 3"):
+        preview_drain(state, ["2"], is_forced=False)
+    assert preview_drain(state, ["2"], is_forced=True).steps
+
+
+def test_spares_are_reported_with_the_zone_that_needs_a_host() -> None:
+    assert not list(describe_weaknesses(even_cluster(2, 2, nodes=2, zones=2)))
+    [line] = describe_weaknesses(even_cluster(3, 2, nodes=2, zones=2))
+    assert line.startswith("2 nodes are spare")
+    assert line.endswith("join a host in zone z1")
+
+
+def test_doctor_points_out_a_shard_with_far_more_replicas_than_requested() -> None:
+    assert not list(check_replica_counts(planned_cluster_map(4, 3), 0, str))
+    [finding] = check_replica_counts(planned_cluster_map(12, 11), 1, str)
+    assert finding.problem.startswith("11 replicas")
+    assert finding.command == "up --placement auto --replicas 1"
+
+
+@pytest.mark.parametrize(
+    ("options", "changes_manual", "changes_auto"),
+    [
+        (PlacementOptions(), False, False),
+        (PlacementOptions("manual"), False, True),
+        (PlacementOptions("auto", 1), True, False),
+        (PlacementOptions("auto", 2), True, True),
+    ],
+)
+def test_repeated_placement_options_change_nothing(
+    options: PlacementOptions, changes_manual: bool, changes_auto: bool
+) -> None:
+    assert options.differs_from(MANUAL_PLACEMENT) == changes_manual
+    assert options.differs_from(Placement(is_auto=True, replicas=1)) == changes_auto
