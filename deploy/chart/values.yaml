@@ -11,7 +11,7 @@ imagePullSecrets: []
 nameOverride: ""
 fullnameOverride: ""
 
-# The number of pods. Each holds a copy of all data and runs on its own Kubernetes node if there are enough nodes.
+# The number of pods. Each runs on its own Kubernetes node if possible, and holds all data unless cluster.placement is auto.
 # Three pods tolerate the loss of one, and five tolerate the loss of two. Use a single pod only for testing.
 replicas: 3
 
@@ -91,6 +91,11 @@ cluster:
   port: 7000
   # The initial number of primaries. Add more later with `pycluster add-node`.
   shards: 3
+  # With auto, `replicas` scales the cluster: each pod runs `shards` nodes, rounded up to a multiple of the copies, and holds
+  # only its share of the data. With manual, each pod holds a copy of all data.
+  placement: manual
+  # With placement auto: the replicas of each shard, on other pods.
+  replicasPerShard: 1
   # The eviction policy of the shards, such as allkeys-lru for a cache. If empty, maxmemoryPolicy applies.
   maxmemoryPolicy: ""
 

@@ -16,6 +16,7 @@ from support.waiting import wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.chaos.namespaces import Lan, Machine
+from pycluster.cluster.map.placement_changes import is_placement_pending
 
 PORT, PROXY_PORT, NODE_PORT = 6379, 6380, 7000
 
@@ -158,3 +159,32 @@ def is_served(pod: Container, password: str) -> bool:
         return bool(client(pod, password, NODE_PORT).cluster("info")["cluster_state"] == "ok")
     except redis.ConnectionError:
         return False
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(600)
+def test_number_of_pods_scales_a_sharded_cluster(machines: Sequence[Machine], volumes_dir: Path) -> None:
+    values = "auth.enabled=false,cluster.enabled=true,cluster.placement=auto,cluster.shards=2"
+    objects = render("--set", values)
+    pods = make_pods(objects, volumes_dir, machines)
+    processes = start(pods)
+
+    def has_shards(count: int) -> bool:
+        cluster_map = load_persistent_state(pods[0].folders["/data"] / "pycluster-data").committed_map
+        shards_count = sum(bool(shard.slots) for shard in cluster_map.shards)
+        return shards_count == len(cluster_map.hosts) == count and not is_placement_pending(cluster_map)
+
+    wait_until(lambda: has_shards(3), "three shards")
+    assert client(pods[2], "").set("key", "value")
+    spec = render("--set", f"{values},replicas=2")["Job", "pycluster-scale-down"]["spec"]["template"]["spec"]
+    job = Container.make("scale-down", spec, objects, volumes_dir, machines[3])
+    # The namespaces have no DNS server, so only the hosts file decides whether a pod exists.
+    (resolver := volumes_dir / "nsswitch.conf").write_text("hosts: files\n")
+    without_dns = ["sh", "-c", 'mount --bind "$0" /etc/nsswitch.conf && exec "$@"', str(resolver)]
+    job = attrs.evolve(job, spec={**job.spec, "command": [*without_dns, *job.spec["command"]]})
+    assert job.run().wait() == 0
+    wait_until(lambda: has_shards(2), "two shards")
+    stop(processes[2])
+    assert client(pods[0], "").get("key") == "value"
+    start(pods[2:])
+    wait_until(lambda: has_shards(3), "three shards again")

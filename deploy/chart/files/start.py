@@ -8,8 +8,10 @@ volumes: if its own volume was lost, the other pods hold the data and may be slo
 import hashlib
 import json
 import os
+import shutil
 import signal
 import socket
+import subprocess
 import sys
 import time
 from collections.abc import Iterator, Mapping
@@ -38,6 +40,11 @@ def main() -> None:
     if (older := directory.with_name("pycluster")).exists() and not directory.exists():
         directory.symlink_to(older.name)
     cluster_file = directory / "cluster.json"
+    # With automatic placement, this is the number of replicas of each shard.
+    replicas = os.environ.get("REPLICAS_PER_SHARD")
+    if replicas:
+        args += ["--placement", "auto", "--replicas", replicas]
+        set_aside_if_removed(directory)
     args += config_options(config, has_cluster=cluster_file.exists())
     args += proxy_options(cluster_file)
     if zone := os.environ.get("ZONE"):
@@ -45,18 +52,36 @@ def main() -> None:
         args += ["--availability-zone", zone]
     if cluster_file.exists():
         nodes = json.loads(cluster_file.read_text())["nodes"]
-        shared_options, plain_port = memory_options(len(nodes))
         has_port = any(node.get("plain_port") == PLAIN_PORT for node in nodes)
-        args += [*shared_options, *(plain_port if has_port else [])]
+        # With automatic placement, a pod may have to start a replica of the port later.
+        shared_options, plain_port = memory_options(len(nodes) + bool(replicas and not has_port))
+        args += [*shared_options, *(plain_port if has_port or replicas else [])]
     else:
         shards = int(os.environ["SHARDS"])
+        shards += -shards % (int(replicas or 0) + 1)
         shared_options, plain_port = memory_options(shards + 1)
         args += [*shared_options, "--secret-file", os.environ["SECRET_FILE"]]
         if member := wait_for_member(int((config / "replicas").read_text())):
             args += ["--join", f"{member}:{BUS_PORT}"]
         else:
-            args += ["--nodes", str(shards), "--replicas", "0", *plain_port]
+            args += ["--nodes", str(shards), *([] if replicas else ["--replicas", "0"]), *plain_port]
     os.execvp(args[0], args)
+
+
+def set_aside_if_removed(directory: Path) -> None:
+    """Rename the directory of a host that a scale-down has removed, so that this pod joins as a new host."""
+    if not (directory / "cluster.json").exists():
+        return
+    command = ["pycluster", "status", "--json", "--dir", str(directory)]
+    # The exit status is 1, because the host is not running.
+    report = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False).stdout
+    if json.loads(report or "{}").get("placement", {}).get("has_left"):
+        removed = directory.with_name("removed-host")
+        if removed.exists():
+            shutil.rmtree(removed)
+        directory.resolve().rename(removed)
+        directory.unlink(missing_ok=True)
+        print(f"this host had left the cluster; its files are now in {removed}", flush=True)
 
 
 def config_options(config: Path, *, has_cluster: bool) -> list[str]:

@@ -21,6 +21,13 @@
     {{- fail (printf "%sPort: there are no shards to serve: set cluster.enabled=true" $port) -}}
   {{- end -}}
 {{- end -}}
+{{- $isAuto := eq .Values.cluster.placement "auto" -}}
+{{- if and $isAuto (not .Values.cluster.enabled) -}}
+  {{- fail "cluster.placement: there are no shards to place: set cluster.enabled=true" -}}
+{{- end -}}
+{{- if and $isAuto (le (int .Values.replicas) (int .Values.cluster.replicasPerShard)) -}}
+  {{- fail "cluster.replicasPerShard: each copy of a shard needs a pod of its own: raise replicas" -}}
+{{- end -}}
 {{- if .Values.proxy.enabled -}}
   {{- if and (eq .Values.proxy.target "cluster") (not .Values.cluster.enabled) -}}
     {{- fail "proxy: there are no shards to serve: set cluster.enabled=true, or set proxy.target=plain to serve the data at service.port" -}}
@@ -37,7 +44,7 @@
     {{- fail (printf "maxmemory: %s does not fit into resources.limits.memory, which is %v: raise the limit, or leave maxmemory empty" .Values.maxmemory $limit) -}}
   {{- end -}}
 {{- end -}}
-{{- $elsewhere := dict "maxmemory" "maxmemory" "maxmemory-policy" "maxmemoryPolicy" "user" "auth.aclConfig" "requirepass" "auth.aclUsers.default.password" "plain-port" "service.port" "redis-port" "redisPort.enabled" "cache-port" "cachePort.enabled" "proxy-port" "proxy.enabled" "proxy-workers" "proxy.workers" "nodes" "cluster.shards" "replicas" "replicas" -}}
+{{- $elsewhere := dict "maxmemory" "maxmemory" "maxmemory-policy" "maxmemoryPolicy" "user" "auth.aclConfig" "requirepass" "auth.aclUsers.default.password" "plain-port" "service.port" "redis-port" "redisPort.enabled" "cache-port" "cachePort.enabled" "proxy-port" "proxy.enabled" "proxy-workers" "proxy.workers" "nodes" "cluster.shards" "replicas" "replicas" "placement" "cluster.placement" -}}
 {{- range $setting, $value := $elsewhere -}}
   {{- if regexMatch (printf "(?mi)^\\s*%s\\s" $setting) $.Values.extraConfig -}}
     {{- fail (printf "extraConfig: %s cannot be set here: use the chart value %s" $setting $value) -}}
@@ -45,7 +52,11 @@
 {{- end -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
   {{- $before := int .spec.replicas -}}
-  {{- if le (mul 2 $.Values.replicas) $before -}}
+  {{- $wasAuto := contains "REPLICAS_PER_SHARD" (toJson .spec.template.spec.containers) -}}
+  {{- if and $wasAuto (not $isAuto) -}}
+    {{- fail "cluster.placement: each pod holds only a part of the data, so a pod must be drained before it is deleted: leave cluster.placement=auto" -}}
+  {{- end -}}
+  {{- if and (not $wasAuto) (le (mul 2 $.Values.replicas) $before) -}}
     {{- fail (printf "replicas: more than half of the current %d pods must remain, or the cluster loses its quorum and rejects writes" $before) -}}
   {{- end -}}
   {{- if not $.Values.allowUpgradeWithUnreadyPods -}}

@@ -35,7 +35,7 @@ service: {type: ClusterIP, port: 6379}
 redisPort: {enabled: false, timeout: 5}
 cachePort: {enabled: false, port: 6380, timeout: 5}
 memcachedPort: {enabled: false, port: 11211, timeout: 5}
-cluster: {enabled: false, port: 7000, shards: 3, maxmemoryPolicy: ""}
+cluster: {enabled: false, port: 7000, shards: 3, placement: manual, replicasPerShard: 1, maxmemoryPolicy: ""}
 proxy: {enabled: false, port: 6380, target: cluster, transactions: atomic, timeout: 5, workers: 1}
 tls:
   enabled: false

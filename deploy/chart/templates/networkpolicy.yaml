@@ -30,4 +30,10 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: {{ include "pycluster.fullname" . }}-backup
+        {{- if eq .Values.cluster.placement "auto" }}
+        # The hook that drains pods connects to the bus.
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: {{ include "pycluster.fullname" . }}-scale-down
+        {{- end }}
 {{- end }}

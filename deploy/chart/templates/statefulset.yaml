@@ -113,6 +113,9 @@ spec:
             - {name: SHARDS_POLICY, value: {{ .Values.cluster.maxmemoryPolicy | quote }}}
             - {name: CLUSTER_ENABLED, value: {{ .Values.cluster.enabled | quote }}}
             - {name: SHARDS, value: {{ ternary .Values.cluster.shards 1 .Values.cluster.enabled | quote }}}
+            {{- if eq .Values.cluster.placement "auto" }}
+            - {name: REPLICAS_PER_SHARD, value: {{ .Values.cluster.replicasPerShard | quote }}}
+            {{- end }}
             {{- with .Values.proxy }}
             {{- if .enabled }}
             {{- $target := ternary "=6379" (printf ",transactions=%s" .transactions) (eq .target "plain") }}

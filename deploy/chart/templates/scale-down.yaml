@@ -1,0 +1,66 @@
+{{- include "pycluster.restoreDefaults" . -}}
+{{- if eq .Values.cluster.placement "auto" }}
+{{- $name := include "pycluster.fullname" . }}
+# Drains the pods that this upgrade or rollback deletes. If their data does not fit on the others, nothing is changed.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "pycluster.limitedName" (list . "-scale-down" 63) }}
+  labels: {{- include "pycluster.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 1
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: {{ $name }}-scale-down
+        app.kubernetes.io/instance: {{ .Release.Name | quote }}
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      containers:
+        - name: scale-down
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          command:
+            - python3
+            - -c
+            - | {{- .Files.Get "files/scale_down.py" | nindent 14 }}
+          env:
+            - {name: REPLICAS, value: {{ .Values.replicas | quote }}}
+            - {name: POD_HOSTS, value: {{ printf "%s-{}.%s-pods.%s.svc" $name $name .Release.Namespace | quote }}}
+            - {name: SECRET_FILE, value: /secrets/hosts/secret}
+            {{- if .Values.tls.enabled }}
+            - {name: TLS_CERT, value: /tls/{{ .Values.tls.serverPublicKey }}}
+            - {name: TLS_KEY, value: /tls/{{ .Values.tls.serverKey }}}
+            - {name: TLS_CA_CERT, value: /tls/{{ .Values.tls.caPublicKey }}}
+            {{- end }}
+          resources: {{- toYaml .Values.backup.resources | nindent 12 }}
+          volumeMounts:
+            - {name: hosts, mountPath: /secrets/hosts, readOnly: true}
+            {{- if .Values.tls.enabled }}
+            - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: hosts
+          secret: {secretName: {{ include "pycluster.hostsSecret" . }}}
+        {{- if .Values.tls.enabled }}
+        - name: tls
+          # The upgrade that enables TLS may create this Secret only after the hook has run.
+          secret: {secretName: {{ include "pycluster.tlsSecret" . }}, optional: true}
+        {{- end }}
+{{- end }}
