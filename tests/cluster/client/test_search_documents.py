@@ -2,6 +2,7 @@
 
 import ast
 import re
+from collections.abc import Iterator
 
 import pytest
 from support.documented_values import InsertChecks, check
@@ -10,9 +11,15 @@ from support.type_checkers import CHECKOUT
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
+@pytest.fixture(scope="module")
+def cache_cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=3, replicas=0, cache_port=0) as running:
+        yield running
+
+
 @pytest.mark.parametrize("page", ["guides/semantic-caching.md", "reference/client-search.md"])
-def test_examples_of_a_page_run_in_order(page: str, pycluster_ports_cluster: LocalCluster) -> None:
-    cluster = pycluster_ports_cluster
+def test_examples_of_a_page_run_in_order(page: str, cache_cluster: LocalCluster) -> None:
+    cluster = cache_cluster
     source = "".join(
         re.findall(r"^```python\n(.*?)^```", (CHECKOUT / "docs" / page).read_text(), re.M | re.S)
     )
