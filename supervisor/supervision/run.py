@@ -54,6 +54,7 @@ from pycluster.supervisor.supervision.membership import Membership
 from pycluster.supervisor.supervision.placement_agent import PlacementAgent
 from pycluster.supervisor.supervision.port_changes import PortChanges
 from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.supervision.redis_port_marks import RedisPortMarks
 from pycluster.supervisor.supervision.reporter import ClusterReporter
 from pycluster.supervisor.supervision.restarts import NodeRestarter
 from pycluster.supervisor.supervision.secret_rotation import SecretRotation
@@ -112,6 +113,7 @@ class SupervisorRun:
         self._settings_sync = SettingsSync(self._tree, self._settings_retrier, self._change_lock)
         self._may_sync_settings = trio.Event()
         self._port_changes = PortChanges(self._tree, self._settings_sync)
+        self._redis_port_marks = RedisPortMarks(self._tree)
         self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
         self._stopped = trio.Event()
         self._problems: list[str] = []
@@ -164,6 +166,7 @@ class SupervisorRun:
                 self._settings_retrier.record(self._claimed.applied)
                 tasks.start_soon(self._settings_retrier.run)
                 self._may_sync_settings.set()
+                tasks.start_soon(self._redis_port_marks.run)
                 tasks.start_soon(self._backups.run)
                 tasks.start_soon(self._placement.start_port_replicas)
                 if self._claimed.placement is not None:
@@ -300,7 +303,9 @@ class SupervisorRun:
             case "Wait":
                 return await self._handle_wait(request.get("without_pids"))
             case "Configure":
-                return await self._configure(request)
+                reply = await self._configure(request)
+                await self._redis_port_marks.update()
+                return reply
             case "TrySettings":
                 given, unset = request["given"], request["taken_back"]
                 await trio.to_thread.run_sync(check_change, self._directory, self._config, given, unset)

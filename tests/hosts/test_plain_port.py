@@ -15,6 +15,8 @@ from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.node_settings import eviction_policy
+from pycluster.supervisor.settings.port_entries import redis_port_mark
 
 PLAIN_PORT = 6379
 MEMCACHED_PORT = 11211
@@ -125,3 +127,31 @@ def test_plain_port_reaches_a_primary_whose_host_has_converted_to_a_redis_port(
     second.cli.succeed("up", "--plain-port", str(PLAIN_PORT))
     assert plain_client(second).set("by", "relay")
     assert plain_client(first).get("by") == "relay"
+
+
+def test_redis_port_inherits_no_eviction_policy_on_hosts_that_lack_it(hosts: tuple[Host, ...]) -> None:
+    def policies() -> list[str]:
+        return [eviction_policy(host.cli.config, PLAIN_PORT) for host in hosts]
+
+    def is_marked() -> bool:
+        return redis_port_mark(PLAIN_PORT) in (each.name for each in first.cluster_map.settings.entries)
+
+    first, second, third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--plain-port", str(PLAIN_PORT))
+    second.join(first)
+    first.cli.succeed("up", "--redis-port", str(PLAIN_PORT))
+    wait_until(is_marked, "the Redis port's entry in the cluster map")
+    first.cli.succeed("config", "set", "maxmemory-policy", "allkeys-lru")
+    third.join(second)
+    wait_until(
+        lambda: all(eviction_policy(host.cli.config, 0) == "allkeys-lru" for host in hosts), "the policy"
+    )
+    assert policies() == ["noeviction"] * 3
+
+    for host in (second, third):
+        host.cli.succeed("up", "--plain-port", f"{PLAIN_PORT},maxmemory-policy=allkeys-lfu")
+    assert policies() == ["noeviction", "allkeys-lfu", "allkeys-lfu"]
+    assert is_marked()
+    first.cli.succeed("up", "--plain-port", str(PLAIN_PORT))
+    wait_until(lambda: not is_marked(), "the last conversion to remove the entry")
+    assert policies()[0] == "noeviction"
