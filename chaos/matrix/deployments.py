@@ -35,16 +35,17 @@ COMMAND_TIMEOUT_S = 180
 PROTECTED_PREFIX = "kept:"
 """Keys with this prefix are exempt from eviction."""
 
-# Offsets from the first node's port. The sharded nodes and the plain port's nodes take the lower ports.
+# Offsets from the first node's port. The sharded nodes and the ports' own nodes take the lower ports.
 _PORT_OFFSETS = {
-    Port.PLAIN: 10,
-    Port.RELAY: 10,
-    Port.PROXY: 11,
-    Port.PLAIN_PROXY: 12,
-    Port.MEMCACHED: 13,
-    Port.MEMCACHED_PROXY: 14,
+    Port.PLAIN: 12,
+    Port.RELAY: 12,
+    Port.PROXY: 13,
+    Port.REDIS: 14,
+    Port.CACHE: 15,
+    Port.MEMCACHED: 16,
+    Port.MEMCACHED_PROXY: 17,
 }
-_METRICS_OFFSET = 15
+_METRICS_OFFSET = 18
 
 
 @attrs.frozen(kw_only=True)
@@ -60,7 +61,7 @@ class Profile:
 _DURABLE = ("--consistency", "acknowledged", "--appendonly", "yes", "--appendfsync", "always")
 STORE = Profile(options=(*_DURABLE, "--maxmemory", "32mb"))
 CACHE = Profile(
-    options=(*_DURABLE, "--cache", "160mb"), plain_port_settings=",maxmemory-policy=allkeys-s3fifo"
+    options=(*_DURABLE, "--cache", "212mb"), plain_port_settings=",maxmemory-policy=allkeys-s3fifo"
 )
 EVENTUAL = Profile(options=("--appendonly", "yes", "--cluster-node-timeout", "20000"), hosts=2)
 """For events that lose nothing despite asynchronous replication. The long node timeout prevents spurious
@@ -174,7 +175,7 @@ class Deployment(ABC):
     def _switch_over(self, shard: ShardRecord, target: str) -> planned_steps.StepResult:
         if not shard.plain_port:
             return planned_steps.switch_over(self.topology, target)
-        # A plain port's nodes have no CLUSTER FAILOVER, and a restart promotes any replica that allows it.
+        # Nodes without slots have no CLUSTER FAILOVER, and a restart promotes any replica that allows it.
         with ExitStack() as stack:
             for node_id in {each.node_id for each in shard.in_sync_set} - {target}:
                 exclude = partial(
@@ -262,8 +263,9 @@ def _up_options(profile: Profile, base_port: int) -> list[str]:
         *("--auto-aof-rewrite-min-size", "1mb"),
         *("--eviction-protect", f"{PROTECTED_PREFIX}*"),
         *("--plain-port", f"{plain}{profile.plain_port_settings}"),
-        *("--proxy-port", str(ports[Port.PROXY])),
-        *("--proxy-port", f"{ports[Port.PLAIN_PROXY]}={plain}"),
+        *("--redis-port", str(ports[Port.REDIS])),
+        *("--cache-port", str(ports[Port.CACHE])),
+        *("--proxy-port", f"{ports[Port.PROXY]}={plain}"),
         *("--memcached-port", f"{ports[Port.MEMCACHED]}={plain}/0"),
         *("--memcached-port", f"{ports[Port.MEMCACHED_PROXY]}=cluster"),
         *("--metrics-port", str(base_port + _METRICS_OFFSET)),

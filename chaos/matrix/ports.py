@@ -13,7 +13,9 @@ class Port(enum.StrEnum):
     RELAY = "relay"
     """The plain port of a host that does not run its primary."""
     PROXY = "proxy"
-    PLAIN_PROXY = "plain-proxy"
+    """A general proxy port for the plain port's shard."""
+    REDIS = "redis"
+    CACHE = "cache"
     MEMCACHED = "memcached"
     """A memcached port for the plain port's shard."""
     MEMCACHED_PROXY = "memcached-proxy"
@@ -23,8 +25,17 @@ ALL_PORTS = frozenset(Port)
 CLUSTER_PORTS = frozenset({Port.NODE, Port.UNIX})
 """The ports at which the client routes its commands itself."""
 MEMCACHED_PORTS = frozenset({Port.MEMCACHED, Port.MEMCACHED_PROXY})
-REDIS_PORTS = ALL_PORTS - MEMCACHED_PORTS
-SHARDED_PORTS = CLUSTER_PORTS | {Port.PROXY, Port.MEMCACHED_PROXY}
+RESP_PORTS = ALL_PORTS - MEMCACHED_PORTS
+SHARDED_PORTS = CLUSTER_PORTS | {Port.CACHE, Port.MEMCACHED_PROXY}
 """The ports that serve the sharded keyspace."""
-PLAIN_PORTS = ALL_PORTS - SHARDED_PORTS
-"""The ports that serve the plain port's keyspace."""
+KEYSPACES = {
+    Port.NODE: SHARDED_PORTS,
+    Port.PLAIN: ALL_PORTS - SHARDED_PORTS - {Port.REDIS},
+    Port.REDIS: frozenset({Port.REDIS}),
+}
+"""One port of each keyspace, with all ports that serve that keyspace."""
+
+
+def keyspace_of(port: Port) -> Port:
+    """Return the key in `KEYSPACES` of the keyspace that ``port`` serves."""
+    return next(keyspace for keyspace, ports in KEYSPACES.items() if port in ports)

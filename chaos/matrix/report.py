@@ -21,7 +21,8 @@ _LETTERS = {
     Port.PLAIN: "p",
     Port.RELAY: "r",
     Port.PROXY: "x",
-    Port.PLAIN_PROXY: "y",
+    Port.REDIS: "R",
+    Port.CACHE: "C",
     Port.MEMCACHED: "m",
     Port.MEMCACHED_PROXY: "z",
 }

@@ -9,7 +9,7 @@ from pycluster.chaos.matrix.deployments import Capabilities, Deployment, Profile
 from pycluster.chaos.matrix.events import EVENTS
 from pycluster.chaos.matrix.events.base import Event, NotCarriedOutError, Stage
 from pycluster.chaos.matrix.load import CellRun, Load
-from pycluster.chaos.matrix.ports import Port
+from pycluster.chaos.matrix.ports import KEYSPACES, Port
 from pycluster.chaos.matrix.processes import recovery_problems
 from pycluster.chaos.matrix.selection import Selection
 from pycluster.chaos.matrix.workloads import WORKLOADS
@@ -71,8 +71,8 @@ def _run_event(event: Event, stage: Stage) -> bool:
         try:
             _wait_for_recovery(deployment)
             _fail_back(deployment)
-            stage.flush(Port.NODE)
-            stage.flush(Port.PLAIN)
+            for keyspace in KEYSPACES:
+                stage.flush(keyspace)
         except (RecoveryTimeoutError, ClusterError) as exc:
             load.decide(Status.INCONCLUSIVE, f"the cluster was not ready: {exc}")
             return False

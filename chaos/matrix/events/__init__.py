@@ -9,7 +9,7 @@ import attrs
 from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL
 from pycluster.chaos.matrix.events import data, network, processes, resources
 from pycluster.chaos.matrix.events.base import Event
-from pycluster.chaos.matrix.ports import PLAIN_PORTS, SHARDED_PORTS, Port
+from pycluster.chaos.matrix.ports import KEYSPACES, SHARDED_PORTS, Port, keyspace_of
 from pycluster.chaos.matrix.processes import PROCESSES, primary_ids, replica_ids
 
 
@@ -37,7 +37,7 @@ def _backup_from(port: Port) -> Event:
     return Event(
         partial(data.backup_and_restore, source=port),
         is_planned=True,
-        ports=SHARDED_PORTS if port in SHARDED_PORTS else PLAIN_PORTS,
+        ports=KEYSPACES[keyspace_of(port)],
         needs_hosts=port is Port.RELAY,
     )
 

@@ -4,9 +4,9 @@ import tempfile
 from pathlib import Path
 
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
-from pycluster.chaos.matrix.ports import MEMCACHED_PORTS, SHARDED_PORTS, Port
+from pycluster.chaos.matrix.ports import KEYSPACES, MEMCACHED_PORTS, Port, keyspace_of
 
-_MAY_REFUSE_BACKUP = MEMCACHED_PORTS | {Port.PROXY, Port.PLAIN_PROXY}
+_MAY_REFUSE_BACKUP = MEMCACHED_PORTS | {Port.PROXY, Port.CACHE}
 
 
 def migrate(stage: Stage) -> None:
@@ -30,11 +30,9 @@ def backup_and_restore(stage: Stage, *, source: Port | None) -> None:
     A port that cannot provide snapshots may refuse, which leaves the data in place.
     """
     origin = () if source is None else ("--from", "redis://{}:{}".format(*stage.deployment.address(source)))
-    keyspaces = (
-        [Port.NODE, Port.PLAIN] if source is None else [Port.NODE if source in SHARDED_PORTS else Port.PLAIN]
-    )
+    keyspaces = [*KEYSPACES] if source is None else [keyspace_of(source)]
     target = (
-        ("--plain-port", str(stage.deployment.address(Port.PLAIN)[1])) if keyspaces == [Port.PLAIN] else ()
+        () if Port.NODE in keyspaces else ("--redis-port", str(stage.deployment.address(keyspaces[0])[1]))
     )
     with tempfile.TemporaryDirectory() as folder, stage.load.paused():
         backup = str(Path(folder) / "backup")

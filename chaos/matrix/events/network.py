@@ -8,7 +8,7 @@ from pycluster.chaos.hosts import BUS_PORT, HostCluster
 from pycluster.chaos.matrix.deployments import MultiHost
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
 from pycluster.chaos.matrix.events.processes import crash
-from pycluster.chaos.matrix.ports import Port
+from pycluster.chaos.matrix.ports import KEYSPACES
 from pycluster.chaos.scenarios import keys_in_slot_ranges
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory import adoption
@@ -79,10 +79,14 @@ def _delay_restart(stage: Stage) -> None:
 
 def _write_to_every_shard(stage: Stage) -> None:
     """Make every replica lag, whichever workloads are running."""
-    for shard in stage.deployment.topology.cluster_map.shards:
-        ranges = [(each.start, each.end) for each in shard.slots]
-        with closing(stage.deployment.connect(Port.NODE if ranges else Port.PLAIN)) as client:
-            client.set(next(keys_in_slot_ranges(ranges)) if ranges else "lag", 1)
+    keys = [
+        next(keys_in_slot_ranges([(each.start, each.end) for each in shard.slots]))
+        for shard in stage.deployment.topology.cluster_map.shards
+        if shard.slots
+    ]
+    for keyspace in KEYSPACES:
+        with closing(stage.deployment.connect(keyspace)) as client:
+            client.mset(dict.fromkeys(keys, 1))
 
 
 def _cluster(stage: Stage) -> HostCluster:

@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing
 
 from pycluster.chaos.disks import fill_disk
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
-from pycluster.chaos.matrix.ports import Port
+from pycluster.chaos.matrix.ports import KEYSPACES, Port
 from pycluster.client import Cluster, ClusterError
 from pycluster.client.errors import OutOfMemoryError
 from pycluster.runtime.polling import poll, retry_on
@@ -24,9 +24,7 @@ def full_memory(stage: Stage) -> None:
     """Keep every shard above its memory limit for a while. The shards do not evict."""
     names = (f"filler:{number}" for number in itertools.count())
     with ExitStack() as stack:
-        clients = [
-            stack.enter_context(closing(stage.deployment.connect(each))) for each in (Port.NODE, Port.PLAIN)
-        ]
+        clients = [stack.enter_context(closing(stage.deployment.connect(each))) for each in KEYSPACES]
         for client in clients:
             stack.callback(_delete_fillers, client)
             _fill(client, names, 200_000)
@@ -37,7 +35,7 @@ def full_memory(stage: Stage) -> None:
 
 
 def full_cache(stage: Stage) -> None:
-    """Write to every shard until it has evicted as much as it can hold."""
+    """Write to every shard that evicts, until it has evicted as much as it can hold."""
     names = (f"filler:{number}" for number in itertools.count())
     for port in (Port.NODE, Port.PLAIN):
         with closing(stage.deployment.connect(port)) as client:

@@ -11,6 +11,7 @@ from pycluster.chaos.matrix.workloads.memcached import Memcached
 from pycluster.chaos.matrix.workloads.messaging import Queues, Subscriptions
 from pycluster.chaos.matrix.workloads.scans import CollectionScans, Cursors, KeyScans, Scripts
 from pycluster.chaos.matrix.workloads.settings import Settings
+from pycluster.chaos.matrix.workloads.tracking import Tracking
 
 WORKLOADS: Mapping[str, type[Workload]] = {
     "queues": Queues,
@@ -23,6 +24,7 @@ WORKLOADS: Mapping[str, type[Workload]] = {
     "scripts": Scripts,
     "caches": TaggedCaches,
     "guards": Guards,
+    "tracking": Tracking,
     "pubsub": Subscriptions,
     "search": Search,
     "filters": Filters,

@@ -11,7 +11,7 @@ import attrs
 
 from pycluster.chaos.connections import IndeterminateError, NotExecutedError
 from pycluster.chaos.matrix.deployments import PROTECTED_PREFIX, Deployment
-from pycluster.chaos.matrix.ports import REDIS_PORTS, Port
+from pycluster.chaos.matrix.ports import RESP_PORTS, Port
 from pycluster.client import Cluster, ClusterError
 
 
@@ -38,7 +38,7 @@ class Workload(ABC):
         prefix: Unique to this instance. Keys that start with it are protected from eviction.
     """
 
-    ports: ClassVar[frozenset[Port]] = REDIS_PORTS
+    ports: ClassVar[frozenset[Port]] = RESP_PORTS
     events: ClassVar[frozenset[str] | None] = None
     """The only events to run with, for an expensive workload whose result does not depend on the event."""
     pause_s: ClassVar[float] = 0.4

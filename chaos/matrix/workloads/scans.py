@@ -5,7 +5,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterator, Mapping
 
 from pycluster.chaos.matrix.invariants import GrowingSet, ViolationError, check_cursor
-from pycluster.chaos.matrix.ports import CLUSTER_PORTS, REDIS_PORTS, Port
+from pycluster.chaos.matrix.ports import CLUSTER_PORTS, RESP_PORTS, Port
 from pycluster.chaos.matrix.workloads.base import Circumstances, Workload
 from pycluster.client import Cluster, ClusterError, ResponseError
 
@@ -137,7 +137,7 @@ class Scripts(Workload):
     """A script without declared keys that deletes by pattern. It must delete every match, or be refused."""
 
     # As in Redis Cluster, a client at a node port addresses such a script to one node.
-    ports = REDIS_PORTS - CLUSTER_PORTS
+    ports = RESP_PORTS - CLUSTER_PORTS
     pause_s = 1.0
 
     def prepare(self) -> None:
@@ -152,7 +152,7 @@ class Scripts(Workload):
         try:
             self._client.execute("EVAL", _SWEEP_SCRIPT, 0, f"{batch}*")
         except ClusterError as exc:
-            if self.port is Port.PROXY and isinstance(exc, ResponseError) and exc.code == "ERR":
+            if self.port is Port.CACHE and isinstance(exc, ResponseError) and exc.code == "ERR":
                 return
             raise
         if left := self._client.exists(*keys):

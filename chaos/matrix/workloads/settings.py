@@ -6,12 +6,13 @@ from pycluster.chaos.matrix.invariants import Register, ViolationError
 from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.workloads.base import Circumstances, Workload
 
-# The ports share their nodes, so each changes its own harmless setting.
+# Ports that share their nodes change different harmless settings.
 _SETTINGS = {
     Port.PLAIN: "slowlog-max-len",
     Port.RELAY: "acllog-max-len",
-    Port.PLAIN_PROXY: "slowlog-log-slower-than",
-    Port.PROXY: "slowlog-max-len",
+    Port.PROXY: "slowlog-log-slower-than",
+    Port.REDIS: "slowlog-max-len",
+    Port.CACHE: "slowlog-max-len",
 }
 # The cluster commits one change at a time. On a slow machine, concurrent changes would time out in its queue,
 # and their retries would keep that queue full.

@@ -85,7 +85,7 @@ def test_persistent_errors_never_pass(phase, status, monkeypatch):
 def test_patterns_select_in_the_order_of_the_registries():
     selection = Selection.parse("locks, queues", "*proxy", "restart-pr*")
     assert selection.workloads == ["queues", "locks"]
-    assert selection.ports == [Port.PROXY, Port.PLAIN_PROXY, Port.MEMCACHED_PROXY]
+    assert selection.ports == [Port.PROXY, Port.MEMCACHED_PROXY]
     assert selection.events == ["restart-primary", "restart-proxy"]
 
 
