@@ -535,6 +535,10 @@ class ConsolePage(PyclusterBenchmark):
     loads_quick: int = 1
 
 
+ProxyPortKind: TypeAlias = Literal["proxy", "redis", "cache", "memcached_proxy"]
+"""A port that the proxy serves, named as in the arguments of `LocalCluster`."""
+
+
 @attrs.frozen(kw_only=True)
 class ProxyBenchmark(PyclusterBenchmark):
     """A benchmark of the proxy in front of three shards."""
@@ -547,7 +551,7 @@ class ProxyBenchmark(PyclusterBenchmark):
 class ProxyCpu(ProxyBenchmark):
     """The proxy's CPU time per read from 50 clients, relative to twemproxy's."""
 
-    protocol: Literal["redis", "memcached"]
+    port: ProxyPortKind
     pipeline: int
 
 

@@ -1,7 +1,5 @@
 """Benchmarks of the proxy. Those that compare it with twemproxy start twemproxy themselves."""
 
-from typing import Literal
-
 from pycluster.bench.definitions.kinds import (
     Benchmark,
     Metric,
@@ -11,6 +9,7 @@ from pycluster.bench.definitions.kinds import (
     ProxyIdleConnections,
     ProxyLatency,
     ProxyNodeCpu,
+    ProxyPortKind,
     absolute,
 )
 
@@ -19,21 +18,34 @@ def _documented(unit: str, *names: str) -> tuple[Metric, ...]:
     return tuple(Metric(name=name, unit=unit, is_documented=True) for name in names)
 
 
-def _cpu_benchmark(name: str, protocol: Literal["redis", "memcached"], pipeline: int) -> ProxyCpu:
-    command = "GET" if protocol == "redis" else "memcached get"
+def _cpu_benchmark(name: str, port: ProxyPortKind, pipeline: int, floor: float = 0.8) -> ProxyCpu:
+    command = {
+        "proxy": "GET",
+        "redis": "GET at a Redis port",
+        "cache": "GET at a cache port",
+        "memcached_proxy": "memcached get",
+    }[port]
+    shards = "one shard" if port == "redis" else "three shards"
     return ProxyCpu(
         name=name,
-        title=f"proxy's CPU per {command}, 100 B, pipeline {pipeline}, 50 clients, three shards",
-        figures=(absolute("relative to twemproxy", "x", 0.8, 0.5), *_documented("us", "proxy", "twemproxy")),
-        protocol=protocol,
+        title=f"proxy's CPU per {command}, 100 B, pipeline {pipeline}, 50 clients, {shards}",
+        figures=(
+            absolute("relative to twemproxy", "x", floor, 0.5),
+            *_documented("us", "proxy", "twemproxy"),
+        ),
+        port=port,
         pipeline=pipeline,
     )
 
 
 PROXY_BENCHMARKS: tuple[Benchmark, ...] = (
-    _cpu_benchmark("proxy-get-p1", "redis", 1),
-    _cpu_benchmark("proxy-get-p16", "redis", 16),
-    _cpu_benchmark("proxy-memcached-get-p1", "memcached", 1),
+    _cpu_benchmark("proxy-get-p1", "proxy", 1),
+    _cpu_benchmark("proxy-get-p16", "proxy", 16),
+    _cpu_benchmark("proxy-redis-port-get-p1", "redis", 1, floor=0.9),
+    _cpu_benchmark("proxy-redis-port-get-p16", "redis", 16, floor=0.5),
+    _cpu_benchmark("proxy-cache-port-get-p1", "cache", 1, floor=0.9),
+    _cpu_benchmark("proxy-cache-port-get-p16", "cache", 16, floor=0.5),
+    _cpu_benchmark("proxy-memcached-get-p1", "memcached_proxy", 1),
     ProxyNodeCpu(
         name="proxy-node-cpu",
         title="nodes' CPU per GET, 100 B, pipeline 1, 50 clients, three shards",

@@ -5,7 +5,7 @@ import itertools
 import resource
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Any, Literal
+from typing import Any
 
 import attrs
 
@@ -17,6 +17,7 @@ from pycluster.bench.definitions.kinds import (
     ProxyIdleConnections,
     ProxyLatency,
     ProxyNodeCpu,
+    ProxyPortKind,
 )
 from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
@@ -24,13 +25,11 @@ from pycluster.bench.runners.cluster.lifecycle import PRIMARIES, InstalledCluste
 from pycluster.bench.runners.laps import Lap, alternate, connect_load
 from pycluster.bench.runners.memcached import MEMORY_MB, running_memcached
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import Server, info, server_kind, server_pid
+from pycluster.bench.servers import Server, info, server_kind
 from pycluster.bench.twemproxy import running_twemproxy
 from pycluster.bench.wire import Connection, encode
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import lock_holder
-
-Protocol = Literal["redis", "memcached"]
 
 LAP_S = 0.2
 VALUE_BYTES = 100
@@ -56,8 +55,8 @@ class _Deployment:
 @contextlib.contextmanager
 def proxy_cpu_laps(benchmark: ProxyCpu, setup: Setup) -> Iterator[Lap]:
     """Alternate the same load between the two proxies. Their servers share the load generator's core."""
-    protocol = benchmark.protocol
-    with _pycluster(setup, protocol) as subject, _twemproxy(setup, protocol) as peer:
+    protocol = "memcached" if benchmark.port == "memcached_proxy" else "redis"
+    with _pycluster(setup, benchmark.port) as subject, _twemproxy(setup, benchmark.port) as peer:
         sides = []
         for each in (subject, peer):
             each.pin(proxy=setup.cores.server, backends=setup.cores.load)
@@ -172,30 +171,32 @@ def _used_memory(servers: Sequence[Server]) -> int:
 
 
 @contextlib.contextmanager
-def _pycluster(setup: Setup, protocol: Protocol = "redis", /, **settings: str) -> Iterator[_Deployment]:
-    """Run a cluster without replicas, with a proxy that serves ``protocol``."""
-    is_redis = protocol == "redis"
+def _pycluster(setup: Setup, kind: ProxyPortKind = "proxy", /, **settings: str) -> Iterator[_Deployment]:
+    """Run a cluster without replicas, with a proxy that serves one port."""
     with InstalledCluster(
         setup.kind,
         nodes=PRIMARIES,
         replicas=0,
         settings=settings,
-        proxy_port=0 if is_redis else None,
-        memcached_proxy_port=None if is_redis else 0,
+        **{f"{kind}_port": 0},
     ) as cluster:
-        nodes = [Server(kind=setup.kind, port=port, pid=server_pid(port)) for _, port in cluster.addresses]
-        _host, port = cluster.proxy_address if is_redis else cluster.memcached_proxy_address
+        nodes = [
+            Server(kind=setup.kind, port=each.port, pid=each.pid)
+            for each in cluster.status().nodes
+            if each.pid
+        ]
+        _host, port = getattr(cluster, f"{kind}_address")
         if (process := lock_holder(ClusterDirectory(cluster.directory).proxy_pid_file)) is None:
             raise BenchError("the proxy is not running")
         yield _Deployment(Server(kind=setup.kind, port=port, pid=process.pid), nodes)
 
 
 @contextlib.contextmanager
-def _twemproxy(setup: Setup, protocol: Protocol = "redis") -> Iterator[_Deployment]:
-    """Run twemproxy in front of as many Valkey or memcached servers as the cluster has primaries."""
-    is_redis = protocol == "redis"
+def _twemproxy(setup: Setup, kind: ProxyPortKind = "proxy") -> Iterator[_Deployment]:
+    """Run twemproxy in front of as many Valkey or memcached servers as that kind of port has shards."""
+    is_redis = kind != "memcached_proxy"
     peer = attrs.evolve(setup, kind=server_kind("valkey" if is_redis else "memcached"))
     start = peer.server if is_redis else partial(running_memcached, peer, MEMORY_MB)
     with contextlib.ExitStack() as stack:
-        backends = [stack.enter_context(start()) for _ in range(PRIMARIES)]
+        backends = [stack.enter_context(start()) for _ in range(1 if kind == "redis" else PRIMARIES)]
         yield _Deployment(stack.enter_context(running_twemproxy(backends, is_redis=is_redis)), backends)
