@@ -1,10 +1,12 @@
 """The server under test and the reference servers, which each worker starts once."""
 
+import os
 from collections.abc import Iterator
 
 import pytest
 from differential.compare import load_rules
 from differential.pair import Pair
+from differential.redis_port import REDIS_PORT_VARIABLE, running_redis_port
 from differential.server import Server, start_oracle, start_redis, start_subject
 from support.redis88 import redis_88_program
 
@@ -27,7 +29,11 @@ def redis_88(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="package")
 def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """The server under test, a standalone pycluster node."""
+    """The server under test, a standalone pycluster node unless `REDIS_PORT_VARIABLE` is set."""
+    if REDIS_PORT_VARIABLE in os.environ:
+        with running_redis_port() as port:
+            yield port
+        return
     server = start_subject(tmp_path_factory.mktemp("subject"))
     yield server
     server.stop()
@@ -48,4 +54,6 @@ def supported(subject: Server) -> frozenset[str]:
     names += [
         subcommand.items[0].text for entry in table if len(entry.items) > 9 for subcommand in entry.items[9]
     ]
-    return frozenset(name.decode().upper().replace("|", " ") for name in names)
+    # The primary of a Redis port always records its replication stream, so ROLE reports another offset.
+    omitted = {"ROLE"} if REDIS_PORT_VARIABLE in os.environ else set()
+    return frozenset(name.decode().upper().replace("|", " ") for name in names) - omitted

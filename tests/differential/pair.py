@@ -51,10 +51,14 @@ class Pair:
 
     def reset(self) -> None:
         """Flush both servers and restore the settings that generated commands may change."""
-        restore = [(b"CONFIG", b"SET", name, value) for name, value in CONFIG_DEFAULTS.items()]
+        query = (b"CONFIG", b"GET", *CONFIG_DEFAULTS)
         for server in self.servers:
             with server.connect() as wire:
-                wire.exchange([(b"FLUSHALL",), (b"CLIENT", b"UNPAUSE"), *restore, DELETE_USERS])
+                *_, reply = wire.exchange([(b"FLUSHALL",), (b"CLIENT", b"UNPAUSE"), DELETE_USERS, query])
+                # At a Redis port, each CONFIG SET is a round trip to the supervisor.
+                texts = [item.text for item in reply.items]
+                changed = CONFIG_DEFAULTS.items() - set(zip(texts[::2], texts[1::2], strict=True))
+                wire.exchange([(b"CONFIG", b"SET", *setting) for setting in changed])
 
     def check(self, commands: Sequence[Argv], *, resp: int = 2) -> None:
         """Flush both servers, run a sequence on new connections, and compare the replies and then all data.

@@ -5,6 +5,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 from xml.etree import ElementTree
 
 import click
@@ -34,8 +35,8 @@ START_TRIES_MAX = 100
 
 
 @contextlib.contextmanager
-def _plain_port() -> Iterator[None]:
-    with LocalCluster(nodes=6, replicas=1, plain_port=PORT, settings=SETTINGS):
+def _cluster(**port: Any) -> Iterator[None]:
+    with LocalCluster(nodes=2, replicas=1, settings=SETTINGS, **port):
         yield
 
 
@@ -51,7 +52,8 @@ def _process(command: Callable[[int, dict[str, str]], list[str]]) -> Iterator[No
 
 
 SERVERS: dict[str, Callable[[], contextlib.AbstractContextManager[None]]] = {
-    "plain": _plain_port,
+    "redis": lambda: _cluster(redis_port=PORT),
+    "plain": lambda: _cluster(plain_port=PORT),
     "alone": lambda: _process(subject_command),
     "valkey": lambda: _process(oracle_command),
 }
@@ -62,9 +64,9 @@ SERVERS: dict[str, Callable[[], contextlib.AbstractContextManager[None]]] = {
 @click.argument("names", nargs=-1, type=click.Choice([*SERVERS]))
 @click.option("--only", default="", help="Run only the test files whose names contain this text.")
 def main(suite: Path, names: tuple[str, ...], only: str) -> None:
-    """Run SUITE against each named server (default: plain and alone) and compare the failures."""
+    """Run SUITE against each named server (default: redis and alone) and compare the failures."""
     suite = suite.absolute()
-    names = names or ("plain", "alone")
+    names = names or ("redis", "alone")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     failed = {}
     for name in names:
