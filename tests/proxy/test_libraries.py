@@ -1,11 +1,8 @@
 """Unmodified caching libraries work through the proxy while primaries are killed."""
 
 import asyncio
-import shutil
-import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
-from pathlib import Path
 from typing import Any
 
 import cashews
@@ -20,7 +17,6 @@ from django.core.cache.backends.redis import RedisCache
 from django.utils.module_loading import import_string
 from proxy.clusters import HOST, ProxiedCluster, proxied_cluster
 from proxy.load import Step, Workload, running_workloads
-from support.processes import running
 
 if not settings.configured:  # the tests of our own backend may have configured Django already
     settings.configure()
@@ -140,21 +136,6 @@ def rate_limits(url: str, strategy: str) -> Iterator[Step]:
     yield step
 
 
-@contextmanager
-def go_redis(program: Path, port: int, keys: list[str]) -> Iterator[Step]:
-    """Run the rounds of `go_redis/main.go`."""
-    with running(
-        [str(program), f"{HOST}:{port}", *keys], stdin=subprocess.PIPE, stdout=subprocess.PIPE
-    ) as go:
-
-        def step(number: int) -> None:
-            assert go.stdout is not None
-            print(file=go.stdin, flush=True)
-            assert go.stdout.readline() == f"{number}\n"
-
-        yield step
-
-
 def run_while_primaries_are_killed(cluster: ProxiedCluster, workloads: Mapping[str, Workload]) -> None:
     cluster.flush()
     with running_workloads(workloads) as wait_for_progress:
@@ -163,6 +144,7 @@ def run_while_primaries_are_killed(cluster: ProxiedCluster, workloads: Mapping[s
             wait_for_progress()
 
 
+@pytest.mark.extended("test_program_sees_no_error")
 def test_python_libraries_see_no_error_and_no_duplicate(cluster: ProxiedCluster) -> None:
     def url(db: int) -> str:
         # A write waits until the killed node has restarted, which can exceed redis-py's default of 5 s.
@@ -188,15 +170,3 @@ def test_python_libraries_see_no_error_and_no_duplicate(cluster: ProxiedCluster)
         **{name: rate_limits(url(6), name) for name in limits.strategies.STRATEGIES},
     }
     run_while_primaries_are_killed(cluster, workloads)
-
-
-@pytest.mark.extended("test_python_libraries_see_no_error_and_no_duplicate")
-def test_go_redis_without_retries_sees_no_error_and_no_duplicate(
-    cluster: ProxiedCluster, tmp_path: Path
-) -> None:
-    if shutil.which("go") is None:
-        pytest.skip("Go is not installed (https://go.dev/dl/)")
-    program = tmp_path / "go_redis"
-    subprocess.run(["go", "build", "-o", program, "."], cwd=Path(__file__).parent / "go_redis", check=True)
-    workload = go_redis(program, cluster.per_shard_port, cluster.key_per_shard("k"))
-    run_while_primaries_are_killed(cluster, {"go-redis": workload})

@@ -26,7 +26,6 @@ SECOND_TIER = (
     "cluster/test_third_party_clients.py",
     "cluster/client/test_client_gevent.py",
     "cluster/client/test_client_prefork.py",
-    "proxy/test_job_queues.py",
     "proxy/test_libraries.py",
     # Slow fault scenarios and edge cases of features that have an end-to-end test in the first tier.
     "planned",
