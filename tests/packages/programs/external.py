@@ -41,7 +41,13 @@ def java(name, url):
     classpath = BUILD / "classpath"
     _download("mvn", "--quiet", "dependency:build-classpath", f"-Dmdep.outputFile={classpath}", cwd=SOURCES)
     return _rounds(
-        "java", "-cp", classpath.read_text(), SOURCES / "Programs.java", name, url.partition("?")[0]
+        "java",
+        "-XX:TieredStopAtLevel=1",
+        "-cp",
+        classpath.read_text(),
+        SOURCES / "Programs.java",
+        name,
+        url.partition("?")[0],
     )
 
 

@@ -8,6 +8,7 @@ import pytest
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 ROUND_PAUSE_S = 0.1
+START_TIMEOUT_S = 300
 
 
 class Run:
@@ -17,7 +18,7 @@ class Run:
     """
 
     def __init__(self, workload):
-        self.may_continue = threading.Event()
+        self.has_started, self.may_continue = threading.Event(), threading.Event()
         self.rounds = 0
         self.error = None
         self._stopping = threading.Event()
@@ -38,11 +39,13 @@ class Run:
                 for number in itertools.count(1):
                     step(number)
                     self.rounds = number
+                    self.has_started.set()
                     self.may_continue.wait()
                     if self._stopping.wait(ROUND_PAUSE_S):
                         return
         except Exception as exc:
             self.error = exc
+            self.has_started.set()
 
 
 class Runs:
@@ -56,7 +59,7 @@ class Runs:
     def start(self, name, workload):
         """Start a program, and wait for its first round, so that programs do not compete while they start."""
         run = self._runs[name] = Run(workload)
-        wait_until(partial(run.has_reached, 1), f"{name} to start")
+        assert run.has_started.wait(START_TIMEOUT_S), f"{name} did not start"
 
     def require_progress(self, event):
         """Wait until every program has started and completed another round, and record new failures."""
