@@ -128,6 +128,37 @@ def test_queue_library_fails_at_first_use_and_stores_nothing(cache_port, client,
     assert client.keys() == []
 
 
+SIDEKIQ_JOB = '{"retry":true,"queue":"default","args":[],"class":"Mail","jid":"b4a577edbccf1d805744efa9"}'
+LARAVEL_JOB = '{"uuid":"1","displayName":"Mail","job":"Handler@call","maxTries":null,"data":{}}'
+
+
+@pytest.mark.parametrize(
+    ("library", "command"),
+    [
+        ("Sidekiq", ("LPUSH", "queue:default", SIDEKIQ_JOB)),
+        ("Sidekiq", ("ZADD", "schedule", 1, SIDEKIQ_JOB)),
+        ("Resque", ("SADD", "resque:queues", "mail")),
+        ("Resque", ("RPUSH", "resque:queue:mail", "{}")),
+        ("Laravel's queue", ("EVAL", "return 1", 2, "app-queues:{a}", "app-queues:{a}:notify", LARAVEL_JOB)),
+        ("Laravel's queue", ("ZADD", "app-queues:default:delayed", 1, LARAVEL_JOB)),
+        ("Bull", ("EVAL", "return 1", 2, "{bull}:mail:wait", "{bull}:mail:meta-paused")),
+        ("arq", ("ZADD", "arq:queue", 1, "id")),
+        ("asynq", ("SADD", "asynq:queues", "default")),
+        ("asynq", ("EVAL", "return 1", 2, "asynq:{default}:t:1", "asynq:{default}:pending")),
+    ],
+)
+def test_command_that_enqueues_a_job_is_refused(client, library, command):
+    with pytest.raises(redis.ResponseError, match=f"^{library} cannot use a cache port"):
+        client.execute_command(*command)
+
+
+def test_cache_may_resemble_a_queue_in_its_keys_or_its_values(client):
+    assert client.lpush("queue:visitors", '{"class":"premium"}') == 1
+    assert client.zadd("queues:tickets:delayed", {"a": 1}) == 1
+    assert client.lpush("recent-errors", SIDEKIQ_JOB) == 1
+    assert client.set("queue:last", SIDEKIQ_JOB)
+
+
 def test_keys_of_a_queue_can_be_inspected_and_deleted(cache_port, client):
     with connect(cache_port.cluster.per_shard_port) as general:
         job = rq.Queue(connection=general).enqueue("os.getpid")

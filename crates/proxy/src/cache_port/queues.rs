@@ -8,14 +8,28 @@ use pycluster_protocol::{CommandError, CommandSpec, Flags, Group, for_each_key};
 use pycluster_resp::Args;
 
 /// The starts of key names that only one library uses.
-const KEY_PREFIXES: [(&str, &str); 6] = [
+const KEY_PREFIXES: [(&str, &str); 12] = [
     ("_kombu.binding", "Celery"),
     ("rq:queue", "RQ"),
     ("rq:job:", "RQ"),
     ("rq:worker", "RQ"),
     ("asgi:group:", "channels_redis"),
     ("asgispecific.", "channels_redis"),
+    ("resque:queue", "Resque"),
+    ("resque:worker", "Resque"),
+    ("resque:delayed", "Resque"),
+    ("arq:queue", "arq"),
+    ("asynq:{", "asynq"),
+    ("asynq:queues", "asynq"),
 ];
+/// The libraries whose key names are ordinary words: a part of the key, and two fields of the JSON of each job.
+const JOB_FORMATS: [(&str, [&str; 2], &str); 3] = [
+    ("queue:", ["\"jid\":", "\"class\":"], "Sidekiq"),
+    ("schedule", ["\"jid\":", "\"class\":"], "Sidekiq"),
+    ("queues:", ["\"displayName\":", "\"maxTries\":"], "Laravel's queue"),
+];
+/// The ending of a key in Bull's scripts, whatever its prefix is.
+const BULL_KEY_SUFFIX: &[u8] = b":meta-paused";
 /// A script that has a key with each of these endings belongs to BullMQ, whatever its prefix is.
 const BULLMQ_KEY_SUFFIXES: [&str; 3] = [":meta", ":events", ":delayed"];
 /// A part of Dramatiq's script, which builds its keys from a configurable namespace.
@@ -86,12 +100,22 @@ fn library_of(spec: &CommandSpec, args: Args<'_>) -> Option<&'static str> {
         _ if spec.flags.contains(Flags::READONLY) => return None,
         _ => {}
     }
+    let may_add_job = matches!(spec.name, "lpush" | "rpush" | "zadd" | "eval");
+    let last_arg = args.get(args.len() - 1);
     let (mut library, mut has_suffix) = (None, [false; BULLMQ_KEY_SUFFIXES.len()]);
     for_each_key(spec, args, |_, index| {
         let key = args.get(index);
         let known = KEY_PREFIXES.iter().find(|(prefix, _)| key.starts_with(prefix.as_bytes()));
         library = library.or(known.map(|(_, library)| *library));
+        if may_add_job && last_arg.starts_with(b"{\"") {
+            let format = JOB_FORMATS.iter().find(|(part, fields, _)| {
+                contains(key, part.as_bytes())
+                    && fields.iter().all(|field| contains(last_arg, field.as_bytes()))
+            });
+            library = library.or(format.map(|(.., library)| *library));
+        }
         if spec.group == Group::Scripting {
+            library = library.or(key.ends_with(BULL_KEY_SUFFIX).then_some("Bull"));
             for (found, suffix) in has_suffix.iter_mut().zip(BULLMQ_KEY_SUFFIXES) {
                 *found |= key.ends_with(suffix.as_bytes());
             }
