@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from types import MappingProxyType
+from typing import Any
 
 import attrs
 import trio
@@ -100,7 +101,7 @@ class ProxyPorts:
             self._draining, self._running = [*self._running.values()], {}
             await self._drain(self.successors)
 
-    def stats(self) -> dict[int, dict[str, int]]:
+    def stats(self) -> dict[int, dict[str, Any]]:
         """Return the stats of each port."""
         return {number: each.proxy.stats() for number, each in self._running.items()}
 

@@ -35,7 +35,7 @@ def configure_proxy(
         raise StartError(reply["problem"])
 
 
-def query_proxy_stats(directory: ClusterDirectory) -> dict[int, dict[str, int]]:
+def query_proxy_stats(directory: ClusterDirectory) -> dict[int, dict[str, Any]]:
     """Return the stats of each port that the proxy serves; empty if it does not respond."""
     try:
         reply = _request(directory, {"t": "Stats"}, (), STATS_TIMEOUT_S)

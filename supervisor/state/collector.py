@@ -136,7 +136,7 @@ class Collector(Generic[R]):
         unreadable.
         """
         config = self.config
-        proxy_stats: dict[int, dict[str, int]] = {}
+        proxy_stats: dict[int, dict[str, Any]] = {}
 
         async def query_proxy() -> None:
             proxy_stats.update(await trio.to_thread.run_sync(query_proxy_stats, self._directory))

@@ -1,7 +1,7 @@
 """The state of this host: its processes, its files, and the replies of its supervisor and bus."""
 
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import attrs
 
@@ -48,7 +48,7 @@ class HostState:
         return adoption.lock_holder(self.directory.proxy_pid_file)
 
     @cached_property
-    def proxy_stats(self) -> dict[int, dict[str, int]]:
+    def proxy_stats(self) -> dict[int, dict[str, Any]]:
         """The stats of each port that the proxy serves."""
         return query_proxy_stats(self.directory) if self.config.proxy_ports else {}
 

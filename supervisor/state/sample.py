@@ -74,7 +74,7 @@ class Sample(Generic[R]):
     bus: "BusStatus | None" = None
     time_s: float = 0.0
     """When the round finished, on trio's clock."""
-    proxy_stats: Mapping[int, Mapping[str, int]] = attrs.field(factory=dict)
+    proxy_stats: Mapping[int, Mapping[str, Any]] = attrs.field(factory=dict)
     """The stats of each port that this host's proxy serves."""
     has_supervisor: bool = True
     """Whether this host's supervisor is running and not suspended."""
