@@ -13,7 +13,7 @@ from differential.server import Server, start_oracle
 from differential.wire import CLOSED, Wire, encode
 from proxy.clusters import HOST, MEBIBYTE, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
 from proxy.comparison import commands, proxy_pair
-from proxy.redis_port import call, client_fields, make_busy, send
+from proxy.redis_port import call, client_fields, make_busy, read_until, send
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 TIMEOUT_S = 1
@@ -62,8 +62,6 @@ CONVERSATIONS = {
     **{f"transactions: {name}": lines for name, lines in test_transactions.CONVERSATIONS.items()},
     **{f"redirect: {name}": lines for name, lines in test_tracking.REDIRECTED.items()},
 }
-# With `maxmemory 1`, a node cannot keep idempotency tokens, so it makes the proxy replace the clients' links.
-del CONVERSATIONS["transactions: out of memory"]
 
 
 @pytest.fixture(scope="module")
@@ -125,6 +123,24 @@ def test_client_cannot_send_the_requests_of_a_link(port: int) -> None:
             assert call(wire, line).startswith(b"-ERR unknown command")
 
 
+def test_client_cannot_send_its_own_tokens(port: int) -> None:
+    with Wire(port) as wire:
+        assert b"is not supported at a proxy port" in call(wire, "ONCE")
+        replies = wire.exchange(commands("MULTI", "INCR k", "ONCE session 1 1 EXEC", "EXEC", "GET k"))
+        assert replies[2].text.startswith(b"ERR unknown command 'ONCE'")
+        assert (replies[3].text.split()[0], replies[4].raw) == (b"EXECABORT", b"$-1\r\n")
+
+
+def test_dropped_token_session_does_not_abort_watch(port: int) -> None:
+    with Wire(port) as wire:
+        assert call(wire, "CONFIG SET maxmemory 1") == b"+OK\r\n"
+        try:
+            replies = wire.exchange(commands("WATCH k", "DEL a", "DEL b", "DEL c", "MULTI", "EXEC"))
+        finally:
+            assert call(wire, "CONFIG SET maxmemory 0") == b"+OK\r\n"
+    assert b"".join(reply.raw for reply in replies) == b"+OK\r\n:0\r\n:0\r\n:0\r\n+OK\r\n*0\r\n"
+
+
 def test_client_list_has_the_real_clients_and_no_shared_link(port: int) -> None:
     with connect(port, client_name="worker", db=3) as worker, Wire(port) as busy, connect(port) as observer:
         worker_id, connection = worker.client_id(), worker.connection_pool.get_connection()
@@ -138,12 +154,14 @@ def test_client_list_has_the_real_clients_and_no_shared_link(port: int) -> None:
         assert "pycluster-proxy" not in [each["lib-name"] for each in clients]
 
 
-def test_killed_busy_client_is_disconnected(port: int) -> None:
+def test_killed_busy_client_is_disconnected_and_runs_no_further_command(port: int) -> None:
     with Wire(port) as busy, connect(port) as admin:
         client_id = client_fields(busy)["id"]
         make_busy(busy, admin)
-        assert admin.client_kill_filter(_id=client_id) == 1
-        assert busy.frames(1) == [CLOSED]
+        send(busy, *["INCR k"] * 5_000)
+        killed, count = admin.pipeline().client_kill_filter(_id=client_id).get("k").execute()
+        read_until(busy, CLOSED.raw)
+        assert (killed, admin.get("k")) == (1, count)
 
 
 def test_monitor_shows_every_command_of_a_busy_client_with_its_address(port: int) -> None:

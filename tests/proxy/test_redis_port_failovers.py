@@ -4,12 +4,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
-from differential.wire import CLOSED, Wire
+from differential.wire import CLOSED, Wire, encode
 from proxy import load
-from proxy.clusters import ProxiedCluster, connect, kill_process, proxied_cluster, suspended
+from proxy.clusters import HOST, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
 from proxy.comparison import commands
 from proxy.redis_port import call, client_fields, read_until, send
-from support.waiting import wait_until
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.client import Cluster
 
 INVALIDATE_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
 MESSAGE = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n"
@@ -144,6 +146,65 @@ def test_transaction_whose_reply_was_lost_runs_once_and_changes_the_state(
         [b"*2\r\n:1\r\n+OK\r\n", b":1\r\n", b"+OK\r\n", b"$1\r\n1\r\n"],
         [b"*-1\r\n", b":1\r\n", b"+OK\r\n", b"$1\r\n1\r\n"],
     )
+    cluster.wait_for_replica(replica)
+
+
+def test_replayed_write_to_a_watched_key_aborts_the_transaction(cluster: ProxiedCluster, port: int) -> None:
+    primary = cluster.plain_primary()
+    replica = cluster.wait_for_replica(primary)
+    with Wire(port) as wire, connect(primary.port) as node:
+        assert call(wire, "PING") == b"+PONG\r\n"
+        changes = node.info("persistence")["rdb_changes_since_last_save"]
+        with suspended(replica.pid):
+            # The first write holds back the reply to WATCH.
+            send(wire, "INCR first", "WATCH k", "INCR k")
+            wait_until(
+                lambda: node.info("persistence")["rdb_changes_since_last_save"] >= changes + 2, "the writes"
+            )
+            kill_process(primary.pid)
+        assert [frame.text for frame in wire.frames(3)] == [b"1", b"OK", b"1"]
+        assert wire.exchange(commands("MULTI", "INCR k", "EXEC"))[-1].raw == b"*-1\r\n"
+    cluster.wait_for_replica(replica)
+
+
+def test_transaction_of_the_python_client_is_not_reopened(cluster: ProxiedCluster, port: int) -> None:
+    def increment() -> object:
+        with client.pipeline(transaction=True) as transaction:
+            transaction.incr("k")
+            return transaction.execute()
+
+    with Cluster(HOST, port, timeout_s=WAIT_TIMEOUT_S) as client:
+        assert increment() == [1]
+        cluster.kill(cluster.plain_primary())
+        assert (client.incr("k"), increment()) == (2, [3])
+
+
+@pytest.mark.parametrize("case", ["script", "transaction", "script at a proxy port"])
+def test_only_a_transaction_publishes_again_when_it_runs_again(
+    cluster: ProxiedCluster, port: int, case: str
+) -> None:
+    primary = cluster.plain_primary()
+    if case == "script at a proxy port":
+        port, primary = cluster.port, cluster.primary_of("k")
+    replica = cluster.wait_for_replica(primary)
+    source = b"""
+        local receivers = redis.call('PUBLISH', 'news', 'script')
+        while redis.call('INFO', 'server'):find('process_id:' .. ARGV[1] .. '\\r') do end
+        return receivers"""
+    requests: list[tuple[bytes, ...]] = [(b"EVAL", source, b"1", b"k", str(primary.pid).encode())]
+    repeated = []
+    if case == "transaction":
+        requests = [(b"MULTI",), *requests, (b"PUBLISH", b"news", b"direct"), (b"EXEC",)]
+        repeated = [b"script", b"direct"]
+    with Wire(port) as wire, Wire(port) as subscriber:
+        call(subscriber, "SUBSCRIBE news")
+        wire.send_raw(b"".join(map(encode, requests)))
+        assert subscriber.frames(1)[0].items[2].text == b"script"
+        kill_process(primary.pid)
+        assert wire.frames(len(requests))[-1].raw == (b"*2\r\n:1\r\n:1\r\n" if repeated else b":0\r\n")
+        assert call(wire, "EVAL return(redis.call('PUBLISH','news','last')) 1 k") == b":1\r\n"
+        messages = subscriber.frames(len(repeated) + 1)
+        assert [message.items[2].text for message in messages] == [*repeated, b"last"]
     cluster.wait_for_replica(replica)
 
 

@@ -22,7 +22,7 @@
 //!   [`TRACKING_COMMAND`] and [`READY_COMMAND`]. The rejection of such a command closes the link.
 //!
 //! A *hidden link* is a shared link of a Redis port. CLIENT LIST omits it, and it is closed and refused while the
-//! node has a monitor or a client pause.
+//! node has a monitor or a client pause, and briefly after CLIENT KILL.
 
 /// The size of the largest request, and of the largest reply to a read, that a shared link carries.
 pub const SHARED_BYTES_MAX: usize = 256 << 10;
@@ -54,6 +54,11 @@ pub const READY_COMMAND: &[u8] = b"LINKREADY";
 pub const CACHING_COMMAND: &[u8] = b"LINKCACHING";
 /// `LOAD script`: loads a script that an earlier primary has accepted.
 pub const SCRIPT_COMMAND: &[u8] = b"LINKSCRIPT";
+/// Has the effect of ONCE RETRIED, also inside MULTI. On a dedicated link, it precedes every token that may have been
+/// executed, except that of a blocking command.
+pub const RETRIED_COMMAND: &[u8] = b"LINKRETRIED";
+/// `error`: stands for a request that the proxy refuses. The node returns the error, and aborts an open transaction.
+pub const REJECT_COMMAND: &[u8] = b"LINKREJECT";
 /// An empty attribute, which precedes a frame that answers no request.
 pub const PUSH_PREFIX: &[u8] = b"|0\r\n";
 /// The reply to [`CLIENT_COMMAND`] for a client that the node has disconnected on purpose.

@@ -95,6 +95,7 @@ def test_include_is_relative_to_including_file(file: Path) -> None:
         ("plain-port x", "plain-port x: 'x': expected PORT or PORT,maxmemory=2gb"),
         ("lifeline 3", "lifeline 3: unknown setting"),
         ("dir /tmp", "dir /tmp: pass the cluster directory on the command line with --dir"),
+        ("rename-command SELECT pick", "rename-command SELECT pick: commands cannot be renamed in a cluster"),
         ("loadmodule a.so", "loadmodule a.so: modules are not supported"),
         ('requirepass "secret', "Unbalanced quotes in configuration line"),
         ("requirepass secret more", "requirepass: expected a single value; quote it if it contains spaces"),

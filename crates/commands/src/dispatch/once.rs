@@ -83,6 +83,12 @@ fn run_attempt(
         Ok(request) => match is_executed(core, session, &request) {
             Ok(true) => return replay(core, session, reply, invocation, &request),
             Ok(false) => return run_new(core, session, reply, invocation, request, is_discard),
+            Err(error)
+                if error.code() == b"TOKENEXPIRED"
+                    && own_link::runs_with_expired_token(core, session, entry, request.token) =>
+            {
+                return run_new(core, session, reply, invocation, request, is_discard);
+            }
             Err(error) => error,
         },
         Err(error) => error,
@@ -305,6 +311,11 @@ fn replay(
         Ok(_) => {
             if invocation.entry.spec.name == "exec" {
                 core.server.discard_transaction(session);
+            } else if session.flags.contains(SessionFlags::DEDICATED_LINK)
+                && let Some(transaction) = session.transaction.as_mut().filter(|it| it.watches_len() > 0)
+            {
+                // The proxy has repeated an earlier WATCH too, which has missed this write and all changes since.
+                transaction.has_lost_watches = true;
             }
             let once = once_entry(core);
             let Core { keyspace, server, .. } = core;

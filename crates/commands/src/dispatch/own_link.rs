@@ -3,15 +3,17 @@
 
 use pycluster_protocol::proxy_link::{
     CACHING_COMMAND, CLIENT_COMMAND, DISCONNECTED_REPLY, OWN_LINK_PREFIX, PUSH_PREFIX, READY_COMMAND,
-    SCRIPT_COMMAND, TRACKING_COMMAND, is_transient,
+    REJECT_COMMAND, RETRIED_COMMAND, SCRIPT_COMMAND, TRACKING_COMMAND, is_transient,
 };
 use pycluster_protocol::{CommandError, Entry, Flags, Group};
 use pycluster_resp::{Args, Reply, parse_i64};
 use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags, WaitReason};
 use pycluster_server::scripts::script_command_flags;
+use pycluster_store::once::Token;
 
 use super::prepared::PreparedRequest;
+use super::reject::reject;
 use super::{Invocation, ReplyStart, proxy_link};
 use crate::{Outcome, execute, registry};
 
@@ -38,6 +40,11 @@ pub(super) fn run(core: &mut Core, session: &mut Session, reply: &mut Reply, arg
             session.tracking.iter_mut().for_each(|tracking| tracking.caching = true);
             reply.ok();
         }
+        (RETRIED_COMMAND, 1) => {
+            session.flags.insert(SessionFlags::RETRIED_TOKEN);
+            reply.ok();
+        }
+        (REJECT_COMMAND, 2) => reject(core, session, reply, "", None, CommandError::new(args.get(1))),
         (SCRIPT_COMMAND, 3) => load_script(core, session, reply, args),
         _ => halt(session, reply, &CommandError::SYNTAX),
     }
@@ -72,6 +79,20 @@ pub(super) fn ignores_token(core: &Core, session: &Session, entry: Entry, args: 
         _ => return false,
     };
     !flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE)
+}
+
+/// Returns whether a command runs although the node has dropped its token's session or later records. A first attempt
+/// is safe without them. Rejecting it makes the proxy renew its session, but also replace the link, so that is reserved
+/// for links without watched keys, queued commands or pushes, and for proxies that must correct their clock.
+#[cold]
+pub(super) fn runs_with_expired_token(core: &Core, session: &Session, entry: Entry, token: Token) -> bool {
+    const PUSH_FLAGS: SessionFlags = SessionFlags::SUBSCRIBED.union(SessionFlags::TRACKING);
+    let age_ms = core.server.now.unix_ms() - token.session.created_ms();
+    session.flags.contains(SessionFlags::DEDICATED_LINK)
+        && !session.flags.contains(SessionFlags::RETRIED_TOKEN)
+        && !entry.spec.flags.contains(Flags::BLOCKING)
+        && (session.transaction.is_some() || session.flags.intersects(PUSH_FLAGS))
+        && age_ms.abs() <= core.server.config.once_limits().ttl_ms / 5
 }
 
 /// Returns whether NOREPLICAS is the only obstacle for a script that counts as a write only because the proxy has
@@ -136,7 +157,7 @@ fn dedicate(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Arg
     let text = |index| String::from_utf8_lossy(args.get(index)).into_owned();
     let (server, id) = (&mut core.server, Some(number(1)).filter(|id| *id > 0));
     (session.address, session.local_address) = (text(2), text(3));
-    if !server.dedicate_link(session, id) {
+    if !server.dedicate_link(session, id, number(4)) {
         session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
         return reply.raw(DISCONNECTED_REPLY);
     }

@@ -139,10 +139,8 @@ pub(crate) fn parse_numkeys(
 /// Returns the session in which a script's commands run.
 fn script_session(call: &mut Call<'_>) -> Box<Session> {
     /// The session flags that a script's commands inherit from the client.
-    const INHERITED_FLAGS: SessionFlags = SessionFlags::NO_TOUCH
-        .union(SessionFlags::IMPORT_SOURCE)
-        .union(SessionFlags::PRIMARY)
-        .union(SessionFlags::RETRIED_TOKEN);
+    const INHERITED_FLAGS: SessionFlags =
+        SessionFlags::NO_TOUCH.union(SessionFlags::IMPORT_SOURCE).union(SessionFlags::PRIMARY);
     let client = &*call.session;
     let mut session = call.server.scripting.scripts.session.take().unwrap_or_else(|| {
         let session = Session::new(client.id, client.key, -1, String::new(), String::new(), call.now);
@@ -153,6 +151,10 @@ fn script_session(call: &mut Call<'_>) -> Box<Session> {
     (session.id, session.key, session.db) = (client.id, client.key, client.db);
     session.flags = (client.flags & INHERITED_FLAGS) | SessionFlags::IN_EXEC;
     session.flags.set(SessionFlags::PROXY_SCRIPT, client.flags.contains(SessionFlags::PROXY_LINK));
+    // A transaction that runs again publishes all of its messages, because their receivers may wait for its writes.
+    if !client.flags.contains(SessionFlags::IN_EXEC) {
+        session.flags |= client.flags & SessionFlags::RETRIED_TOKEN;
+    }
     session.set_user(&client.user);
     session
 }

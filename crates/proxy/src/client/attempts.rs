@@ -63,8 +63,6 @@ impl Client {
         let mut words = text.split(' ').skip(1);
         let operation = &mut self.batch.operations[index];
         match code {
-            // The client has sent its own token.
-            b"TOKENEXPIRED" if operation.token.is_none() => return self.complete_with_error(index, error),
             b"TOKENEXPIRED" => {
                 if let Some(time_ms) = words.next().and_then(|word| parse_i64(word.as_bytes())) {
                     backend.clock_offset_ms = time_ms - backend.now.unix_ms();

@@ -11,7 +11,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use pycluster_protocol::proxy_link::CACHING_COMMAND;
+use pycluster_protocol::proxy_link::{CACHING_COMMAND, RETRIED_COMMAND};
 use pycluster_resp::Reply;
 use pycluster_resp::slot::SlotSet;
 use pycluster_store::once::TOKEN_ARGS;
@@ -308,6 +308,7 @@ impl Client {
         let drain_limit_us = backend.draining_since_us.filter(|_| !self.is_leaving()).map(|_| DRAIN_BLOCK_US);
         let operation = &mut self.batch.operations[index];
         let (has_token, may_have_run) = (operation.token.is_some(), operation.may_have_run);
+        let may_publish = operation.runs_script || operation.needs_round;
         let is_other_shard = has_token && operation.token_shard_id != backend.routes.nodes[node].shard_id;
         let (Some(link), Some(details)) = (backend.link_for_writing(key), &mut operation.details) else {
             return;
@@ -317,6 +318,13 @@ impl Client {
         details.is_rerouted |= is_other_shard;
         if details.is_rerouted && may_have_run {
             link.write_unanswered(&[b"ONCE", b"REROUTED"], now_us);
+        }
+        if has_token && may_have_run && details.blocking.is_none() {
+            if link.lane == Lane::Dedicated {
+                link.write_unanswered(&[RETRIED_COMMAND], now_us);
+            } else if may_publish {
+                link.write_unanswered(&[b"ONCE", b"RETRIED"], now_us);
+            }
         }
         if details.has_caching {
             link.write_unanswered(&[CACHING_COMMAND], now_us);

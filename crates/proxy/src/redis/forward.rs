@@ -1,7 +1,9 @@
 //! The front end of a Redis port. Every request is forwarded, and the node alone decides whether it is valid. The
 //! proxy only determines how it is retried, and whether a shared link may carry it.
 
-use pycluster_protocol::proxy_link::{MEMCACHED_COMMAND, OWN_LINK_PREFIX, READY_COMMAND, SLOTS_COMMAND};
+use pycluster_protocol::proxy_link::{
+    MEMCACHED_COMMAND, OWN_LINK_PREFIX, READY_COMMAND, REJECT_COMMAND, SLOTS_COMMAND,
+};
 use pycluster_protocol::{CommandError, CommandSpec, Flags, Group, is_http_request};
 use pycluster_resp::Args;
 use pycluster_resp::frames::{error_text, string};
@@ -16,6 +18,11 @@ use crate::client::{
 };
 use crate::routes::Route;
 use crate::shared::lock;
+
+/// The proxy could not track a command that a client has wrapped in its own token. The Python client recognises both
+/// halves of this message: it sends no tokens, and relies on those of the proxy.
+const TOKEN_ERROR: &[u8] =
+    b"ERR unknown command 'ONCE': it is not supported at a proxy port, which adds its own tokens";
 
 /// The state that a client will have if the node accepts the requests that have been parsed.
 #[derive(Debug, Default)]
@@ -162,6 +169,7 @@ fn push_dedicated(
         backend.add_subscriber(client.key);
     }
     match valid.filter(|_| !is_queued) {
+        _ if name == "once" => client.batch.push_command(operation, &[REJECT_COMMAND, TOKEN_ERROR]),
         Some(spec) => push_valid(client, backend, spec, args, operation),
         None if spec.is_none() && is_link_command(args.get(0)) => {
             let lowercase = args.get(0).to_ascii_lowercase();
@@ -225,7 +233,7 @@ fn classify(backend: &Backend, spec: &CommandSpec, args: Args<'_>) -> Operation 
     let mut operation = Operation::new(Route::Home, kind);
     if has_only_named_keys {
         operation = operation_for(backend, Placement::of(spec, args), kind);
-    } else if kind != Kind::Publish && (kind != Kind::Idempotent || spec.name == "once") {
+    } else if !matches!(kind, Kind::Publish | Kind::Idempotent) {
         operation.scope = Scope::All;
     }
     if spec.group == Group::Scripting {

@@ -12,11 +12,14 @@ const DISCONNECTED_MAX: usize = 16_384;
 /// The dedicated links by client id.
 #[derive(Debug, Default)]
 pub(crate) struct DedicatedLinks {
-    keys: HashMap<u64, ClientKey>,
+    /// Each link, with its client's age in microseconds when the proxy opened the link.
+    keys: HashMap<u64, (ClientKey, u64)>,
     /// The clients that this node has disconnected on purpose, oldest first. A notice on the link could not tell
     /// the proxy, because the link may be full or in the middle of a reply.
     disconnected: IndexSet<u64>,
     last_id: u64,
+    /// Hidden links are refused until this monotonic time, when no killed client's sharing lease is valid any more.
+    pub(crate) unshared_until_us: u64,
 }
 
 impl DedicatedLinks {
@@ -27,13 +30,13 @@ impl DedicatedLinks {
         self.last_id
     }
 
-    /// Returns the link of the client with this id.
-    pub(crate) fn key_of(&self, id: u64) -> Option<ClientKey> {
+    /// Returns the link of the client with this id, and the client's age when the link was opened.
+    pub(crate) fn link_of(&self, id: u64) -> Option<(ClientKey, u64)> {
         self.keys.get(&id).copied()
     }
 
-    pub(crate) fn insert(&mut self, id: u64, key: ClientKey) {
-        self.keys.insert(id, key);
+    pub(crate) fn insert(&mut self, id: u64, key: ClientKey, age_us: u64) {
+        self.keys.insert(id, (key, age_us));
         self.last_id = self.last_id.max(id);
     }
 

@@ -112,7 +112,7 @@ bitflags! {
         const PROXY_SCRIPT = 1 << 50;
         /// ONCE REROUTED: the next token may have been executed on another shard.
         const REROUTED_TOKEN = 1 << 51;
-        /// ONCE RETRIED: the next token's scripts may already have published their messages.
+        /// ONCE RETRIED: the next token may have been executed, so its script publishes nothing.
         const RETRIED_TOKEN = 1 << 58;
 
         /// CLIENT TRACKING: the client uses client-side caching.

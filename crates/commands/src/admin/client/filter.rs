@@ -82,8 +82,8 @@ impl<'a> ClientFilter<'a> {
 
     /// Returns whether a client meets all conditions. With `SKIPME`, the calling client never matches.
     pub(super) fn matches(&self, session: &Session, is_caller: bool, now: Now) -> bool {
-        !(is_caller && self.skip_me)
-            && !session.flags.contains(SessionFlags::HIDDEN_LINK)
+        let is_exempt = (is_caller && self.skip_me) || session.flags.contains(SessionFlags::HIDDEN_LINK);
+        !is_exempt
             && self
                 .conditions
                 .iter()

@@ -34,6 +34,10 @@ fn close_matching(call: &mut Call<'_>, filter: &ClientFilter<'_>) -> i64 {
     for key in &keys {
         clients.kill(*key);
     }
+    let mut killed = keys.iter().filter_map(|key| clients.get(*key));
+    if killed.any(|client| client.session.flags.contains(SessionFlags::DEDICATED_LINK)) {
+        call.server.end_sharing_leases();
+    }
     let matches_caller = filter.matches(call.session, true, call.now);
     if matches_caller {
         call.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);

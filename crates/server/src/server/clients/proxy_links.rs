@@ -1,17 +1,19 @@
 //! The links that serve the clients of a Redis port; see `pycluster_protocol::proxy_link`.
 
+use pycluster_protocol::proxy_link::SHARING_LEASE_US;
+
 use crate::clients::{Session, SessionFlags};
 use crate::server::Server;
 
 impl Server {
     /// Makes a link the dedicated link of a new client, or of the existing client `id`. Returns false if this
-    /// node has disconnected that client.
-    pub fn dedicate_link(&mut self, session: &mut Session, id: Option<u64>) -> bool {
-        if id.is_some_and(|id| !self.release_client_id(id, &session.address)) {
+    /// node has disconnected that client, or if the client already has a newer link.
+    pub fn dedicate_link(&mut self, session: &mut Session, id: Option<u64>, age_us: u64) -> bool {
+        if id.is_some_and(|id| !self.release_client_id(id, &session.address, age_us)) {
             return false;
         }
         session.id = id.unwrap_or_else(|| self.clients.dedicated.next_id(self.now.unix_us));
-        self.clients.dedicated.insert(session.id, session.key);
+        self.clients.dedicated.insert(session.id, session.key, age_us);
         session.flags.insert(SessionFlags::DEDICATED_LINK | SessionFlags::MARKS_PUSHES);
         true
     }
@@ -20,7 +22,10 @@ impl Server {
     pub fn allows_hidden_links(&self) -> bool {
         let is_paused =
             self.waiting.pauses.client.is_some_and(|pause| pause.until_us > self.now.monotonic_us);
-        self.monitoring.monitors.is_empty() && !is_paused && !self.replication.is_replica()
+        self.monitoring.monitors.is_empty()
+            && !is_paused
+            && !self.replication.is_replica()
+            && self.now.monotonic_us >= self.clients.dedicated.unshared_until_us
     }
 
     /// Returns whether `session` is a dedicated link, and this node is a replica only because it imports another
@@ -40,10 +45,16 @@ impl Server {
         }
     }
 
+    /// Keeps the clients of killed dedicated links from using hidden links until their proxies notice.
+    pub fn end_sharing_leases(&mut self) {
+        self.clients.dedicated.unshared_until_us = self.now.monotonic_us + SHARING_LEASE_US;
+        self.close_hidden_links();
+    }
+
     /// Closes the link that a client's proxy has abandoned, if it is still open. Returns whether the client may
     /// continue on another link.
-    fn release_client_id(&mut self, id: u64, address: &str) -> bool {
-        let Some(key) = self.clients.dedicated.key_of(id) else {
+    fn release_client_id(&mut self, id: u64, address: &str, age_us: u64) -> bool {
+        let Some((key, link_age_us)) = self.clients.dedicated.link_of(id) else {
             return !self.clients.dedicated.was_disconnected(id);
         };
         let unused_id = self.clients.next_id();
@@ -51,7 +62,8 @@ impl Server {
         let is_disconnected =
             session.flags.intersects(SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY)
                 && !session.flags.intersects(SessionFlags::RESUMABLE);
-        if is_disconnected || session.address != address {
+        // The network can deliver an abandoned link's requests after those of its replacement.
+        if is_disconnected || session.address != address || age_us < link_age_us {
             return false;
         }
         // Blocked clients are indexed by their id.
