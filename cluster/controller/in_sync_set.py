@@ -66,7 +66,7 @@ class InSyncSetTracker:
         }
         lagging = [incarnation for incarnation in shard.in_sync_set if incarnation not in up_to_date]
         hosts = {member.node_id: member.host_id for member in members}
-        if primary_report.is_unresponsive:
+        if primary_report.is_unresponsive or hosts[shard.primary_id] in incarnations.silent_hosts:
             self._lagging_since_ms.clear()
         remote = _running_in_other_zones(cluster_map, shard.primary_id, incarnations) if ack_replicas else []
         awaited = (

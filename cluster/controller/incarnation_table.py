@@ -40,6 +40,8 @@ class IncarnationTable:
         """Fenced hosts whose last lease has expired, so that their primaries can no longer accept writes."""
         self.unreachable: frozenset[HostId] = frozenset()
         """Hosts that a quorum of voters has had no contact with for the node timeout."""
+        self.silent_hosts: frozenset[HostId] = frozenset()
+        """Hosts that have not responded to the coordinator for a second, so their reports may be stale."""
 
     def handle_report(self, host_id: HostId, report: HostReport) -> set[NodeId]:
         """Record a host's report unless it is stale. Return the nodes whose state has changed."""

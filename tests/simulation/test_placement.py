@@ -43,6 +43,11 @@ def test_hosts_and_zones_come_and_go_under_random_faults(seed, ack_replicas):
     assert run.world.invariants.newest.placement.is_auto
 
 
+@pytest.mark.extended
+def test_host_that_fails_while_voters_are_replaced_keeps_its_in_sync_replicas():
+    assert run_plan(Plan(seed=221, steps=10, is_auto_placement=True)).world.invariants.primary_changes
+
+
 def test_outage_and_rolling_restart_move_nothing():
     world, _actions = start_placed_cluster(replicas=2)
     before = assignments(world)
