@@ -4,7 +4,6 @@ from abc import abstractmethod
 from typing import ClassVar
 
 from pycluster.chaos.matrix.invariants import CounterBounds, ExclusiveGrants
-from pycluster.chaos.matrix.ports import RESP_PORTS, Port
 from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
 from pycluster.client.patterns import Lock, LockTimeoutError, SlidingWindow, TokenBucket
 
@@ -69,8 +68,6 @@ class Limiters(_Exclusive):
 class Counters(Workload):
     """``INCR``, alone and in transactions, which the client or the proxy retries with idempotency tokens."""
 
-    # A Redis port does not follow a transaction that ends with `ONCE ... EXEC` through a failover yet.
-    ports = RESP_PORTS - {Port.REDIS}
     pause_s = 0.1
 
     def prepare(self) -> None:
