@@ -28,7 +28,7 @@ from pycluster.node.proxy.takeover import Channels, requested_channels, service_
 from pycluster.node.server import prepare_process
 from pycluster.runtime.frames import RECEIVE_BYTES, FrameDecoder, FrameError, encode_frame
 from pycluster.runtime.reporting import logs
-from pycluster.runtime.sockets.private_socket import listening_privately
+from pycluster.runtime.sockets.replaceable_socket import listening_privately
 from pycluster.runtime.sockets.shared_sockets import DESCRIPTORS_MAX, offer_socket_path, offer_sockets
 
 log = logging.getLogger(__name__)

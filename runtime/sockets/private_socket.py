@@ -2,8 +2,6 @@
 
 import os
 import socket
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
 from pathlib import Path
 
 LISTEN_BACKLOG = 1_024
@@ -29,16 +27,3 @@ def listen_privately(path: Path) -> socket.socket:
         server.close()
         raise
     return server
-
-
-@contextmanager
-def listening_privately(path: Path) -> Iterator[socket.socket]:
-    """Listen on `path` during the block, and then remove it unless another process has bound it since."""
-    with listen_privately(path) as server:
-        bound = path.stat()
-        try:
-            yield server
-        finally:
-            with suppress(FileNotFoundError):
-                if os.path.samestat(path.stat(), bound):
-                    path.unlink()

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pycluster.runtime.sockets.private_socket import listening_privately
+from pycluster.runtime.sockets.replaceable_socket import listening_privately
 
 if TYPE_CHECKING:
     import trio
