@@ -760,7 +760,8 @@ class Proxy:
         """Return the gauges and counters that `INFO proxy` reports.
 
         A cache port adds `refused_clients`, which lists the clients that recently sent a command that needs a
-        Redis port. Each is a dict of `address`, `name`, `library`, `command`, `count` and `age_s`.
+        Redis port. Each is a dict of `address`, `name`, `library`, `command`, `count`, `is_queue` and
+        `age_s`.
         """
 
     def drain(self, timeout_s: float, successor: int | None) -> int:

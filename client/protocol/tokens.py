@@ -22,7 +22,8 @@ CONSISTENCY_QUERY: Final = ("CONFIG", "GET", "consistency")
 CONSISTENCY_QUERY_INTERVAL_S: Final = 60
 UNSUPPORTED_PAUSE_S: Final = 60
 """How long no tokens are sent after a node has turned out not to support them, as during an upgrade."""
-_PROXY_REFUSAL: Final = "is not supported at a proxy port"
+_PROXY_REFUSAL: Final = "is not supported at a "
+"""Precedes the kind of port in the proxy's reply to :data:`SUPPORT_QUERY`."""
 
 # All sequence numbers have seven digits, so that one template encodes them.
 _SEQUENCE_MIN: Final = 1_000_000

@@ -8,7 +8,9 @@ from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.wording import join_truncated
 
 REFUSALS_MIN = 3
-"""Fewer refusals may come from a person at a prompt, or from a library that probes for a feature."""
+"""Fewer refusals may come from a person at a prompt, or from a library that probes for a feature.
+A job queue is reported at its first refusal, after which its worker may exit.
+"""
 
 
 def check_refused_clients(
@@ -28,7 +30,9 @@ def check_refused_clients(
 
 def describe_refused_clients(stats: Mapping[str, Any]) -> str:
     """Describe the clients that a port with these proxy stats keeps refusing; empty if there are none."""
-    clients = [each for each in stats.get("refused_clients", ()) if each["count"] >= REFUSALS_MIN]
+    clients = [
+        each for each in stats.get("refused_clients", ()) if each["is_queue"] or each["count"] >= REFUSALS_MIN
+    ]
     if not clients:
         return ""
     return f"refuses commands that need --redis-port: {join_truncated([*map(_describe, clients)])}"
@@ -36,5 +40,6 @@ def describe_refused_clients(stats: Mapping[str, Any]) -> str:
 
 def _describe(client: Mapping[str, Any]) -> str:
     labels = [f"{field} {client[field]}" for field in ("name", "library") if client[field]]
-    details = [*labels, f"{client['count']} times", f"last {client['age_s']} s ago"]
+    frequency = "once" if client["count"] == 1 else f"{client['count']} times"
+    details = [*labels, frequency, f"last {client['age_s']} s ago"]
     return f"{client['command'].replace('|', ' ').upper()} from {client['address']} ({', '.join(details)})"

@@ -72,15 +72,39 @@ def test_refusal_names_the_redis_port_and_is_counted(cache_port, client, command
         *_, reply = [wire.call(*command.encode().split()).raw for command in commands.split(", ")]
     assert reply.startswith(b"-")
     assert b"--redis-port" in reply
+    assert b"proxy port" not in reply
     assert client.info("proxy")["proxy_refused_commands"] == before + 1
 
 
 def test_other_errors_are_not_counted(client):
     before = client.info("proxy")["proxy_refused_commands"]
-    for command in ["ONCE", "NOSUCH", "CLUSTER INFO", "GET", "EVAL error() 1 a"]:
+    for command in [
+        "ONCE",
+        "NOSUCH",
+        "CLUSTER INFO",
+        "GET",
+        "EVAL error() 1 a",
+        "SENTINEL MASTERS",
+        "LATENCY LATEST",
+    ]:
         with pytest.raises(redis.ResponseError):
             client.execute_command(*command.split())
+    assert client.execute_command("CLIENT", "UNIXSOCKET") is None
     assert client.info("proxy")["proxy_refused_commands"] == before
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_config_get_returns_the_number_of_the_cache_port(cache_port, protocol):
+    with connect(cache_port.port, protocol=protocol) as client:
+        assert client.config_get("port", "cluster-databases") == {
+            "port": str(cache_port.port),
+            "cluster-databases": "16",
+        }
+
+
+def test_select_names_the_option_that_adds_databases(client):
+    with pytest.raises(redis.ResponseError, match="--cluster-databases 21"):
+        client.select(20)
 
 
 def test_status_and_doctor_report_a_client_that_keeps_being_refused(cache_port):
@@ -106,3 +130,8 @@ def test_status_and_doctor_report_a_client_that_keeps_being_refused(cache_port):
     wait_until(lambda: is_reported_by("status"), "the line in status")
     wait_until(lambda: is_reported_by("doctor"), "the finding of doctor")
     wait_until(lambda: len(remembered_clients()) == 32, "a bounded list of clients")
+
+    with connect(cache_port.port, client_name="worker") as client, pytest.raises(redis.RedisError):
+        client.sadd("_kombu.binding.celery", "queue")
+    expected = re.compile(r"SADD from \S+ \(name worker, library redis-py, once,")
+    wait_until(lambda: is_reported_by("status"), "the report of a queue's first refusal")

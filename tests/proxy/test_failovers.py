@@ -179,6 +179,7 @@ def test_connection_state_is_restored_on_the_new_primary(cluster: ProxiedCluster
         Wire(cluster.port) as popper,
         Wire(cluster.port) as stream_reader,
         Wire(cluster.port) as watcher,
+        Wire(cluster.port) as blocked_subscriber,
         connect(cluster.port, db=1) as client,
         closing(client.pubsub()) as subscriber,
     ):
@@ -194,7 +195,11 @@ def test_connection_state_is_restored_on_the_new_primary(cluster: ProxiedCluster
         subscriber.ssubscribe("{k}shard")
         confirmations = [subscriber.get_message(timeout=60)["type"] for _ in range(4)]
         assert confirmations == ["subscribe", "subscribe", "psubscribe", "ssubscribe"]
-        cluster.wait_for_blocked_clients(2)
+        blocked_subscriber.call(b"HELLO", b"3")
+        blocked_subscriber.send_raw(encode([b"SSUBSCRIBE", b"{k}blocked"]))
+        assert blocked_subscriber.frames(1)[0].items[0].text == b"ssubscribe"
+        blocked_subscriber.send_raw(encode([b"BLPOP", b"{k}none", b"0"]))
+        cluster.wait_for_blocked_clients(3)
 
         fault(cluster, "k")
 
@@ -202,7 +207,9 @@ def test_connection_state_is_restored_on_the_new_primary(cluster: ProxiedCluster
         client.set("k", "changed")
         assert watcher.exchange(commands("MULTI", "SET k overwritten", "EXEC"))[-1].is_null
         with connect(cluster.primary_of("k").port) as node:
-            wait_until(lambda: node.info("clients")["blocked_clients"] == 2, "the clients to block again")
+            wait_until(lambda: node.info("clients")["blocked_clients"] == 3, "the clients to block again")
+            wait_until(lambda: node.spublish("{k}blocked", "hi") == 1, "the blocked client's subscription")
+        assert blocked_subscriber.frames(1)[0].items[2].text == b"hi"
         client.rpush("{k}jobs", "job")
         client.xadd("{k}stream", {"f": "new"}, id="2-1")
         assert popper.frames(1)[0].raw == encode([b"{k}jobs", b"job"])

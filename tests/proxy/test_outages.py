@@ -1,11 +1,11 @@
 """A shard that stays unavailable fails only the requests for its own keys, after a bounded wait."""
 
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 
 import pytest
 from differential.memcached_pair import MemcachedWire
-from differential.wire import Wire, encode
+from differential.wire import CLOSED, Wire, encode
 from proxy.clusters import ProxiedCluster, connect, kill_process, proxied_cluster, suspended
 from proxy.comparison import commands
 from support.waiting import wait_until
@@ -43,10 +43,14 @@ def test_unavailable_shard_fails_only_its_own_keys(cluster: ProxiedCluster, outa
     lines += ["DBSIZE", "PING"]
     with (
         Wire(cluster.port) as wire,
+        Wire(cluster.port) as subscriber,
         connect(cluster.port) as bystander,
         closing(MemcachedWire(cluster.memcached_port)) as cache,
     ):
         wire.exchange(commands(f"MSET {lost} old {healthy} 0"))
+        subscriber.exchange(commands("HELLO 3"))
+        subscriber.send_raw(encode([b"SSUBSCRIBE", lost.encode()]))
+        assert subscriber.frames(1)[0].items[0].text == b"ssubscribe"
         timeouts = cluster.stat("timeouts")
         with outage(cluster, lost):
             wire.send_raw(b"".join(map(encode, commands(*lines))))
@@ -55,6 +59,7 @@ def test_unavailable_shard_fails_only_its_own_keys(cluster: ProxiedCluster, outa
             codes = [frame.text.split()[0] for frame in wire.frames(len(lines))]
             assert codes == b"1 CLUSTERDOWN 2 CLUSTERDOWN CLUSTERDOWN PONG".split()
             assert cache.exchange(f"incr {healthy} 1\r\n".encode()) == b"3\r\n"
+            assert subscriber.call(b"GET", healthy.encode()).text == b"3"
             with connect(cluster.port, db=1, client_name="new") as new_client:
                 assert new_client.set(healthy, 1)
             if outage is crashed:
@@ -83,6 +88,22 @@ def test_write_that_a_hung_node_may_still_execute_is_not_reported_as_clusterdown
             code = wire.call(b"INCR", b"n").text.split()[0]
         assert code == b"NOACK"
         assert node.get("n") in (b"0", b"1")
+
+
+def test_timed_out_change_of_state_closes_the_connection(cluster: ProxiedCluster) -> None:
+    with ExitStack() as stack:
+        wires = {
+            line: stack.enter_context(Wire(cluster.port)) for line in ("SELECT 1", "AUTH a b", "WATCH k")
+        }
+        for wire in wires.values():
+            assert wire.call(b"CLIENT", b"SETNAME", b"admitted").text == b"OK"
+        for primary in cluster.primaries():
+            stack.enter_context(suspended(primary.pid))
+        for line, wire in wires.items():
+            wire.send_raw(b"".join(map(encode, commands(line, "SET k misplaced"))))
+        for wire in wires.values():
+            error, write = wire.frames(2)
+            assert (error.text.split()[0], write) == (b"CLUSTERDOWN", CLOSED)
 
 
 def test_blocked_command_outlasts_the_timeout(cluster: ProxiedCluster) -> None:

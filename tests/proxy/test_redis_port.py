@@ -123,9 +123,20 @@ def test_client_cannot_send_the_requests_of_a_link(port: int) -> None:
             assert call(wire, line).startswith(b"-ERR unknown command")
 
 
+def test_info_preserves_bytes_that_are_not_utf8(port: int) -> None:
+    with Wire(port) as wire:
+        wire.call(b"EVAL", b"return redis.error_reply(ARGV[1])", b"0", b"BAD\xff\xc3\xa9 text")
+        assert b"errorstat_BAD\xff\xc3\xa9:" in wire.call(b"INFO", b"errorstats").text
+
+
+def test_config_get_returns_the_number_of_the_redis_port(port: int) -> None:
+    with connect(port) as client:
+        assert client.config_get("port") == {"port": str(port)}
+
+
 def test_client_cannot_send_its_own_tokens(port: int) -> None:
     with Wire(port) as wire:
-        assert b"is not supported at a proxy port" in call(wire, "ONCE")
+        assert b"is not supported at a Redis port" in call(wire, "ONCE")
         replies = wire.exchange(commands("MULTI", "INCR k", "ONCE session 1 1 EXEC", "EXEC", "GET k"))
         assert replies[2].text.startswith(b"ERR unknown command 'ONCE'")
         assert (replies[3].text.split()[0], replies[4].raw) == (b"EXECABORT", b"$-1\r\n")

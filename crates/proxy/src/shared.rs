@@ -28,6 +28,17 @@ pub enum Purpose {
     Cache,
 }
 
+impl Purpose {
+    /// Returns the kind of port, as error messages and INFO name it.
+    pub(crate) fn port_kind(self) -> &'static str {
+        match self {
+            Self::General => "proxy port",
+            Self::Redis => "Redis port",
+            Self::Cache => "cache port",
+        }
+    }
+}
+
 /// The options of a port, which do not change while the proxy runs.
 #[derive(Clone, Copy, Debug)]
 pub struct PortOptions {

@@ -36,7 +36,7 @@ fn check(scope: ScriptScope, spec: &CommandSpec, args: Args<'_>) -> Result<(), C
         && spec.categories().contains(Category::KEYSPACE);
     if covers_keyspace && listed_slot(spec, args).map(ScriptScope::Slot) != Some(scope) {
         return Err(CommandError::new(format!(
-            "ERR '{}' in a script would reach only one shard of this proxy port. Send the command without a script, \
+            "ERR '{}' in a script would reach only one shard of this port. Send the command without a script, \
              or use --redis-port",
             spec.name
         )));
@@ -44,7 +44,7 @@ fn check(scope: ScriptScope, spec: &CommandSpec, args: Args<'_>) -> Result<(), C
     let mut has_keys = false;
     if scope == ScriptScope::NoKeys && for_each_key(spec, args, |_, _| has_keys = true).is_ok() && has_keys {
         return Err(CommandError::from_static(
-            "ERR A script that declares no keys cannot access keys at this proxy port, because it runs on an \
+            "ERR A script that declares no keys cannot access keys at this port, because it runs on an \
              arbitrary shard. Pass the keys in KEYS, or use --redis-port",
         ));
     }

@@ -111,6 +111,7 @@ fn describe_refused_client(py: Python<'_>, client: RefusedClient) -> PyResult<Bo
         [("address", client.address), ("name", client.name), ("library", client.library)].into_py_dict(py)?;
     fields.set_item("command", client.command)?;
     fields.set_item("count", client.count)?;
+    fields.set_item("is_queue", client.is_queue)?;
     fields.set_item("age_s", monotonic_us().saturating_sub(client.latest_us) / 1_000_000)?;
     Ok(fields)
 }

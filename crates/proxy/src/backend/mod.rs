@@ -71,7 +71,7 @@ pub(crate) struct Backend {
     /// The clients that have begun to subscribe, and those that have begun to wait for a round, in this iteration.
     pub subscribers: Vec<Key>,
     pub(crate) round_waiters: Vec<RoundWaiter>,
-    /// The clients that open their dedicated or tracking links again at the next tick.
+    /// The clients that open their own links again at the next tick.
     pub(crate) unlinked: Vec<Key>,
     /// The invalidations for REDIRECT targets in this iteration, each with the target's worker and key.
     pub(crate) redirected: Vec<(usize, Key, InvalidatedKeys)>,

@@ -35,6 +35,10 @@ const BULLMQ_KEY_SUFFIXES: [&str; 3] = [":meta", ":events", ":delayed"];
 /// A part of Dramatiq's script, which builds its keys from a configurable namespace.
 const DRAMATIQ_SCRIPT_PART: &[u8] = b":__acks__.";
 
+/// The end of the error for a job queue, after the name of its library.
+const QUEUE_ERROR_END: &str = "cannot use a cache port, which splits transactions and may evict queued messages. \
+     Connect it to a port that was opened with --redis-port";
+
 const MOVE_ERROR: CommandError = CommandError::from_static(
     "CROSSSLOT The transaction takes elements from a list or a stream and writes to another slot, which a cache port \
      cannot do atomically. Use --redis-port, where any keys combine",
@@ -127,8 +131,10 @@ fn library_of(spec: &CommandSpec, args: Args<'_>) -> Option<&'static str> {
 
 #[cold]
 fn queue_error(library: &str) -> CommandError {
-    CommandError::new(format!(
-        "ERR {library} cannot use a cache port, which splits transactions and may evict queued messages. \
-         Connect it to a port that was opened with --redis-port"
-    ))
+    CommandError::new(format!("ERR {library} {QUEUE_ERROR_END}"))
+}
+
+/// Returns whether an error refuses a job queue.
+pub(super) fn is_queue_error(error: &CommandError) -> bool {
+    error.as_bytes().ends_with(QUEUE_ERROR_END.as_bytes())
 }

@@ -34,6 +34,8 @@ pub struct RefusedClient {
     pub library: String,
     pub command: &'static str,
     pub count: u64,
+    /// The command has identified a job queue, whose worker may exit at its first error.
+    pub is_queue: bool,
     /// The monotonic time of the latest refusal.
     pub latest_us: u64,
 }
@@ -65,7 +67,10 @@ impl Refusals {
         self.expire(client.latest_us);
         self.total += client.count;
         let index = self.clients.iter().position(|known| known.identity() == client.identity());
-        client.count += index.and_then(|index| self.clients.remove(index)).map_or(0, |known| known.count);
+        if let Some(known) = index.and_then(|index| self.clients.remove(index)) {
+            client.count += known.count;
+            client.is_queue |= known.is_queue;
+        }
         self.clients.push_front(client);
         self.clients.truncate(CLIENTS_MAX);
     }
@@ -93,6 +98,7 @@ pub(crate) fn refuse(
             library: state.map(|state| label(&state.library_name)).unwrap_or_default(),
             command,
             count: 1,
+            is_queue: super::queues::is_queue_error(&error),
             latest_us: backend.now_us(),
         };
         lock(&backend.shared.refusals).record(refused);

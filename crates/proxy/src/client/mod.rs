@@ -191,9 +191,7 @@ impl Client {
             } else if self.state.is_some() {
                 self.release_invalidations(backend);
                 self.maintain_tracking(backend);
-                if self.batch.is_empty() {
-                    redis::restore_subscriptions(self, backend);
-                }
+                redis::restore_subscriptions(self, backend);
             }
             self.parse_requests(backend);
             self.send_operations(backend);

@@ -74,7 +74,7 @@ impl Client {
     }
 
     /// Returns the client's own link to a node, and opens it if necessary.
-    pub(super) fn own_link(
+    pub(crate) fn own_link(
         &mut self,
         backend: &mut Backend,
         pool: Option<Rc<Pool>>,

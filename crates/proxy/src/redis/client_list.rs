@@ -15,7 +15,7 @@ use crate::routes::Route;
 use crate::shared::{ClientLine, lock};
 
 const FILTER_ERROR: CommandError = CommandError::from_static(
-    "ERR CLIENT LIST at a proxy port supports only the filters 'TYPE type' and 'ID id [id ...]'",
+    "ERR CLIENT LIST at this port supports only the filters 'TYPE type' and 'ID id [id ...]'",
 );
 
 /// The clients that CLIENT LIST selects.

@@ -22,7 +22,7 @@ use crate::shared::lock;
 /// The proxy could not track a command that a client has wrapped in its own token. The Python client recognises both
 /// halves of this message: it sends no tokens, and relies on those of the proxy.
 const TOKEN_ERROR: &[u8] =
-    b"ERR unknown command 'ONCE': it is not supported at a proxy port, which adds its own tokens";
+    b"ERR unknown command 'ONCE': it is not supported at a Redis port, which adds its own tokens";
 
 /// The state that a client will have if the node accepts the requests that have been parsed.
 #[derive(Debug, Default)]

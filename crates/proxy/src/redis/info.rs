@@ -1,6 +1,5 @@
 //! Merges the INFO replies of all shards: amounts are summed, and other fields are those of the first shard.
 
-use std::borrow::Cow;
 use std::fmt::Write;
 
 use pycluster_config::format_memory;
@@ -24,9 +23,11 @@ pub(super) fn is_summed(section: &[u8]) -> bool {
 }
 
 /// Returns the text of INFO for the port. If a shard has failed, the sections with sums are omitted.
-pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: bool) -> String {
-    let texts: Vec<_> = replies.iter().copied().filter_map(string).map(String::from_utf8_lossy).collect();
-    let mut sections = merge_sections(texts.iter().map(AsRef::as_ref));
+pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: bool) -> Vec<u8> {
+    // Latin-1 preserves every byte. Error codes and paths need not be UTF-8.
+    let decode = |text: &[u8]| text.iter().copied().map(char::from).collect::<String>();
+    let texts: Vec<_> = replies.iter().copied().filter_map(string).map(decode).collect();
+    let mut sections = merge_sections(texts.iter().map(String::as_str));
     sections.retain(|(title, _)| texts.len() == replies.len() || !is_summed(title.as_bytes()));
     let shared = &backend.shared;
     for (name, value) in sections.iter_mut().flat_map(|(_, fields)| fields) {
@@ -46,8 +47,9 @@ pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: boo
         let stats = shared.stats().map(|(name, value)| (format!("proxy_{name}"), value.to_string()));
         let shards = ("proxy_shards".to_owned(), backend.routes.primaries().len().to_string());
         let replying = ("proxy_shards_reporting".to_owned(), texts.len().to_string());
+        let kind = ("proxy_port_kind".to_owned(), shared.options.purpose.port_kind().to_owned());
         let history = history_id(&texts).map(|id| ("proxy_history_id".to_owned(), id));
-        let fields = stats.into_iter().chain([shards, replying]).chain(history);
+        let fields = stats.into_iter().chain([kind, shards, replying]).chain(history);
         sections.push(("Proxy".to_owned(), fields.collect()));
     }
     let mut text = String::new();
@@ -61,12 +63,12 @@ pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: boo
             let _ = write!(text, "{name}:{}\r\n", bytes.map_or_else(|| value.clone(), format_memory));
         }
     }
-    text
+    text.chars().map(|latin1| latin1 as u8).collect()
 }
 
 /// Returns an ID that changes when any primary restarts or is replaced, and may therefore have lost writes.
 /// There is none if the requested sections do not identify the primaries.
-fn history_id(texts: &[Cow<'_, str>]) -> Option<String> {
+fn history_id(texts: &[String]) -> Option<String> {
     let is_identity = |line: &&str| line.starts_with("run_id:") || line.starts_with("master_replid:");
     let mut lines: Vec<_> = texts.iter().flat_map(|text| text.lines()).filter(is_identity).collect();
     lines.sort_unstable();

@@ -15,7 +15,7 @@ use crate::backend::{Backend, Lane, ScriptCache};
 use crate::cache_port::refuse;
 use crate::client::{Client, Kind, Operation};
 use crate::routes::Route;
-use crate::shared::lock;
+use crate::shared::{Purpose, lock};
 
 const CLUSTER_DISABLED_ERROR: CommandError =
     CommandError::from_static("ERR This instance has cluster support disabled");
@@ -28,19 +28,31 @@ pub(super) fn push(
     args: Args<'_>,
 ) -> Result<(), CommandError> {
     route(client, backend, spec, args).map_err(|error| {
-        // The Python client sends ONCE to find out whether it needs tokens.
-        if backend.options.is_sharded && spec.name != "once" && error == unsupported(spec.name) {
-            refuse(client, backend, spec.name, needs_one_shard(spec.name))
-        } else {
+        if !backend.options.is_sharded || error != unsupported(spec.name) {
             error
+        } else if spec.name == "once" {
+            let kind = backend.options.purpose.port_kind();
+            CommandError::new(format!("ERR 'once' is not supported at a {kind}, which adds its own tokens"))
+        } else if is_probe(spec) {
+            needs_one_shard(backend, spec.name)
+        } else {
+            refuse(client, backend, spec.name, needs_one_shard(backend, spec.name))
         }
     })
 }
 
+/// Returns whether libraries and monitoring agents send a command unasked, and continue if it fails.
+fn is_probe(spec: &CommandSpec) -> bool {
+    let container = spec.name.split_once('|').map_or(spec.name, |(container, _)| container);
+    matches!(container, "sentinel" | "latency" | "memory" | "hotkeys")
+        || matches!(spec.name, "function|stats" | "acl|log")
+}
+
 /// Returns the error for a command that a port for all shards does not support.
-pub(super) fn needs_one_shard(name: &str) -> CommandError {
+pub(super) fn needs_one_shard(backend: &Backend, name: &str) -> CommandError {
     CommandError::new(format!(
-        "ERR '{name}' is not supported at a proxy port for all shards; use --redis-port, or connect to a node"
+        "ERR '{name}' is not supported at a {}, which serves all shards; use --redis-port, or connect to a node",
+        backend.options.purpose.port_kind()
     ))
 }
 
@@ -50,6 +62,12 @@ fn route(
     spec: &'static CommandSpec,
     args: Args<'_>,
 ) -> Result<(), CommandError> {
+    if spec.name == "config|get" && backend.options.purpose == Purpose::Cache {
+        let first = client.batch.operations.len();
+        client.batch.push_request(Operation::new(Route::Any, Kind::Read), args);
+        client.batch.group_from(first, Completion::Merge(Merge::Settings).into());
+        return Ok(());
+    }
     if is_stateless(spec) {
         client.batch.push_request(Operation::new(Route::Any, Kind::Read), args);
         return Ok(());

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use pycluster_protocol::CommandSpec;
-use pycluster_resp::frames::{elements, error_text, integer, is_null};
+use pycluster_resp::frames::{elements, error_text, integer, is_null, string};
 use pycluster_resp::{Args, Reply};
 
 use super::info;
@@ -33,6 +33,8 @@ pub(crate) enum Merge {
         has_proxy_section: bool,
         needs_sums: bool,
     },
+    /// CONFIG GET, with the number of this port instead of the node's.
+    Settings,
     /// A cache port handles the replies itself. Never used within a transaction.
     CachePort(cache_port::Completion),
 }
@@ -120,8 +122,9 @@ impl Merge {
                 }
             }
             Self::Info { has_proxy_section, .. } => {
-                out.verbatim(info::merge(replies, backend, *has_proxy_section).as_bytes())
+                out.verbatim(&info::merge(replies, backend, *has_proxy_section))
             }
+            Self::Settings => write_settings(first, backend.options.port, out),
         }
     }
 }
@@ -134,6 +137,20 @@ pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: R
     let replies: Vec<_> =
         operations.map(|index| client.batch.reply(index)).filter(|reply| !reply.is_empty()).collect();
     merge.write(&replies, backend, &mut client.output);
+}
+
+/// Writes a reply to CONFIG GET with another value for `port`.
+fn write_settings(reply: &[u8], port: u16, out: &mut Reply) {
+    let fields: Vec<_> = elements(reply).collect();
+    out.map(fields.len() / 2);
+    for field in fields.chunks_exact(2) {
+        out.raw(field[0]);
+        if string(field[0]).is_some_and(|name| name.eq_ignore_ascii_case(b"port")) {
+            out.bulk(port.to_string().as_bytes());
+        } else {
+            out.raw(field[1]);
+        }
+    }
 }
 
 /// Writes an aggregate like the first reply, with each integer combined with those at its position in the others.

@@ -8,6 +8,7 @@ mod keyed;
 mod keyless;
 mod merge;
 mod pubsub;
+mod resubscribe;
 mod search;
 mod session;
 mod tracking;
@@ -16,7 +17,8 @@ mod transaction;
 pub(crate) use client_list::describe;
 pub(crate) use forward::{Forecast, write_adjusted_reply};
 pub(crate) use merge::Merge;
-pub(crate) use pubsub::{Subscriptions, deliver_message, is_subscribing, restore_subscriptions};
+pub(crate) use pubsub::{Subscriptions, deliver_message, is_subscribing};
+pub(crate) use resubscribe::{fail_restore, is_restoring, restore_subscriptions, retry_restore};
 pub(crate) use session::push_login;
 pub(crate) use session::{Credentials, log_in};
 pub(crate) use transaction::{Transaction, Watch};
@@ -45,7 +47,6 @@ pub(crate) enum Completion {
     Executed(Vec<transaction::SplitCommand>),
     Subscribed(SubscriptionKind, Vec<Vec<u8>>),
     Unsubscribed(SubscriptionKind, Vec<Vec<u8>>),
-    Resubscribed,
     /// CLIENT TRACKING, with its arguments.
     Tracking(client::Command),
     /// The tracking links that BCAST needs are ready.
@@ -86,6 +87,11 @@ pub(crate) fn complete(
     operations: Range<usize>,
     completion: Completion,
 ) {
+    // After a timeout, the later requests would run in another state than the client expects.
+    if matches!(completion, Completion::Session(_) | Completion::Watched(_) | Completion::Tracking(_)) {
+        client.is_closing |=
+            operations.clone().any(|index| client.batch.reply(index).starts_with(b"-CLUSTERDOWN"));
+    }
     match completion {
         Completion::Merge(merge) => merge::complete(client, backend, operations, &merge),
         Completion::ScriptsFlushed => keyless::complete_script_flush(client, backend, operations),
@@ -103,7 +109,6 @@ pub(crate) fn complete(
         }
         Completion::Tracking(command) => tracking::complete(client, backend, operations.start, &command),
         Completion::TrackingEnabled => tracking::complete_enabling(client),
-        Completion::Resubscribed => pubsub::complete_restore(client, operations),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Subscriptions. The proxy keeps each client's subscriptions, and repeats them when a link or a route changes.
+//! Subscriptions. The proxy keeps each client's subscriptions, so that it can repeat them (`resubscribe.rs`).
 //!
 //! Channels and patterns are subscribed on the home shard, which also receives every PUBLISH. Messages
 //! therefore keep their order, and PUBLISH counts its receivers, as on a single server. Each node publishes its
@@ -19,9 +19,9 @@ use pycluster_resp::slot::{SlotIndex, key_slot};
 use super::Completion;
 use crate::backend::{Backend, Lane};
 use crate::client::{Batch, Client, Kind, Operation};
-use crate::routes::{Destination, Route};
+use crate::routes::Route;
 
-const KINDS: [SubscriptionKind; 3] =
+pub(super) const KINDS: [SubscriptionKind; 3] =
     [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard];
 
 /// A client's confirmed subscriptions.
@@ -30,6 +30,8 @@ pub(crate) struct Subscriptions {
     pub(crate) names: [IndexSet<Vec<u8>>; 3],
     /// A link has closed or the routes have changed since the subscriptions were made.
     pub(crate) needs_restore: bool,
+    /// The latest restore has failed, and is repeated at the next tick.
+    pub(crate) has_failed_restore: bool,
     /// While a subscription awaits its confirmation, the messages that must follow it.
     early: Option<EarlyMessages>,
 }
@@ -161,51 +163,6 @@ pub(super) fn complete_unsubscribe(
     close_if_unsubscribed(client, backend);
 }
 
-/// Repeats a client's subscriptions if necessary, and closes the links that no longer carry any. The batch must be
-/// empty.
-#[inline]
-pub(crate) fn restore_subscriptions(client: &mut Client, backend: &mut Backend) {
-    let Some(state) = client.state.as_mut().filter(|_| !client.is_closing) else { return };
-    let Some(subscriptions) =
-        state.subscriptions.as_mut().filter(|subscriptions| subscriptions.needs_restore)
-    else {
-        return;
-    };
-    subscriptions.needs_restore = false;
-    backend.add_subscriber(client.key);
-    let mut node_ids = Vec::new();
-    for kind in KINDS {
-        for (route, names) in place(backend, kind, subscriptions.names(kind)) {
-            // A shard that is down is subscribed to when the routes change again.
-            if let Destination::Node(index) = backend.resolve(route) {
-                node_ids.push(backend.routes.nodes[index].id);
-                push_operation(&mut client.batch, route, kind.confirmation_types().0, &names);
-            }
-        }
-    }
-    for key in &state.links {
-        if backend
-            .links
-            .get(*key)
-            .is_some_and(|link| link.lane == Lane::Subscription && !node_ids.contains(&link.node_id))
-        {
-            backend.links.remove(*key);
-        }
-    }
-    client.batch.barrier_from(0, Completion::Resubscribed.into());
-}
-
-pub(super) fn complete_restore(client: &mut Client, operations: Range<usize>) {
-    let Some(error) = operations.filter_map(|index| error_text(client.batch.reply(index))).next() else {
-        return;
-    };
-    if !error.starts_with(b"CLUSTERDOWN") {
-        client.abort(&format!("its subscriptions cannot be restored: {}", String::from_utf8_lossy(error)));
-    } else if let Some(subscriptions) = client.subscriptions_mut() {
-        subscriptions.needs_restore = true;
-    }
-}
-
 /// Passes a push from a subscription link on to the client, if it is a message that the client should get.
 /// `is_published` means that the node has marked the message as not being a keyspace event.
 pub(crate) fn deliver_message(
@@ -263,7 +220,7 @@ fn write_message(client: &mut Client, kind: SubscriptionKind, name: &[u8], frame
 }
 
 /// Groups names by the routes on which they are subscribed.
-fn place<'a>(
+pub(super) fn place<'a>(
     backend: &Backend,
     kind: SubscriptionKind,
     names: impl IntoIterator<Item = &'a Vec<u8>>,

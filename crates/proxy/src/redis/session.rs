@@ -83,12 +83,15 @@ pub(crate) fn log_in(client: &mut Client, backend: &mut Backend, credentials: Cr
 pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: Range<usize>, change: Change) {
     let reply = operations.map(|index| client.batch.reply(index).to_vec()).next().unwrap_or_default();
     match (error_text(&reply), change) {
-        (Some(error), Change::Select(..USUAL_DATABASES))
-            if backend.options.is_sharded && error == CommandError::DB_INDEX_OUT_OF_RANGE.as_bytes() =>
+        (Some(error), Change::Select(database))
+            if backend.options.is_sharded
+                && (database < USUAL_DATABASES || backend.options.purpose == Purpose::Cache)
+                && error == CommandError::DB_INDEX_OUT_OF_RANGE.as_bytes() =>
         {
-            client.output.error(
-                "ERR DB index is out of range; add databases with `pycluster up --cluster-databases 16`",
-            );
+            let count = USUAL_DATABASES.max(database + 1);
+            client.output.error(&format!(
+                "ERR DB index is out of range; add databases with `pycluster up --cluster-databases {count}`"
+            ));
         }
         (Some(_), _) => client.output.raw(&reply),
         (None, Change::Auth(credentials)) => {
@@ -195,6 +198,11 @@ fn answer_locally(
         "client|id" => {
             let id = client.id as i64;
             client.respond(|reply| reply.integer(id));
+            return Ok(());
+        }
+        // A node's Unix socket would bypass the proxy.
+        "client|unixsocket" => {
+            client.respond(Reply::null);
             return Ok(());
         }
         "client|getname" => {

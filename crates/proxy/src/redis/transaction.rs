@@ -127,14 +127,16 @@ pub(super) fn queue(
         || matches!(spec.name, "publish" | "spublish" | "unwatch");
     if !is_local_to_node && !is_shard_wide {
         let name = format!("{}' inside 'multi", spec.name);
-        let error = if backend.options.is_sharded { needs_one_shard(&name) } else { unsupported(&name) };
+        let error =
+            if backend.options.is_sharded { needs_one_shard(backend, &name) } else { unsupported(&name) };
         return Err(refuse(client, backend, spec.name, error));
     }
     if !is_local_to_node && backend.options.is_sharded {
         let error = CommandError::new(format!(
-            "ERR '{}' covers all shards, so it is not allowed inside a transaction at a proxy port; \
+            "ERR '{}' covers all shards, so it is not allowed inside a transaction at a {}; \
              send it without MULTI (in redis-py, use pipeline(transaction=False)), or use --redis-port",
-            spec.name
+            spec.name,
+            backend.options.purpose.port_kind()
         ));
         return Err(refuse(client, backend, spec.name, error));
     }

@@ -90,11 +90,15 @@ impl Worker {
         }
     }
 
-    /// Lets the clients whose dedicated or tracking links have failed open them again.
+    /// Lets the clients whose dedicated, tracking or subscription links have failed open them again.
     fn reconnect_clients(&mut self) {
         for key in self.backend.unlinked.drain(..) {
             if let Some(client) = self.clients.get_mut(key) {
                 client.may_connect = true;
+                client
+                    .subscriptions_mut()
+                    .into_iter()
+                    .for_each(|it| it.needs_restore |= it.has_failed_restore);
                 enqueue(&mut self.queued, client);
             }
         }

@@ -210,6 +210,12 @@ impl Worker {
                 replacement.as_deref().unwrap_or(frame),
             );
             enqueue(&mut self.queued, client);
+        } else if let Some(error) = replacement.as_deref().and_then(error_text)
+            && let Some(link) = self.backend.links.get(key).filter(|link| link.lane == Lane::Subscription)
+            && let Some(client) = self.clients.get_mut(link.owner)
+        {
+            redis::fail_restore(client, &mut self.backend, error);
+            enqueue(&mut self.queued, client);
         }
     }
 
@@ -283,6 +289,9 @@ impl Worker {
             enqueue(&mut self.queued, client);
         }
         let Some(client) = self.clients.get_mut(link.owner) else { return };
+        // A rejection has already removed its request from the link.
+        let is_restore = matches!(failure, LinkFailure::Halted(_))
+            || link.pending.iter().any(|pending| pending.client != link.owner);
         match (link.lane, failure) {
             (_, LinkFailure::Disconnected(error)) => {
                 client.disconnect(&mut self.backend);
@@ -291,6 +300,10 @@ impl Worker {
                 }
             }
             (Lane::Dedicated, _) => client.lose_dedicated_link(&mut self.backend),
+            (Lane::Subscription, LinkFailure::Refused(error)) if is_restore => {
+                redis::fail_restore(client, &mut self.backend, error)
+            }
+            (Lane::Subscription, _) if is_restore => redis::retry_restore(client, &mut self.backend),
             (Lane::Subscription, _) => {
                 client.subscriptions_mut().into_iter().for_each(|it| it.needs_restore = true)
             }

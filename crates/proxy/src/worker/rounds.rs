@@ -73,7 +73,9 @@ impl Worker {
         let before = rounds.subscribers.len();
         rounds.subscribers.retain(|subscriber| {
             now_us < subscriber.since_us + SUBSCRIPTION_WAIT_US_MAX
-                && self.clients.get(subscriber.client).is_some_and(redis::is_subscribing)
+                && self.clients.get(subscriber.client).is_some_and(|client| {
+                    redis::is_subscribing(client) || redis::is_restoring(client, &self.backend)
+                })
         });
         if before > rounds.subscribers.len() {
             let ended = (before - rounds.subscribers.len()) as u64;

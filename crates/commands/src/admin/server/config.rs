@@ -25,6 +25,13 @@ fn get(call: &mut Call<'_>) -> CommandResult {
             found.entry(name).or_insert((reply_name, value));
         }
     }
+    // A client of a Redis port gets the port to which it has connected.
+    if call.session.flags.contains(SessionFlags::DEDICATED_LINK)
+        && let Some((_, value)) = found.get_mut("port")
+        && let Some((_, port)) = call.session.local_address.rsplit_once(':')
+    {
+        *value = port.into();
+    }
     call.reply.map(found.len());
     for (name, value) in found.values() {
         call.reply.bulk(name);
