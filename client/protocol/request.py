@@ -103,6 +103,10 @@ class Request(Operation[R], accelerator.RequestFields[R]):
         """Return whether the command gets a token. Without a key, a retry could reach another shard."""
         return (self.access is WRITE if self.use_token is None else self.use_token) and self.key is not None
 
+    def is_script(self) -> bool:
+        """Return whether the command runs a script or a function that may write."""
+        return command_name(self.args) in ("EVAL", "EVALSHA", "FCALL")
+
     def is_overwrite(self) -> bool:
         """Return whether the command is an idempotent write, which needs a token to be linearizable."""
         if self.access is not Access.IDEMPOTENT or self.use_token is False or self.key is None:

@@ -18,6 +18,8 @@ SUPPORT_QUERY: Final = ("ONCE",)
 """A server that supports tokens replies with its clock and the lifetime of a session."""
 REROUTED_NOTICE: Final = ("ONCE", "REROUTED")
 """Precedes a retry that goes to another shard than an attempt that may have been executed."""
+RETRIED_NOTICE: Final = ("ONCE", "RETRIED")
+"""Precedes the retry of a script that may have been executed, so that the script does not publish again."""
 CONSISTENCY_QUERY: Final = ("CONFIG", "GET", "consistency")
 CONSISTENCY_QUERY_INTERVAL_S: Final = 60
 UNSUPPORTED_PAUSE_S: Final = 60
@@ -176,7 +178,7 @@ def is_unknown_to_server(reply: Any) -> bool:
 
 
 def is_notice_rejection(reply: ResponseError) -> bool:
-    """Return whether an error is the reply to :data:`REROUTED_NOTICE` from a release that lacks it."""
+    """Return whether an error is the reply to ``ONCE REROUTED`` or ``ONCE RETRIED`` from an old release."""
     return reply.message.startswith("ERR wrong number of arguments for 'once'")
 
 

@@ -36,6 +36,7 @@ from pycluster.client.protocol.request import Part, Request, SplitParts
 from pycluster.client.protocol.resp import pack
 from pycluster.client.protocol.tokens import (
     REROUTED_NOTICE,
+    RETRIED_NOTICE,
     TOKENS_PER_CALL_MAX,
     TokenSession,
     is_notice_rejection,
@@ -65,6 +66,7 @@ from pycluster.client.routing.router import Router
 
 ASKING: Final = pack(("ASKING",))
 REROUTED: Final = pack(REROUTED_NOTICE)
+RETRIED: Final = pack(RETRIED_NOTICE)
 
 RENEWALS_MAX: Final = 2
 """A command whose token is rejected more often than this is sent without one."""
@@ -232,6 +234,9 @@ class Batch:
             if item.record_nodes is not None and address not in item.record_nodes and item.session:
                 node_batch.items.append(None)
                 node_batch.payloads.append(REROUTED)
+            if item.record_nodes is not None and item.session and item.request.is_script():
+                node_batch.items.append(None)
+                node_batch.payloads.append(RETRIED)
             if item.asking:
                 node_batch.items.append(None)
                 node_batch.payloads.append(ASKING)

@@ -16,7 +16,7 @@ from pycluster.client.options import ReadFrom
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import UNANSWERED, pack
-from pycluster.client.routing.batch import ASKING, REROUTED, Batch
+from pycluster.client.routing.batch import ASKING, REROUTED, RETRIED, Batch
 from pycluster.client.routing.batch_items import BatchItem, NodeBatch
 from pycluster.client.slots import key_slot
 
@@ -247,6 +247,21 @@ def test_waiting_commands_fail_with_the_first_command_of_their_slot() -> None:
     one.handle_replies(only_node_batch(one), [], lost, now_ms=0)
     one.handle_replies(only_node_batch(one, 1_000), [], refused, now_ms=1_000)
     assert (first.reply, second.reply, one.has_pending()) == (refused, lost, False)
+
+
+@pytest.mark.parametrize("is_lost", [True, False])
+def test_retry_of_a_script_is_announced_if_an_earlier_attempt_may_have_run(is_lost: bool) -> None:
+    one = batch()
+    one.router.options.tokens.handle_support_reply([1_800_000_000_000, 300_000])
+    item = one.add_request(incr(key_of(A)).replace(args=("EVAL", "return 1", 1, key_of(A))))
+    first = only_node_batch(one)
+    failure = ConnectionLostError if is_lost else ConnectionFailedError
+    one.handle_replies(first, [], failure(A, "reset"), now_ms=0)
+    retry = only_node_batch(one, 10_000)
+    assert retry.payloads == [RETRIED] * is_lost + first.payloads
+    old_release = error_from_reply("ERR wrong number of arguments for 'once' command")
+    one.handle_replies(retry, [*[old_release] * is_lost, 1], None, now_ms=10_000)
+    assert item.reply == 1
 
 
 @pytest.mark.parametrize("is_lost", [True, False])
