@@ -20,10 +20,11 @@ def is_single_shard_proxy(fields: Mapping[str, str]) -> bool:
 
 
 def reject_proxy_source(fields: Mapping[str, str]) -> None:
-    """Raise SourceError if `fields` are the default INFO of a proxy port."""
-    if is_proxy(fields):
+    """Raise SourceError if `fields` are the default INFO of a cache port or a proxy port."""
+    kind = fields.get("proxy_port_kind", "proxy port")
+    if is_proxy(fields) and kind != "Redis port":
         raise SourceError(
-            "the source is a proxy port, which provides no snapshot or replication stream: use a node's port"
+            f"the source is a {kind}, which provides no snapshot or replication stream: use a node's port"
         )
 
 

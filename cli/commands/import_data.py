@@ -22,6 +22,7 @@ from pycluster.transfer.endpoints import (
     cluster_endpoint,
     endpoint_from_url,
     shard_address,
+    shards_target_warning,
     translate_tls_file_errors,
     unreachable_message,
 )
@@ -121,6 +122,8 @@ def import_command(
         tls = _replica_tls_settings(source_settings)
     except (UsageError, ValueError) as exc:
         raise InputError(str(exc)) from exc
+    if not target and (warning := shards_target_warning(path)):
+        click.echo(f"warning: {warning}", err=True)
     plan = ImportPlan(
         user=source_settings.get("username") or "",
         password=source_settings.get("password") or "",
@@ -229,8 +232,13 @@ async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
                 tasks.cancel_scope.cancel()
     except BaseExceptionGroup as group:
         _raise_first_error(group, (TransferError, ClusterError))
+    verdict = (
+        "the target has all keys of the source, and kept its other keys"
+        if plan.replace
+        else "both sides are equal"
+    )
     print(
-        f"both sides are equal: {pluralize(result.keys, 'key')}, "
+        f"{verdict}: {pluralize(result.keys, 'key')}, "
         f"{pluralize(result.compared_values, 'value')} compared"
         + (f", {pluralize(result.recopied_keys, 'key')} copied again" if result.recopied_keys else "")
     )

@@ -13,7 +13,12 @@ from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.wording import pluralize
-from pycluster.transfer.endpoints import TLS_URL_EXAMPLE, endpoint_from_url, endpoint_name
+from pycluster.transfer.endpoints import (
+    TLS_URL_EXAMPLE,
+    endpoint_from_url,
+    endpoint_name,
+    shards_target_warning,
+)
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.reader import Backup
@@ -110,6 +115,10 @@ def restore(
             data = select_data_sets(backup.manifest.data, only)
             if url is None:
                 targets = resolve_targets(path, data, plain_port)
+                # A backup of shards has an unambiguous target, but that of a standalone server does not.
+                parts = [part for each, _ in targets if not each.plain_port for part in each.parts]
+                if any(part.slots is None for part in parts) and (warning := shards_target_warning(path)):
+                    click.echo(f"warning: {warning}", err=True)
             else:
                 endpoint = endpoint_from_url(url, client_password(password_file))
                 targets = [(single_data_set(data, endpoint_name(endpoint)), endpoint)]

@@ -222,6 +222,11 @@ def status_text(
         for node in report.nodes
         if node.memory_advice
     ]
+    problems += [
+        f"port {node.plain_port} is read-only while an import is in progress; a failover would abort it"
+        for node in report.nodes
+        if node.plain_port and node.role == "replica" and node.primary is None and node.link in ("up", "sync")
+    ]
     problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
     problems += [f"{node.name} {node.settings_problem}" for node in report.nodes if node.settings_problem]
     problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]

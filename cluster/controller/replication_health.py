@@ -67,6 +67,9 @@ class ReplicationHealth:
             return
         if node_state.data is None or node_state.data.up_to_date_replicas is None or not shard.holds_data:
             return
+        # During an import, the primary replicates from another server and confirms none of its replicas.
+        if node_state.data.is_syncing or node_state.data.upstream_run_id == node_state.run_id:
+            return
         in_sync = node_state.data.up_to_date_replicas
         for node_id in _stalled_replicas(shard, in_sync, cluster_map, node_states):
             yield shard.primary, node_id

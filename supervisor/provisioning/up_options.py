@@ -216,6 +216,9 @@ class UpOptions:
             requested = getattr(self, name)
             if requested not in (None, actual):
                 hint = " without --placement auto" if name == "replicas" else ""
+                if name == "replicas" and requested > actual:
+                    add = format_command("add-node --replica-of PORT", directory.path)
+                    hint += f"; omit --replicas, and add each replica with `{add}`"
                 raise InputError(
                     f"the cluster in {directory.path} was created with --{name} {actual}, which "
                     f"cannot be changed to {requested}{hint}"

@@ -72,8 +72,14 @@ def reconfigure_running_cluster(
         ]
         print_notes(changes or (["the nodes have reloaded their certificate"] if reloaded_files else []))
         if restarted := reply.get("restarted"):
+            # The proxy keeps its clients' connections open.
+            clients = (
+                "clients of node ports and plain ports"
+                if before.redis_ports or before.cache_ports
+                else "clients"
+            )
             print_notes(
-                [f"restarted {pluralize(restarted, 'node')} to apply this change; clients must reconnect"]
+                [f"restarted {pluralize(restarted, 'node')} to apply this change; {clients} must reconnect"]
             )
         print_notes(multi_host_advice(directory, before, config))
         if config.makes_certificates and not before.makes_certificates:

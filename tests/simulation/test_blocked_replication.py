@@ -6,6 +6,7 @@ time and that no acknowledged write is lost.
 
 from unittest.mock import patch
 
+import attrs
 import pytest
 from simulation.invariants import InvariantViolationError
 from simulation.processes import SimulatedNode
@@ -22,6 +23,8 @@ from simulation.world import World
 from support.tiers import RUN_ALL
 
 from pycluster.cluster.controller import partition_failover
+from pycluster.cluster.controller.node_health import NodeHealth
+from pycluster.cluster.controller.replication_health import GRACE_PERIOD_MS, ReplicationHealth
 from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
 from pycluster.cluster.map.cluster_map import ShardRecord
 
@@ -90,6 +93,20 @@ def test_unreachable_primary_is_replaced_once(options, both_ways):
     world.advance(12_000)
     assert primary(world) is new
     assert all(not waits and bool(stalls) == both_ways for waits, stalls in reports(world))
+
+
+@pytest.mark.parametrize("is_importing", [False, True])
+def test_replicas_of_an_importing_primary_are_not_reported_as_stalled(is_importing):
+    world = cluster(ack_replicas=0)
+    core, node_id = world.hosts[primary(world).host_id].core, shard(world).primary_id
+    state = core.node_states[node_id]
+    upstream_run_id = state.run_id if is_importing else None
+    data = attrs.evolve(state.data, upstream_run_id=upstream_run_id, up_to_date_replicas=())
+    nodes, health = NodeHealth([node_id], node_timeout_ms=1_000, now_ms=0), ReplicationHealth(0)
+    nodes.node_states[node_id] = attrs.evolve(state, data=data)
+    for now_ms in (0, GRACE_PERIOD_MS):
+        health.check(nodes, core.cluster_map, core.node_states, now_ms=now_ms)
+    assert (nodes.node_states[node_id].replication_fault is None) == is_importing
 
 
 def test_idle_cluster_fails_over_before_the_next_write():

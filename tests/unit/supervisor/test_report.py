@@ -216,3 +216,12 @@ def test_primary_without_replica_causes_warning(tmp_path: Path) -> None:
 def test_node_being_removed_is_omitted() -> None:
     leaving = CONFIG.with_nodes([attrs.evolve(CONFIG.nodes[1], is_leaving=True)])
     assert [node.node_id for node in _report({PRIMARY: SERVING}, {}, leaving).nodes] == [PRIMARY]
+
+
+def test_status_reports_an_import_into_a_port() -> None:
+    node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
+    report = _report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies)
+    primary, replica = (attrs.evolve(node, plain_port=6379, slots=()) for node in report.nodes)
+    for node, count in ((primary, 0), (attrs.evolve(primary, role="replica", link="up"), 1)):
+        text = status_text(attrs.evolve(report, nodes=(node, replica)), up="pycluster up")
+        assert text.count("port 6379 is read-only while an import is in progress") == count
