@@ -73,7 +73,7 @@ class Migration:
         source, target: The two shards. Either may fail over during the migration.
         slots: Normalized ranges, all owned by the source.
         last_progress_ms: The time of the last progress; initially the time of the request.
-        bytes_max: The target's free memory, which the source checks before it starts; 0 for no check.
+        bytes_max: The target's free memory, if the target must not evict keys; otherwise 0.
         report: The source primary's latest export report, or None until the export has started.
     """
 

@@ -270,7 +270,8 @@ class ExportDirective:
         target: The node that receives them.
         pause_version: Pause writes to these slots. The value is the import's `since` version; 0 for no pause
             yet.
-        bytes_max: Fail instead of starting if the keys are estimated to be larger; 0 for no limit.
+        bytes_max: Fail if the keys are estimated to be larger, or if the target runs out of memory; 0 to
+            let the target evict keys.
     """
 
     wire_name = "ExportErrand"

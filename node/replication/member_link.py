@@ -21,16 +21,16 @@ async def send_as_member(stream: LinkStream, secret: str, command: Args) -> tupl
     args: Args | None = login.challenge_command
     while args is not None:
         await stream.send_all(encode_command(args))
-        line, received = await _read_line(stream, received)
+        line, received = await read_line(stream, received)
         args = login.feed(line[1:] if line.startswith("+") else "")
     if not login.is_authenticated:
         refusal = f"the server rejected {LOGIN_STEP_NAME}: {line!r:.80}"
         raise HandshakeError(refusal if line.startswith("-") else WRONG_SECRET_MESSAGE)
     await stream.send_all(encode_command(command))
-    return await _read_line(stream, received)
+    return await read_line(stream, received)
 
 
-async def _read_line(stream: LinkStream, received: bytes) -> tuple[str, bytes]:
+async def read_line(stream: LinkStream, received: bytes) -> tuple[str, bytes]:
     """Read one line, and return it with the bytes that follow it."""
     while b"\r\n" not in received:
         data = await stream.receive_unless_stalled(RECEIVE_BYTES)

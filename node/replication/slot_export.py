@@ -6,7 +6,7 @@ connection or the bus. Paused writes must not resume before then.
 
 import logging
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
+from contextlib import AsyncExitStack
 
 import trio
 
@@ -19,17 +19,18 @@ from pycluster.node.process.memory_report import estimate_size
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.handshake import HandshakeError, NotReadyError
 from pycluster.node.replication.import_link import MigrationTarget, open_import_link
-from pycluster.node.replication.link_stream import LinkStream
+from pycluster.node.replication.link_stream import LinkStream, open_link
 from pycluster.node.replication.primary_link import PrimaryAddress, describe_error
+from pycluster.node.replication.target_memory import TargetMemory
 from pycluster.runtime.sockets.tcp_links import ATTEMPT_INTERVAL_S, root_cause
-
-if TYPE_CHECKING:
-    pass
 
 log = logging.getLogger(__name__)
 
 REPORT_INTERVAL_S = 0.05
 """How often progress is reported to the coordinator. Completion is reported immediately."""
+
+MEMORY_CHECK_INTERVAL_S = 0.005
+"""How often the target's memory is checked, if the directive has a `bytes_max`."""
 
 TARGET_READY_TIMEOUT_S = 0.5
 """The longest time that paused clients wait for the target to learn that it owns the slots. This normally
@@ -59,7 +60,7 @@ class SlotExport:
         self._number: int | None = None
         self._active_directive: ExportDirective | None = None
         self._is_started = False
-        self._pause_version = 0
+        self._pause_version = self._checked_version = 0
         self._error = ""
         self._changed = trio.Event()
 
@@ -71,14 +72,16 @@ class SlotExport:
         if state is None:
             # The export ends as soon as the cluster map change is applied on this node.
             return ExportReport(import_id=self._number, problem=self._error or "the export has ended")
+        needs_check = self._active_directive is not None and self._active_directive.bytes_max > 0
+        may_cut_over = self._is_memory_checked if needs_check else self._pause_version > 0
         return ExportReport(
             import_id=self._number,
             keys_total=state["keys_total"],
             keys_sent=state["keys_sent"],
             bytes_behind=state["bytes_behind"],
             pause_version=self._pause_version,
-            is_caught_up=state["is_level"] and self._pause_version > 0,
-            problem=state["problem"] or "",
+            is_caught_up=state["is_level"] and may_cut_over,
+            problem=self._error or state["problem"] or "",
         )
 
     def handle_directive(self, directive: ExportDirective) -> None:
@@ -131,7 +134,7 @@ class SlotExport:
             # moved.
             self._stop_export()
             self._number = self._active_directive = None
-            self._pause_version, self._error = 0, ""
+            self._pause_version, self._checked_version, self._error = 0, 0, ""
             log.info("migration of slots %s has ended", _format_slots(directive))
             self._directive = None if self._directive is directive else self._directive
             self.on_change()
@@ -165,36 +168,70 @@ class SlotExport:
         self._changed = trio.Event()
 
     async def _run_export(self, directive: ExportDirective, node: PrimaryAddress) -> None:
-        if (
-            directive.bytes_max
-            and (size := estimate_size(self._engine, directive.slots)) > directive.bytes_max
-        ):
-            self._error = (
+        size = estimate_size(self._engine, directive.slots) if directive.bytes_max else 0
+        if size > directive.bytes_max:
+            self._fail(
                 f"OOM: the keys of slots {_format_slots(directive)} take about {size} bytes, but {node} has "
                 f"room for {directive.bytes_max}; raise its memory limit"
             )
-            self.on_change()
             return
         try:
-            stream, received = await self._connect(directive, node)
-            try:
-                slots = to_bitmap(directive.slots)
-                stream.transfer_tls(self._engine)
-                self._engine.export_slots(stream.socket.fileno(), slots=slots, received=received)
-            finally:
-                # The engine has duplicated the socket.
-                stream.socket.close()
+            async with AsyncExitStack() as stack:
+                memory = None
+                stream, received = await self._connect(directive, node)
+                # The engine duplicates the socket.
+                with stream.socket:
+                    if directive.bytes_max:
+                        memory = await self._monitor_target(node, size, stack)
+                    slots = to_bitmap(directive.slots)
+                    stream.transfer_tls(self._engine)
+                    self._engine.export_slots(stream.socket.fileno(), slots=slots, received=received)
+                self._is_started = True
+                log.info("migrating slots %s to %s", _format_slots(directive), node)
+                self._handle_change()
+                problem = await self._report_progress(memory)
         except (EngineError, HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
-            self._error = f"cannot migrate the slots to {node}: {describe_error(exc)}"
-            log.warning("%s", self._error)
-            self.on_change()
-            return
-        self._is_started = True
-        log.info("migrating slots %s to %s", _format_slots(directive), node)
-        self._handle_change()
+            self._fail(f"cannot migrate the slots to {node}: {describe_error(exc)}")
+        else:
+            self._fail(f"OOM: {node} {problem} during the migration; raise its memory limit")
+
+    async def _monitor_target(self, node: PrimaryAddress, size: int, stack: AsyncExitStack) -> TargetMemory:
+        with trio.fail_after(CONNECT_TIMEOUT_S):
+            stream = await open_link(
+                self._engine, node.host, node.port, is_member=True, local_peer=node.local_peer
+            )
+            memory = TargetMemory(await stack.enter_async_context(stream), size)
+            await memory.start(self._engine.secret)
+        return memory
+
+    async def _report_progress(self, memory: TargetMemory | None) -> str:
+        """Report progress until cancelled, or until the target's `memory` has a problem. Return that."""
         while True:
             self.on_change()
-            await trio.sleep(REPORT_INTERVAL_S)
+            if memory is None or self._is_memory_checked:
+                await trio.sleep(REPORT_INTERVAL_S)
+                continue
+            next_report_s = trio.current_time() + REPORT_INTERVAL_S
+            while not self._is_memory_checked and trio.current_time() < next_report_s:
+                await trio.sleep(MEMORY_CHECK_INTERVAL_S)
+                state = self._engine.export_state()
+                level_version = self._pause_version if state is not None and state["is_level"] else 0
+                if problem := await memory.check():
+                    return problem
+                self._checked_version = level_version
+
+    @property
+    def _is_memory_checked(self) -> bool:
+        """Whether the target's memory was checked after it had applied everything up to the current pause."""
+        return self._checked_version == self._pause_version > 0
+
+    def _fail(self, error: str) -> None:
+        """Report an error, and stop sending unless that would resume paused writes."""
+        log.warning("%s", error)
+        self._error = error
+        if not self._pause_version:
+            self._stop_export()
+        self.on_change()
 
     async def _connect(self, directive: ExportDirective, node: PrimaryAddress) -> tuple[LinkStream, bytes]:
         """Connect to the target, retrying because it may learn of the import slightly later than this

@@ -22,6 +22,7 @@ from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.import_link import MigrationTarget
 from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.node.replication.slot_export import SlotExport
+from pycluster.node.replication.target_memory import memory_problem
 
 SLOTS = (SlotRange(5, 6),)
 STATE: dict[str, Any] = {
@@ -293,3 +294,27 @@ async def test_export_that_exceeds_the_room_of_the_target_does_not_start(
     harness.export.handle_directive(attrs.evolve(directive(), bytes_max=999))
     assert "take about 1000 bytes" in (await harness.report()).problem
     assert target.received == []
+
+
+@pytest.mark.parametrize(
+    ("expected", "changes", "problem"),
+    [
+        (100, {"used_memory": "950"}, ""),
+        (100, {"used_memory": "951"}, "is about to reach its memory limit, with 951 of 1000 bytes used"),
+        (100, {"used_memory": "999", "mem_not_counted_for_evict": "100"}, ""),
+        (100, {"used_memory": "5000", "maxmemory": "0"}, ""),
+        (880, {"used_memory": "990"}, ""),
+        (880, {"used_memory": "991"}, "is about to reach its memory limit, with 991 of 1000 bytes used"),
+        (100, {"evicted_keys": "9"}, "reached its memory limit and evicted 2 keys"),
+    ],
+)
+def test_planned_migration_stops_when_the_target_nears_its_limit_or_evicts(
+    expected: int, changes: dict[str, str], problem: str
+) -> None:
+    initial = {
+        "used_memory": "100",
+        "mem_not_counted_for_evict": "0",
+        "maxmemory": "1000",
+        "evicted_keys": "7",
+    }
+    assert memory_problem(initial, initial | changes, expected) == problem

@@ -1,0 +1,38 @@
+"""A planned migration whose keys are larger than estimated fails instead of completing by eviction."""
+
+import pytest
+import redis
+from support.command_line import CommandLine
+from support.waiting import wait_until
+
+from pycluster.supervisor.testing.local_cluster import LocalCluster
+
+SMALL_KEYS = {f"{{b}}{number}": "x" for number in range(20_000)}
+"""These keys are in slot 3300, which stays, and make the average key small."""
+
+
+@pytest.mark.extended("unit tests cover the memory check")
+def test_step_with_underestimated_slots_is_reported_and_moves_no_keys() -> None:
+    with LocalCluster(
+        nodes=1, replicas=0, maxmemory="64mb", settings={"maxmemory-policy": "allkeys-lru"}
+    ) as cluster:
+        cli, source = CommandLine(cluster.directory), redis.Redis(*cluster.address)
+        # {a} is in slot 15495, which the first step moves.
+        large_keys = [f"{{a}}{number}" for number in range(300)]
+        source.mset(SMALL_KEYS)
+        for key in large_keys:
+            source.set(key, b"x" * 100_000)
+        cli.succeed("add-node")
+        port = next(node["port"] for node in cli.status()["nodes"] if node["port"] != cluster.address[1])
+        target = redis.Redis(cluster.address[0], port)
+        target.config_set("maxmemory", "24mb")
+        cli.succeed("up", "--placement", "auto", "--replicas", "0")
+
+        def problems() -> list[str]:
+            return (cli.status().get("placement") or {}).get("problems", [])
+
+        wait_until(lambda: any("its memory limit" in each for each in problems()), "the step to fail")
+        assert source.exists(*large_keys) == len(large_keys)
+        target.config_set("maxmemory", "64mb")
+        wait_until(lambda: cli.status()["placement"]["is_done"], "the end of the plan")
+        assert target.exists(*large_keys) == len(large_keys)
