@@ -36,9 +36,12 @@ async def remove_host(runner: HostRunner, host_id: HostId) -> str:
 
 async def _declare_lost(runner: HostRunner, host_id: HostId) -> str:
     """Leave a lost host to automatic placement, which rebuilds its replicas and then removes it."""
-    if lost := [each for each in lost_shards(runner.host.cluster_map, [host_id]) if each.holds_data]:
+    cluster_map = runner.host.cluster_map
+    if lost := [
+        each for each in lost_shards(cluster_map, {host_id, *cluster_map.lost_hosts}) if each.holds_data
+    ]:
         return f"{lost[0].display_name}: no other host has this data"
-    change = SetDraining(host_ids=(host_id,))
+    change = SetDraining(host_ids=(host_id,), is_lost=True)
     with trio.move_on_after(REMOVAL_TIMEOUT_S):
         await _propose_until_committed(runner, change)
         return ""

@@ -50,8 +50,7 @@ class Controller:
         """Adopt a newly committed cluster map, and mark the shards that it changes for reconciliation."""
         before, self._cluster_map = self._cluster_map, cluster_map
         self._zones_may_differ = True
-        # The in-sync sets depend on the zones.
-        known = {} if before is None or _zones(before) != _zones(cluster_map) else before.shards_by_id
+        known = {} if before is None or _affects_all_shards(before, cluster_map) else before.shards_by_id
         for shard in cluster_map.shards:
             if known.get(shard.shard_id) != shard:
                 self._dirty_shards.add(shard.shard_id)
@@ -243,6 +242,11 @@ class Controller:
             for node_id in nodes:
                 if (shard := self._cluster_map.shard_of(node_id)) is not None:
                     self._dirty_shards.add(shard.shard_id)
+
+
+def _affects_all_shards(before: ClusterMap, after: ClusterMap) -> bool:
+    """Whether the zones, on which in-sync sets depend, or the lost hosts, which failovers skip, differ."""
+    return _zones(before) != _zones(after) or before.lost_hosts != after.lost_hosts
 
 
 def _zones(cluster_map: ClusterMap) -> dict[HostId, str]:

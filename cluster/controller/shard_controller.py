@@ -231,7 +231,13 @@ class ShardController:
     ) -> Decision:
         """Advance the failover of a shard whose primary can no longer accept writes."""
         rules = self._failover_rules(rules)
-        members = cluster_map.members_by_shard[shard.shard_id]
+        # A lost host stays in the map until its replicas are rebuilt, but its files will never be read.
+        needed = {shard.primary_id, *(each.node_id for each in shard.in_sync_set)}
+        members = [
+            member
+            for member in cluster_map.members_by_shard[shard.shard_id]
+            if member.node_id in needed or member.host_id not in cluster_map.lost_hosts
+        ]
         decision = self.failover.decide(shard, members, incarnations, rules, now_ms=now_ms)
         self.waits_for = (
             deferred_kill_wait_reason(shard, members, incarnations) or decision.waits_for or "a new primary"

@@ -30,10 +30,10 @@ from pycluster.cluster.view import (
     is_port,
 )
 from pycluster.cluster.wire import LATER, to_plain, wire_names
+from pycluster.runtime.zones import ZONE_CHARS_MAX
 
 VOTERS_MAX = 5
 DIGEST_BYTES = 8
-ZONE_CHARS_MAX = 255
 
 HostId = str
 RunId = str
@@ -278,6 +278,12 @@ class ClusterMap:
     def draining_hosts(self) -> frozenset[HostId]:
         """The hosts that automatic placement removes once their data is on other hosts."""
         return frozenset(self.placement.draining).intersection(self.hosts_by_id)
+
+    @cached_property
+    def lost_hosts(self) -> frozenset[HostId]:
+        """The draining hosts that have been declared lost and have not returned."""
+        fenced = (host.host_id for host in self.hosts if host.is_fenced)
+        return frozenset(self.placement.lost).intersection(fenced)
 
     @cached_property
     def hosts_by_id(self) -> Mapping[HostId, HostRecord]:

@@ -43,6 +43,7 @@ class Placement:
         is_auto: The coordinator assigns the nodes and slots to shards.
         replicas: The number of replicas per shard.
         draining: The hosts that are removed once their data is on other hosts.
+        lost: The draining hosts that an operator has declared permanently lost.
         planned_for: The fingerprint of the hosts and nodes for which the last plan was made.
         goals: The goals of that plan; None once it is complete.
     """
@@ -50,6 +51,7 @@ class Placement:
     is_auto: bool = False
     replicas: int = attrs.field(default=0, validator=is_counter)
     draining: tuple[str, ...] = ()
+    lost: tuple[str, ...] = ()
     planned_for: bytes = b""
     goals: Goals | None = None
 

@@ -33,10 +33,11 @@ class SetPlacement:
 
 @attrs.frozen(kw_only=True)
 class SetDraining:
-    """Start or cancel the drain of hosts."""
+    """Start or cancel the drain of hosts. With `is_lost`, their data is gone for good."""
 
     host_ids: tuple[HostId, ...]
     is_draining: bool = True
+    is_lost: bool = False
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         if not draft.placement.is_auto:
@@ -47,7 +48,9 @@ class SetDraining:
         draining = before.union(self.host_ids) if self.is_draining else before.difference(self.host_ids)
         if all(member.host_id in draining for member in draft.members):
             raise ChangeRejectedError("no other host has nodes")
-        return attrs.evolve(draft, placement=attrs.evolve(draft.placement, draining=tuple(sorted(draining))))
+        lost = draining & {*draft.placement.lost, *(self.host_ids if self.is_lost else ())}
+        placement = attrs.evolve(draft.placement, draining=tuple(sorted(draining)), lost=tuple(sorted(lost)))
+        return attrs.evolve(draft, placement=placement)
 
 
 @attrs.frozen(kw_only=True)

@@ -165,8 +165,8 @@ class PlacementActions:
         for host in cluster_map.hosts:
             if host.host_id not in world.hosts:
                 world.join(cluster_map, host.host_id)
-            if host.host_id in self._lost - cluster_map.draining_hosts and host.is_fenced:
-                self.propose(SetDraining(host_ids=(host.host_id,)))
+            if host.host_id in self._lost - cluster_map.lost_hosts and host.is_fenced:
+                self.propose(SetDraining(host_ids=(host.host_id,), is_lost=True))
         for node_id in sorted(world.members.keys() - self._started):
             self._started.add(node_id)
             world.restart(node_id)

@@ -48,6 +48,12 @@ def test_host_that_fails_while_voters_are_replaced_keeps_its_in_sync_replicas():
     assert run_plan(Plan(seed=221, steps=10, is_auto_placement=True)).world.invariants.primary_changes
 
 
+@pytest.mark.extended
+def test_failover_does_not_wait_for_a_host_that_was_declared_lost():
+    plan = Plan(seed=422, ack_replicas=1, steps=10, is_auto_placement=True)
+    assert run_plan(plan).world.invariants.primary_changes
+
+
 def test_outage_and_rolling_restart_move_nothing():
     world, _actions = start_placed_cluster(replicas=2)
     before = assignments(world)
