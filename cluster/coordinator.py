@@ -106,9 +106,10 @@ class CoordinatorDuties:
             # higher ballot, and replies with a nack.
             self._next_heartbeat_ms = now_ms + HEARTBEAT_INTERVAL_MS
             unresponsive = self._voter_selector.unresponsive_hosts(cluster_map, now_ms=now_ms)
-            # Automatic placement changes voters in quick succession, and each change delays the fence of a
-            # failed host. Its primaries must keep their in-sync replicas until then.
-            silent = unresponsive - {self._host_id} if cluster_map.placement.is_auto else ()
+            # Automatic placement and zones change voters in quick succession, and each change delays the
+            # fence of a failed host. Its primaries must keep their in-sync replicas until then.
+            moves_voters = cluster_map.placement.is_auto or cluster_map.has_zones
+            silent = unresponsive - {self._host_id} if moves_voters else ()
             self.controller.incarnations.silent_hosts = frozenset(silent)
             self._send_heartbeats(
                 {*cluster_map.voters, *cluster_map.previous_voters, *unresponsive}, cluster_map
