@@ -22,8 +22,8 @@ rest   the body: the fields of :class:`PersistentState` in CBOR
 =====  =====================================================
 
 A file with cluster-wide settings has format version 3, so that earlier releases refuse to open the file
-instead of dropping the settings. Version 1 had a single body that stored a view; it is still read, but never
-written.
+instead of dropping the settings. Likewise, a file with zones or automatic placement has version 4. Version 1
+had a single body that stored a view; it is still read, but never written.
 """
 
 import hashlib
@@ -42,6 +42,7 @@ from pycluster.runtime.frames import FrameError, decode_body
 MAGIC = b"PYCLBUS\n"
 FORMAT_VERSION = 2
 FORMAT_VERSION_WITH_SETTINGS = 3
+FORMAT_VERSION_WITH_PLACEMENT = 4
 HEADER_BYTES = 4_096
 AREA_BYTES_MIN = 64 * 1_024
 AREA_BYTES_MAX = 64 * 1_024 * 1_024
@@ -92,8 +93,10 @@ def area_bytes_for(body: bytes) -> int:
 
 def format_version_for(state: PersistentState) -> int:
     """Return the format version needed to store this state."""
-    cluster_maps = (state.acceptor_state.accepted, state.cluster_map)
-    has_settings = any(cluster_map is not None and cluster_map.has_settings for cluster_map in cluster_maps)
+    cluster_maps = [each for each in (state.acceptor_state.accepted, state.cluster_map) if each is not None]
+    if any(each.has_zones or each.placement.is_auto for each in cluster_maps):
+        return FORMAT_VERSION_WITH_PLACEMENT
+    has_settings = any(each.has_settings for each in cluster_maps)
     return FORMAT_VERSION_WITH_SETTINGS if has_settings else FORMAT_VERSION
 
 
@@ -132,10 +135,10 @@ def parse(data: bytes) -> ParsedStateFile | LegacyState:
     version = int.from_bytes(data[len(MAGIC) : len(MAGIC) + 4], "big")
     if version == 1:
         return _parse_legacy_state(data)
-    if version not in (FORMAT_VERSION, FORMAT_VERSION_WITH_SETTINGS):
+    if not FORMAT_VERSION <= version <= FORMAT_VERSION_WITH_PLACEMENT:
         raise StateFileError(
             f"unknown format version {version}: this release supports versions up to "
-            f"{FORMAT_VERSION_WITH_SETTINGS}"
+            f"{FORMAT_VERSION_WITH_PLACEMENT}"
         )
     prefix, digest = data[:_PREFIX_BYTES], data[_PREFIX_BYTES : _PREFIX_BYTES + _DIGEST_BYTES]
     if digest != _digest(prefix):

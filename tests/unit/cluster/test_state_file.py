@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
 from pycluster.cluster.consensus.persistent_state import PersistentState, initial_state
+from pycluster.cluster.map.host_changes import SetHostZone
+from pycluster.cluster.map.placement_changes import SetPlacement
 from pycluster.shared_state import state_format
 from pycluster.shared_state.state_file import StateFile, load
 from pycluster.shared_state.state_format import HEADER_BYTES, LegacyState, StateFileError, parse
@@ -110,8 +112,17 @@ def test_newer_format_version_is_rejected_and_named_in_the_error(path):
     StateFile(path).save(nth_state(1))
     content = bytearray(path.read_bytes())
     content[11] = 9
-    with pytest.raises(StateFileError, match=r"unknown format version 9: .* up to 3"):
+    with pytest.raises(StateFileError, match=r"unknown format version 9: .* up to 4"):
         parse(bytes(content))
+
+
+@pytest.mark.parametrize("change", [SetHostZone(host_id=HOST_ID, zone="a"), SetPlacement(is_auto=True)])
+def test_format_is_too_new_for_release_0_4_only_while_zones_or_automatic_placement_are_used(path, change):
+    file, placed = StateFile(path), initial_state(change.apply(FIRST.committed_map), HOST_ID)
+    for state, version in ((FIRST, 2), (placed, 4), (FIRST, 2)):
+        file.save(state)
+        parsed = parse(path.read_bytes())
+        assert (parsed.state, parsed.version) == (state, version)
 
 
 def test_format_version_1_is_readable(version_1_state):
