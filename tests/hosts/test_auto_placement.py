@@ -22,7 +22,12 @@ def wait_for_layout(host: Host, *, hosts_count: int, shards_count: int) -> None:
         cluster_map = host.cluster_map
         return len(cluster_map.hosts) == hosts_count and not is_placement_pending(cluster_map)
 
-    wait_until(is_complete, "the end of the plan")
+    # A plan has many steps, so the timeout applies to each.
+    while not is_complete():
+        version = host.cluster_map.version
+        wait_until(
+            lambda seen=version: is_complete() or host.cluster_map.version > seen, "the plan's next step"
+        )
     cluster_map = host.cluster_map
     assert sum(bool(shard.slots) for shard in cluster_map.shards) == shards_count
     for shard in cluster_map.shards:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from hosts.clients import BackgroundClient
+from hosts.clients import LONG_TIMEOUTS, BackgroundClient
 from hosts.machines import PORT, Host, wait_for_voters
 from support.command_line import CommandLine
 from support.tiers import LOAD_PAUSE_S
@@ -72,16 +72,16 @@ def test_no_acknowledged_write_is_lost_with_the_primary_zone(
         writer.wait_for_writes()
 
     def stored() -> set[int]:
-        with Cluster(fourth.machine.address, PORT) as client:
+        with Cluster(fourth.machine.address, PORT, **LONG_TIMEOUTS) as client:
             return set(map(int, client.smembers(KEY)))
 
     assert fourth.machine.run(stored) >= set(writer.acknowledged)
-    assert "cannot lose zone b" in third.cli.run("doctor").stdout
+    wait_until(lambda: "cannot lose zone b" in third.cli.run("doctor").stdout, "the fence of zone a")
 
 
 def _zones_read_from(seed: Host, zone: str) -> set[str]:
     script = "return string.match(redis.call('INFO', 'server'), 'availability_zone:(%w*)')"
     with Cluster(
-        seed.machine.address, PORT, read_from=ReadFrom.ANY, zone=zone, decode_responses=True
+        seed.machine.address, PORT, read_from=ReadFrom.ANY, zone=zone, decode_responses=True, **LONG_TIMEOUTS
     ) as client:
         return {client.execute("EVAL_RO", script, 1, KEY) for _ in range(20)}
