@@ -29,7 +29,7 @@ def test_step_with_underestimated_slots_is_reported_and_moves_no_keys() -> None:
         cli.succeed("up", "--placement", "auto", "--replicas", "0")
 
         def problems() -> list[str]:
-            return (cli.status().get("placement") or {}).get("problems", [])
+            return list((cli.status().get("placement") or {}).get("problems", ()))
 
         wait_until(lambda: any("its memory limit" in each for each in problems()), "the step to fail")
         assert source.exists(*large_keys) == len(large_keys)

@@ -1,5 +1,7 @@
 """Automatic placement between real hosts."""
 
+from functools import partial
+
 import pytest
 from hosts.clients import LONG_TIMEOUTS, Counter
 from hosts.machines import PORT, Host, connect
@@ -22,12 +24,12 @@ def wait_for_layout(host: Host, *, hosts_count: int, shards_count: int) -> None:
         cluster_map = host.cluster_map
         return len(cluster_map.hosts) == hosts_count and not is_placement_pending(cluster_map)
 
+    def has_advanced(version: int) -> bool:
+        return is_complete() or host.cluster_map.version > version
+
     # A plan has many steps, so the timeout applies to each.
     while not is_complete():
-        version = host.cluster_map.version
-        wait_until(
-            lambda seen=version: is_complete() or host.cluster_map.version > seen, "the plan's next step"
-        )
+        wait_until(partial(has_advanced, host.cluster_map.version), "the plan's next step")
     cluster_map = host.cluster_map
     assert sum(bool(shard.slots) for shard in cluster_map.shards) == shards_count
     for shard in cluster_map.shards:

@@ -82,6 +82,6 @@ def test_no_acknowledged_write_is_lost_with_the_primary_zone(
 def _zones_read_from(seed: Host, zone: str) -> set[str]:
     script = "return string.match(redis.call('INFO', 'server'), 'availability_zone:(%w*)')"
     with Cluster(
-        seed.machine.address, PORT, read_from=ReadFrom.ANY, zone=zone, decode_responses=True, **LONG_TIMEOUTS
+        seed.machine.address, PORT, read_from=ReadFrom.ANY, zone=zone, decode_responses=True, timeout_s=60
     ) as client:
         return {client.execute("EVAL_RO", script, 1, KEY) for _ in range(20)}

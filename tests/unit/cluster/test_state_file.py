@@ -122,6 +122,7 @@ def test_format_is_too_new_for_release_0_4_only_while_zones_or_automatic_placeme
     for state, version in ((FIRST, 2), (placed, 4), (FIRST, 2)):
         file.save(state)
         parsed = parse(path.read_bytes())
+        assert not isinstance(parsed, LegacyState)
         assert (parsed.state, parsed.version) == (state, version)
 
 
