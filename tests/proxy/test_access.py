@@ -98,8 +98,18 @@ def cluster(authority: Authority) -> Iterator[ProxiedCluster]:
 
 @pytest.fixture(scope="module")
 def protected_valkey(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """A Valkey with the same password and users."""
-    server = start_oracle(tmp_path_factory.mktemp("oracle"))
+    yield from run_protected_valkey(tmp_path_factory.mktemp("oracle"))
+
+
+@pytest.fixture
+def empty_protected_valkey(tmp_path: Path) -> Iterator[Server]:
+    """The oracle for a new shard, which lacks the keys of earlier tests."""
+    yield from run_protected_valkey(tmp_path)
+
+
+def run_protected_valkey(directory: Path) -> Iterator[Server]:
+    """Run a Valkey with the cluster's password and users."""
+    server = start_oracle(directory)
     with connect(server.port) as client:
         for name, rules in USERS.items():
             client.execute_command("ACL", "SETUSER", name, *rules)
@@ -130,12 +140,12 @@ def test_authentication_and_permissions_match_valkey(
 
 
 def test_redis_port_applies_passwords_and_certificates(
-    cluster: ProxiedCluster, protected_valkey: Server, authority: Authority
+    cluster: ProxiedCluster, empty_protected_valkey: Server, authority: Authority
 ) -> None:
     port = cluster.open_port("--redis-port")
     for lines in CONVERSATIONS.values():
         ours, theirs = (
-            run_conversation(server, lines) for server in (cluster.server(port), protected_valkey)
+            run_conversation(server, lines) for server in (cluster.server(port), empty_protected_valkey)
         )
         assert ours == theirs
     with connect(port, **tls_options(authority, authority.issue("ada"))) as client:

@@ -64,7 +64,7 @@ class FakeEngine(EngineStandIn):
         )
 
     def info(self, *sections: str) -> dict[str, str]:
-        assert sections == ("memory", "clients")
+        assert sections == ("clients", "memory", "replication", "persistence")
         return {"used_memory": "1000", "connected_clients": "3"}
 
     def replication(self) -> dict[str, Any]:

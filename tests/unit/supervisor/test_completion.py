@@ -43,7 +43,8 @@ def cluster(tmp_path: Path) -> Path:
 
 
 def test_commands_options_and_settings_are_completed(complete) -> None:
-    assert complete("pycluster re") == ["restart", "remove-node", "rebalance", "recover", "restore"]
+    commands = ["restart", "remove-node", "remove-host", "rebalance", "recover", "restore"]
+    assert complete("pycluster re") == commands
     assert complete("pycluster up --node") == ["--nodes"]
     assert complete("pycluster up --hash-max-listpack-e") == ["--hash-max-listpack-entries"]
     assert complete("pycluster up --appendonly ") == ["yes", "no"]
