@@ -167,6 +167,30 @@ def test_replayed_write_to_a_watched_key_aborts_the_transaction(cluster: Proxied
     cluster.wait_for_replica(replica)
 
 
+def test_killed_client_is_not_restored_by_the_new_primary(cluster: ProxiedCluster, port: int) -> None:
+    primary = cluster.plain_primary()
+    replica = cluster.wait_for_replica(primary)
+    with (
+        Wire(port) as killed,
+        Wire(port) as other,
+        connect(primary.port) as node,
+        Wire(primary.port) as writer,
+    ):
+        client_id = client_fields(killed)["id"]
+        assert call(other, "PING") == b"+PONG\r\n"
+        send(killed, "BLPOP jobs 0")
+        wait_until(lambda: node.info("clients")["blocked_clients"] == 1, "the client to block")
+        with suspended(cluster.proxy_process().pid):
+            assert node.client_kill_filter(_id=client_id) == 1
+            wait_until(lambda: node.info("clients")["blocked_clients"] == 0, "the link to close")
+            # The replica acknowledges this write after the record of the disconnect.
+            assert call(writer, "RPUSH jobs job") == call(writer, "WAIT 1 0") == b":1\r\n"
+            kill_process(primary.pid)
+        assert killed.frames(1) == [CLOSED]
+        assert call(other, "LLEN jobs") == b":1\r\n"
+    cluster.wait_for_replica(replica)
+
+
 def test_transaction_of_the_python_client_is_not_reopened(cluster: ProxiedCluster, port: int) -> None:
     def increment() -> object:
         with client.pipeline(transaction=True) as transaction:

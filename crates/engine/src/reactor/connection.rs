@@ -145,6 +145,8 @@ impl Reactor {
                 break;
             }
             self.close(core, client);
+            // Closing a dedicated link can extend the stream, which this batch has already flushed.
+            core.server.flush_stream();
         }
         self.close_cost = 0;
     }

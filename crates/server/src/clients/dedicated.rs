@@ -14,8 +14,8 @@ const DISCONNECTED_MAX: usize = 16_384;
 pub(crate) struct DedicatedLinks {
     /// Each link, with its client's age in microseconds when the proxy opened the link.
     keys: HashMap<u64, (ClientKey, u64)>,
-    /// The clients that this node has disconnected on purpose, oldest first. A notice on the link could not tell
-    /// the proxy, because the link may be full or in the middle of a reply.
+    /// The clients that this node or its primary has disconnected on purpose, oldest first. A notice on the
+    /// link could not reach the proxy, because the link may be full or in the middle of a reply.
     disconnected: IndexSet<u64>,
     last_id: u64,
     /// Hidden links are refused until this monotonic time, when no killed client's sharing lease is valid any more.
@@ -40,14 +40,17 @@ impl DedicatedLinks {
         self.last_id = self.last_id.max(id);
     }
 
-    /// Unregisters a closed link. Unless it was only `is_interrupted`, its client cannot be restored.
-    pub(crate) fn remove(&mut self, id: u64, is_interrupted: bool) {
-        if self.keys.remove(&id).is_some() && !is_interrupted {
-            if self.disconnected.len() == 2 * DISCONNECTED_MAX {
-                self.disconnected.drain(..DISCONNECTED_MAX);
-            }
-            self.disconnected.insert(id);
+    /// Unregisters a closed link. Returns whether it was its client's current link.
+    pub(crate) fn remove(&mut self, id: u64) -> bool {
+        self.keys.remove(&id).is_some()
+    }
+
+    /// Records that a client must not be restored.
+    pub(crate) fn record_disconnect(&mut self, id: u64) {
+        if self.disconnected.len() == 2 * DISCONNECTED_MAX {
+            self.disconnected.drain(..DISCONNECTED_MAX);
         }
+        self.disconnected.insert(id);
     }
 
     pub(crate) fn was_disconnected(&self, id: u64) -> bool {

@@ -176,8 +176,7 @@ impl Server {
             self.monitoring.monitors.retain(|key| *key != client.key);
         }
         if client.session.flags.contains(SessionFlags::DEDICATED_LINK) {
-            let is_interrupted = client.session.flags.intersects(SessionFlags::RESUMABLE);
-            self.clients.dedicated.remove(client.session.id, is_interrupted);
+            self.remove_dedicated_link(&client.session);
         }
         self.memory.clients.remove_client(client);
         self.clients.buffers.remove_client(&mut client.session);

@@ -33,7 +33,10 @@ fn ping(call: &mut Call<'_>) -> CommandResult {
 
 /// ECHO message
 fn echo(call: &mut Call<'_>) -> CommandResult {
-    if call.keys.is_replaying() && !once::apply_message(call, call.args.get(1)) {
+    if call.keys.is_replaying()
+        && !once::apply_message(call, call.args.get(1))
+        && !call.server.apply_disconnect_record(call.args.get(1))
+    {
         apply_metadata_record(call, call.args.get(1));
     }
     match call.args.large_arg(1) {
