@@ -23,7 +23,7 @@ from simulation.world import World
 from support.tiers import RUN_ALL
 
 from pycluster.cluster.controller import partition_failover
-from pycluster.cluster.controller.node_health import NodeHealth
+from pycluster.cluster.controller.node_health import LocalNodeState, NodeHealth
 from pycluster.cluster.controller.replication_health import GRACE_PERIOD_MS, ReplicationHealth
 from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
 from pycluster.cluster.map.cluster_map import ShardRecord
@@ -99,7 +99,10 @@ def test_unreachable_primary_is_replaced_once(options, both_ways):
 def test_replicas_of_an_importing_primary_are_not_reported_as_stalled(is_importing):
     world = cluster(ack_replicas=0)
     core, node_id = world.hosts[primary(world).host_id].core, shard(world).primary_id
+    assert core is not None
     state = core.node_states[node_id]
+    assert isinstance(state, LocalNodeState)
+    assert state.data is not None
     upstream_run_id = state.run_id if is_importing else None
     data = attrs.evolve(state.data, upstream_run_id=upstream_run_id, up_to_date_replicas=())
     nodes, health = NodeHealth([node_id], node_timeout_ms=1_000, now_ms=0), ReplicationHealth(0)
