@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import anyio
 
-from pycluster.client.commands.scan_coverage import has_open_slots, reports_open_slots
+from pycluster.client.commands.scan_coverage import Ownership, has_open_slots, reports_open_slots
 from pycluster.client.errors import DeadlineExceededError, ResponseError
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.protocol.command_table import Access
@@ -44,16 +44,31 @@ async def run_on_current_shards(
     if not slots.sharded or names.isdisjoint(KEYSPACE_COMMANDS):
         await attempt()
         return
-    deadline_ms = clock.monotonic_ms() + executor.options.timeout_ms
     layout = slots.layout()
+    ownerships = await _query_ownerships(executor)
+    deadline_ms = clock.monotonic_ms() + executor.options.timeout_ms
+    is_repetition = False
     while await attempt():
         has_waited = await _wait_for_open_slots(executor, deadline_ms)
         await executor.reload_slots()
         previous, layout = layout, slots.layout()
-        if layout == previous and not has_waited:
+        previous_ownerships, ownerships = ownerships, await _query_ownerships(executor)
+        is_moving = layout != previous or has_waited
+        if not is_moving and ownerships == previous_ownerships:
             return
-        if clock.monotonic_ms() >= deadline_ms:
+        # A new epoch alone does not show that slots are still moving, so it gets one repetition in any case.
+        if (is_moving or is_repetition) and clock.monotonic_ms() >= deadline_ms:
             raise DeadlineExceededError("slots to stop moving", None, maybe_executed=True)
+        is_repetition = True
+
+
+async def _query_ownerships(executor: AsyncExecutor) -> set[Ownership | None]:
+    """Return the slots and config epochs of the primaries, which reveal a slot that has left and returned.
+
+    A primary that refuses ``CLUSTER NODES`` is omitted. So is a failed one, which the command itself reports.
+    """
+    replies = await _query_primaries(executor, "NODES")
+    return {Ownership.from_cluster_nodes(reply) for reply in replies if isinstance(reply, bytes)}
 
 
 async def _wait_for_open_slots(executor: AsyncExecutor, deadline_ms: int) -> bool:

@@ -37,6 +37,7 @@ class ScriptedServer:
         received: the commands passed to `script`.
         handshake_replies: the replies to HELLO, CLIENT, READONLY and ONCE.
         slots: the reply to CLUSTER SLOTS. The default is the error of a standalone server.
+        nodes: the reply to CLUSTER NODES. If None, that command is treated as CLUSTER SLOTS.
         slots_queries: the number of CLUSTER SLOTS commands received.
         connections: the number of connections accepted.
     """
@@ -46,6 +47,7 @@ class ScriptedServer:
         self.received: list[list[bytes]] = []
         self.slots: Reply = CLUSTER_DISABLED
         self.handshake_replies: dict[bytes, Reply] = dict(HANDSHAKE_REPLIES)
+        self.nodes: bytes | None = None
         self.slots_queries = 0
         self.connections = 0
         self._listener = socket.create_server((HOST, 0))
@@ -83,6 +85,8 @@ class ScriptedServer:
         if name in self.handshake_replies:
             return self.handshake_replies[name]
         if name == b"CLUSTER":
+            if self.nodes is not None and command[1].upper() == b"NODES":
+                return self.nodes
             self.slots_queries += 1
             return self.slots
         script = self.script  # a test may replace the script as soon as it sees the command

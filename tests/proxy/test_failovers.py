@@ -293,6 +293,23 @@ def test_commands_for_all_keys_wait_for_a_key_by_key_migration(cluster: ProxiedC
         assert [frame.text for frame in wire.frames(3)] == [b"2", b"OK", b"0"]
 
 
+def test_flush_is_repeated_if_a_slot_leaves_and_returns() -> None:
+    with proxied_cluster(nodes=3) as cluster, Wire(cluster.port) as wire:
+        source, target, slow = cluster.primaries()
+        key = cluster.key_per_shard("key")[0]
+        with connect(source.port) as node, connect(slow.port) as paused:
+            node.set(key, "before")
+            paused.client_pause(3_600_000, all=False)
+            wire.send_raw(b"".join(map(encode, commands("FLUSHALL"))))
+            wait_until(lambda: not node.exists(key), "the first shard to be flushed")
+            node.set(key, "missed")
+            for owner in (target, source):
+                cluster.move_slots(str(key_slot(key.encode())), owner)
+            paused.client_unpause()
+            assert [frame.text for frame in wire.frames(1)] == [b"OK"]
+            assert node.dbsize() == 0
+
+
 def test_scan_returns_every_key_across_failovers_and_resharding(cluster: ProxiedCluster) -> None:
     keys = {b"key:%d" % number for number in range(3_000)}
     faults: list[Callable[[], None]] = [

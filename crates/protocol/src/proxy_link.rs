@@ -6,7 +6,8 @@
 //!   link of its own, where the reply delays no other client.
 //! - `MEMCACHED kind arg...` runs a memcached request that the proxy has parsed, and returns the response as a
 //!   bulk string.
-//! - `SHARDSLOTS` returns the bitmap of the shard's slots, or null while a slot is being migrated key by key.
+//! - `SHARDSLOTS` returns the bitmap of the shard's slots followed by an 8-byte version that changes with them,
+//!   or null while a slot is being migrated key by key.
 //! - The push `published` precedes a message on a keyspace channel that is not one of the node's own events.
 //!
 //! On a link, SCAN uses a cursor that any node can continue, and a replica rejects reads, so that a demoted

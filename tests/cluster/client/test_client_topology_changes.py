@@ -167,6 +167,27 @@ def test_command_for_all_shards_includes_a_new_shard(shell, old, new, is_pipelin
     shells.run(shell, scenario, old.address)
 
 
+@pytest.mark.parametrize("is_pipelined", [False, True])
+def test_flush_is_repeated_if_a_slot_leaves_and_returns(
+    shell: str, old: ScriptedServer, is_pipelined: bool
+) -> None:
+    async def scenario(client: Any) -> None:
+        assert await call_method(client, "flushall", is_pipelined=is_pipelined)
+
+    def set_epoch(epoch: int) -> None:
+        line = f"id {old.address}@0 myself,master - 0 0 {epoch} connected 0-16383\n".encode()
+        old.nodes = b"$%d\r\n%s\r\n" % (len(line), line)
+
+    def flush(_command: list[bytes]) -> bytes:
+        set_epoch(3)
+        return OK
+
+    set_epoch(1)
+    old.script = flush
+    shells.run(shell, scenario, old.address)
+    assert [command[0] for command in old.received] == [b"FLUSHALL"] * 2
+
+
 @pytest.mark.parametrize("method", ["hscan", "sscan", "zscan"])
 def test_collection_scan_stays_on_the_primary_if_reads_use_replicas(shell, old, new, method):
     async def scenario(client: Any) -> None:

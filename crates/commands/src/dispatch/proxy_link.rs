@@ -67,7 +67,9 @@ pub(super) fn report_slots(core: &Core, reply: &mut Reply) -> Outcome {
     if topology.has_open_slots() {
         reply.null()
     } else {
-        reply.bulk(&topology.shard_slots().to_bitmap())
+        let mut report = topology.shard_slots().to_bitmap();
+        report.extend(core.server.ownership.slots_version.to_le_bytes());
+        reply.bulk(&report)
     }
     Outcome::Done
 }

@@ -1,7 +1,8 @@
 //! Runs a command on all shards so that it covers each slot exactly once, even while slots migrate.
 //!
 //! Each shard reports its slots before and after the command. The result counts if no shard's slots have changed
-//! and the shards have shared all slots between them. Otherwise the command is repeated.
+//! and the shards have shared all slots between them. Otherwise the command is repeated. A version in the report
+//! reveals a slot that has left and returned.
 
 use std::ops::Range;
 
@@ -106,7 +107,8 @@ impl Client {
             if before.starts_with(b"-ERR unknown command") {
                 return true;
             }
-            match string(before).and_then(SlotSet::from_bitmap) {
+            let report = string(before).and_then(<[u8]>::split_last_chunk::<{ size_of::<u64>() }>);
+            match report.and_then(|(bitmap, _version)| SlotSet::from_bitmap(bitmap)) {
                 Some(slots) if before == after && !slots.intersects(&covered) => covered.insert_all(&slots),
                 _ => return false,
             }

@@ -1,5 +1,7 @@
 //! The groups of related components that make up a [`Server`](super::Server).
 
+use std::hash::{BuildHasher, RandomState};
+
 use pycluster_store::evict::Advisor;
 use pycluster_system::clock::Now;
 
@@ -136,6 +138,9 @@ pub struct Ownership {
     /// slots.
     pub is_member: bool,
     pub topology: Topology,
+    /// Changes whenever the shard's slots or open slots change. It starts at a random value, so that the versions
+    /// of two processes differ.
+    pub slots_version: u64,
     pub lease: Lease,
     /// Slots being imported from other nodes.
     pub imports: Imports,
@@ -151,6 +156,7 @@ impl Ownership {
         Self {
             is_member,
             topology: Topology::default(),
+            slots_version: RandomState::new().hash_one(()),
             lease: Lease::default(),
             imports: Imports::default(),
             export: None,

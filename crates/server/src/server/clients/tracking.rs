@@ -116,6 +116,10 @@ impl Server {
     /// clients could miss later changes.
     pub fn set_topology(&mut self, topology: Topology) {
         let old = std::mem::replace(&mut self.ownership.topology, topology);
+        let new = &self.ownership.topology;
+        if old.shard_slots() != new.shard_slots() || !old.open_slots().eq(new.open_slots()) {
+            self.ownership.slots_version = self.ownership.slots_version.wrapping_add(1);
+        }
         let is_lost = |slot| old.is_owned_by_shard(slot) && !self.ownership.topology.is_owned_by_shard(slot);
         let is_demoted = !old.is_replica() && self.ownership.topology.is_replica();
         if self.tracking.is_active() && (is_demoted || SlotIndex::all().any(is_lost)) {
