@@ -106,7 +106,17 @@ def pytest_collection_finish() -> None:
 
 @pytest.fixture(autouse=True)
 def _next_test_finds_the_process_as_it_was() -> Iterator[None]:
-    """Restore the signal mask and handlers, the logging setup and the working directory after each test."""
+    yield from _restoring_process_state()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _next_module_finds_the_process_as_it_was() -> Iterator[None]:
+    """Undo the changes of module-scoped fixtures, which are set up before the first test's snapshot."""
+    yield from _restoring_process_state()
+
+
+def _restoring_process_state() -> Iterator[None]:
+    """Yield once, and then restore the signal mask and handlers, logging and the working directory."""
     folder = Path.cwd()
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ())
     handlers = {number: signal.getsignal(number) for number in SIGNALS}
