@@ -167,7 +167,10 @@ def test_replayed_write_to_a_watched_key_aborts_the_transaction(cluster: Proxied
     cluster.wait_for_replica(replica)
 
 
-def test_killed_client_is_not_restored_by_the_new_primary(cluster: ProxiedCluster, port: int) -> None:
+@pytest.mark.parametrize("source", ["stream", "snapshot"])
+def test_killed_client_is_not_restored_by_the_new_primary(
+    cluster: ProxiedCluster, port: int, source: str
+) -> None:
     primary = cluster.plain_primary()
     replica = cluster.wait_for_replica(primary)
     with (
@@ -183,12 +186,27 @@ def test_killed_client_is_not_restored_by_the_new_primary(cluster: ProxiedCluste
         with suspended(cluster.proxy_process().pid):
             assert node.client_kill_filter(_id=client_id) == 1
             wait_until(lambda: node.info("clients")["blocked_clients"] == 0, "the link to close")
-            # The replica acknowledges this write after the record of the disconnect.
+            if source == "snapshot":
+                full_syncs = node.info("stats")["sync_full"]
+                kill_process(replica.pid)
+                wait_until(lambda: node.info("stats")["sync_full"] > full_syncs, "a full sync")
+                wait_until(lambda: node.wait(1, 100) == 1, "the replica to load the snapshot")
+                replica = cluster.wait_for_replica(primary)
             assert call(writer, "RPUSH jobs job") == call(writer, "WAIT 1 0") == b":1\r\n"
             kill_process(primary.pid)
         assert killed.frames(1) == [CLOSED]
         assert call(other, "LLEN jobs") == b":1\r\n"
     cluster.wait_for_replica(replica)
+
+
+def test_kill_is_not_confirmed_until_the_replica_has_it(cluster: ProxiedCluster, port: int) -> None:
+    primary = cluster.plain_primary()
+    replica = cluster.wait_for_replica(primary)
+    with Wire(port) as killed, Wire(primary.port) as node:
+        client_id = client_fields(killed)["id"]
+        with suspended(replica.pid):
+            assert call(node, f"CLIENT KILL ID {client_id}").startswith(b"-NOACK")
+        assert killed.frames(1) == [CLOSED]
 
 
 def test_transaction_of_the_python_client_is_not_reopened(cluster: ProxiedCluster, port: int) -> None:

@@ -187,6 +187,7 @@ impl AofLoad {
             if at > 0 && loader.is_finished() {
                 loader.log_skipped_module_data(path.display());
                 core.server.scripting.libraries = Libraries::from_sources(loader.take_libraries()).0;
+                core.server.load_disconnects(loader);
             }
             if at < count {
                 open.stage = Stage::Commands(Box::new(Replay::new(core, start + at as u64)));

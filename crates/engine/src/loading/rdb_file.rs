@@ -80,6 +80,7 @@ impl Job for RdbFile {
         self.loader.log_skipped_module_data(self.path.display());
         (core.server.scripting.libraries, self.invalid_libraries) =
             Libraries::from_sources(self.loader.take_libraries());
+        core.server.load_disconnects(&self.loader);
         if let Some(position) = loaded_position(&self.loader) {
             core.restore_replication_history(position, &[]);
         }

@@ -18,7 +18,7 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::redis::{self, Merge};
 
-/// What to do with the replies to a request at a cache port.
+/// The processing of the replies to a request at a cache port.
 #[derive(Debug)]
 pub(crate) enum Completion {
     /// The command with this name can use undeclared keys, so its node may refuse it.

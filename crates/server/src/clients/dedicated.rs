@@ -17,6 +17,8 @@ pub(crate) struct DedicatedLinks {
     /// The clients that this node or its primary has disconnected on purpose, oldest first. A notice on the
     /// link could not reach the proxy, because the link may be full or in the middle of a reply.
     disconnected: IndexSet<u64>,
+    /// Whether replicas lack some of `disconnected`, because the stream was frozen or copied another server's.
+    pub(crate) has_unsent_disconnects: bool,
     last_id: u64,
     /// Hidden links are refused until this monotonic time, when no killed client's sharing lease is valid any more.
     pub(crate) unshared_until_us: u64,
@@ -51,6 +53,10 @@ impl DedicatedLinks {
             self.disconnected.drain(..DISCONNECTED_MAX);
         }
         self.disconnected.insert(id);
+    }
+
+    pub(crate) fn disconnected(&self) -> impl Iterator<Item = u64> {
+        self.disconnected.iter().copied()
     }
 
     pub(crate) fn was_disconnected(&self, id: u64) -> bool {

@@ -183,6 +183,10 @@ impl FullSync {
         Libraries::from_sources(self.loader.take_libraries()).0
     }
 
+    pub(crate) fn loader(&self) -> &Loader {
+        &self.loader
+    }
+
     /// Aborts the sync and frees the received data.
     pub fn abort(mut self) {
         self.loader.abandon(&mut self.keyspace);

@@ -23,3 +23,6 @@ pub use encoder::{Chunk, Encoder, Format, Piece};
 pub use finisher::OutputFinisher;
 pub use libraries::{dump_libraries, restore_libraries};
 pub use payload::dump_payload;
+
+/// The auxiliary field that lists the clients of a Redis port that must not be restored.
+pub const DISCONNECTED_AUX_FIELD: &str = "pycluster-disconnected";

@@ -2,6 +2,7 @@
 
 use pycluster_protocol::CommandError;
 use pycluster_server::clients::SessionFlags;
+use pycluster_server::replication::UNASSIGNED_OFFSET;
 
 use super::filter::ClientFilter;
 use crate::call::{Call, CommandResult};
@@ -9,40 +10,51 @@ use crate::call::{Call, CommandResult};
 /// CLIENT KILL (ip:port | filter value [filter value ...])
 pub(super) fn kill(call: &mut Call<'_>) -> CommandResult {
     if call.args.len() == 3 {
-        if close_matching(call, &ClientFilter::by_address(call.args.get(2))) == 0 {
+        if close_matching(call, &ClientFilter::by_address(call.args.get(2)))? == 0 {
             return Err(CommandError::from_static("ERR No such client"));
         }
         call.reply.ok();
         return Ok(());
     }
     let filter = ClientFilter::parse(call, 2, true)?;
-    let closed = close_matching(call, &filter);
+    let closed = close_matching(call, &filter)?;
     call.reply.integer(closed);
     Ok(())
 }
 
 /// Closes the clients that match `filter` and returns their number. The calling client is closed after its
-/// reply.
-fn close_matching(call: &mut Call<'_>, filter: &ClientFilter<'_>) -> i64 {
-    let clients = &mut call.server.clients;
-    let keys: Vec<_> = clients
-        .others()
-        .filter(|client| !client.session.flags.contains(SessionFlags::KILLED))
-        .filter(|client| filter.matches(&client.session, false, call.now))
-        .map(|client| client.key)
+/// reply. Closing a client of a Redis port is replicated and confirmed like a write.
+fn close_matching(call: &mut Call<'_>, filter: &ClientFilter<'_>) -> Result<i64, CommandError> {
+    let others: Vec<_> = (call.server.clients.others().map(|client| &client.session))
+        .filter(|session| {
+            !session.flags.contains(SessionFlags::KILLED) && filter.matches(session, false, call.now)
+        })
         .collect();
-    for key in &keys {
-        clients.kill(*key);
-    }
-    let mut killed = keys.iter().filter_map(|key| clients.get(*key));
-    if killed.any(|client| client.session.flags.contains(SessionFlags::DEDICATED_LINK)) {
+    let matches_caller = filter.matches(call.session, true, call.now);
+    let keys: Vec<_> = others.iter().map(|session| session.key).collect();
+    let proxied_ids: Vec<_> = (others.into_iter().chain(matches_caller.then_some(&*call.session)))
+        .filter(|session| session.flags.contains(SessionFlags::DEDICATED_LINK))
+        .map(|session| session.id)
+        .collect();
+    if !proxied_ids.is_empty() {
+        // The next primary would restore these clients.
+        if call.server.is_handing_over() {
+            return Err(CommandError::from_static(
+                "TRYAGAIN a failover is in progress, so no client was closed",
+            ));
+        }
+        if call.server.record_disconnects(&proxied_ids) {
+            call.session.revealed_offset = UNASSIGNED_OFFSET;
+        }
         call.server.end_sharing_leases();
     }
-    let matches_caller = filter.matches(call.session, true, call.now);
+    for key in &keys {
+        call.server.clients.kill(*key);
+    }
     if matches_caller {
         call.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
     }
-    keys.len() as i64 + i64::from(matches_caller)
+    Ok(keys.len() as i64 + i64::from(matches_caller))
 }
 
 #[cfg(test)]

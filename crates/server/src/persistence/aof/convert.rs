@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pycluster_store::keyspace::Keyspace;
+use pycluster_store::rdb::DISCONNECTED_AUX_FIELD;
 use pycluster_store::rdb::read::{LoadOptions, LoadTarget, LoadedKey, Loader};
 use pycluster_store::search::MERGE_CATALOG_COMMAND;
 use pycluster_system::clock::random_seeds;
@@ -83,6 +84,10 @@ impl Converter {
         loader.finish().map_err(io::Error::other)?;
         for code in loader.take_libraries() {
             write_command(&mut self.commands, [b"FUNCTION".as_slice(), b"LOAD", &code].into_iter());
+        }
+        if let Some(ids) = loader.aux_value(DISCONNECTED_AUX_FIELD.as_bytes()) {
+            let record = [DISCONNECTED_AUX_FIELD.as_bytes(), ids].join(&b' ');
+            write_command(&mut self.commands, [b"ECHO".as_slice(), &record].into_iter());
         }
         for (name, text) in self.keyspace.memcached_state_fields() {
             let record = [name.as_bytes(), text.as_bytes()].join(&b' ');

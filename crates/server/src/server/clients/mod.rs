@@ -6,6 +6,7 @@ mod blocking;
 mod command_names;
 mod confirmation;
 pub mod deferred;
+mod disconnects;
 mod output_limit;
 mod pause;
 mod permission;

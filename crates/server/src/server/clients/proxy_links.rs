@@ -1,13 +1,9 @@
 //! The links that serve the clients of a Redis port; see `pycluster_protocol::proxy_link`.
 
 use pycluster_protocol::proxy_link::SHARING_LEASE_US;
-use pycluster_resp::parse_i64;
 
 use crate::clients::{Session, SessionFlags};
 use crate::server::Server;
-
-/// Precedes a client id in the argument of the ECHO that replicates a deliberate disconnect.
-const DISCONNECT_PREFIX: &str = "pycluster-disconnected ";
 
 impl Server {
     /// Makes a link the dedicated link of a new client, or of the existing client `id`. Returns false if this
@@ -19,30 +15,6 @@ impl Server {
         session.id = id.unwrap_or_else(|| self.clients.dedicated.next_id(self.now.unix_us));
         self.clients.dedicated.insert(session.id, session.key, age_us);
         session.flags.insert(SessionFlags::DEDICATED_LINK | SessionFlags::MARKS_PUSHES);
-        true
-    }
-
-    /// Unregisters a closed dedicated link. If this node has closed it on purpose, neither this node nor its
-    /// replicas will restore the client.
-    pub(crate) fn remove_dedicated_link(&mut self, session: &Session) {
-        if !self.clients.dedicated.remove(session.id) || session.flags.intersects(SessionFlags::RESUMABLE) {
-            return;
-        }
-        self.clients.dedicated.record_disconnect(session.id);
-        let has_quit = session.last_command.is_some_and(|spec| spec.name == "quit");
-        if self.stream.is_enabled() && !has_quit {
-            // Like a heartbeat, the record bypasses a running script's transaction and a client pause.
-            let message = format!("{DISCONNECT_PREFIX}{}", session.id);
-            self.send_to_replicas(&[b"ECHO", message.as_bytes()]);
-        }
-    }
-
-    /// Applies the argument of a replicated ECHO. Returns false if it is not the record of a disconnect.
-    pub fn apply_disconnect_record(&mut self, message: &[u8]) -> bool {
-        let Some(id) = message.strip_prefix(DISCONNECT_PREFIX.as_bytes()).and_then(parse_i64) else {
-            return false;
-        };
-        self.clients.dedicated.record_disconnect(id.unsigned_abs());
         true
     }
 

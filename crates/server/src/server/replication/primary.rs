@@ -108,9 +108,12 @@ impl Server {
     pub(crate) fn may_append_to_stream(&self) -> bool {
         // A replica's stream must match its primary's. During a switchover the stream is frozen, because the
         // new primary stops reading once it has caught up and would then appear to be behind.
-        let is_frozen =
-            self.replication.is_stream_ended || self.waiting.pauses.writes.contains(WritePause::SWITCHOVER);
-        !self.replication.is_replica() && !is_frozen
+        !self.replication.is_replica() && !self.is_handing_over()
+    }
+
+    /// Returns whether this node is passing its role to another process, which reads no more of the stream.
+    pub fn is_handing_over(&self) -> bool {
+        self.replication.is_stream_ended || self.waiting.pauses.writes.contains(WritePause::SWITCHOVER)
     }
 
     #[cold]
@@ -125,6 +128,7 @@ impl Server {
     pub(super) fn check_replicas(&mut self, keyspace: &mut Keyspace) {
         let now_us = self.now.monotonic_us;
         let settings = self.config.replication;
+        self.send_unsent_disconnects();
         if self.replication.replicas.is_empty() {
             // Free what the last replica left unread, even if there are no new writes.
             self.trim_backlog(self.stream.log.end().saturating_sub(self.config.backlog_bytes()));

@@ -106,6 +106,7 @@ impl Core {
     /// Replaces the keyspace with the data received in a full sync.
     pub fn complete_sync(&mut self, session: &mut Session, mut sync: FullSync) {
         self.server.scripting.libraries = sync.take_libraries();
+        self.server.load_disconnects(sync.loader());
         let FullSync { keyspace, replication_id, offset, .. } = sync;
         let (stream_db, version, shard) = (sync.stream_db, sync.version, sync.shard);
         self.server.invalidate_history_offsets(offset);

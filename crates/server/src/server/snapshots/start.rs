@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use pycluster_store::keyspace::Keyspace;
 use pycluster_store::once;
+use pycluster_store::rdb::DISCONNECTED_AUX_FIELD;
 use pycluster_store::rdb::write::{FileInfo, write_aux, write_header, write_library};
 use pycluster_store::rdb::{Encoder, Format};
 use pycluster_store::search::CATALOG_AUX_FIELD;
@@ -62,6 +63,10 @@ pub(super) fn encode_full_header(
         write_aux(name, text.as_bytes(), &mut encoder);
     }
     keyspace.once.encode(None, |message| write_aux(once::message::AUX_FIELD, message, &mut encoder));
+    let disconnects = server.encode_disconnects();
+    if !disconnects.is_empty() {
+        write_aux(DISCONNECTED_AUX_FIELD, disconnects.as_bytes(), &mut encoder);
+    }
     if !keyspace.search.catalog().is_unused() {
         write_aux(CATALOG_AUX_FIELD, &keyspace.search.catalog().encode(), &mut encoder);
     }

@@ -12,6 +12,7 @@ use super::value::{ValueReader, string_value};
 use crate::collections::Object;
 use crate::keyspace::{ITEM_AUX_FIELD, Item, Keyspace, NewValue};
 use crate::once::{self, OnceLimits};
+use crate::rdb::DISCONNECTED_AUX_FIELD;
 use crate::rdb::crc64::Crc64;
 use crate::rdb::modules::{SkippedModuleData, describe_unsupported, is_module_value};
 use crate::rdb::stream_extras::{self, STREAM_AUX_FIELD};
@@ -310,7 +311,7 @@ impl Loader {
                     merged.map_err(|_| RdbErrorKind::Malformed("invalid search index definitions"))?;
                 } else if !target.keyspace().apply_memcached_state_field(name, value)
                     && self.aux.len() < AUX_COUNT_MAX
-                    && name.len().max(value.len()) <= AUX_BYTES_MAX
+                    && name.len().max(value.len()) <= aux_bytes_max(name)
                 {
                     self.aux.push((name.to_vec(), value.to_vec()));
                 }
@@ -541,6 +542,11 @@ impl std::fmt::Debug for Loader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Loader {{ {:?} at {} }}", self.state, self.offset)
     }
+}
+
+/// Returns the size above which the loader does not keep an auxiliary field.
+fn aux_bytes_max(name: &[u8]) -> usize {
+    if name == DISCONNECTED_AUX_FIELD.as_bytes() { 1 << 20 } else { AUX_BYTES_MAX }
 }
 
 /// Returns true if this RDB version can be loaded. With `allow_newer`, unknown newer versions are accepted
