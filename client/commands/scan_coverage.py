@@ -36,17 +36,6 @@ def has_portable_cursors(server_info: Mapping[str, Any]) -> bool:
     return tuple(map(int, version)) >= _PORTABLE_CURSORS_SINCE
 
 
-def has_open_slots(cluster_nodes: bytes) -> bool:
-    """Return whether a ``CLUSTER NODES`` reply lists a slot that is being migrated key by key."""
-    return _OPEN_SLOT.search(cluster_nodes.decode("utf-8", "replace")) is not None
-
-
-def reports_open_slots(cluster_slots: Any) -> bool:
-    """Return whether a ``CLUSTER SLOTS`` reply has pycluster's field for a key-by-key migration."""
-    primaries = (slot_range[2] for slot_range in cluster_slots)
-    return any(b"open-slots" in metadata for primary in primaries for metadata in primary[3:4])
-
-
 @attrs.frozen
 class Ownership:
     """A node's own view of its slots.
@@ -84,6 +73,36 @@ class Ownership:
                 for each in ranges
                 if each.shard and each.shard.primary == node
             )
+        )
+
+
+@attrs.frozen
+class MigrationState:
+    """A primary's evidence of migrations, which must not change during a command for the whole keyspace.
+
+    Attributes:
+        ownership: None if the node refuses ``CLUSTER NODES``.
+        departures: pycluster's count of slots that have left the node, even if they have returned.
+        has_open_slots: Whether a slot is being migrated key by key.
+    """
+
+    ownership: Ownership | None
+    departures: bytes | None
+    has_open_slots: bool
+
+    @classmethod
+    def from_replies(cls, cluster_slots: Any, cluster_nodes: bytes | None) -> MigrationState:
+        """Parse one node's replies to ``CLUSTER SLOTS`` and ``CLUSTER NODES``."""
+        fields: dict[bytes, bytes] = {}
+        for metadata in (each for slot_range in cluster_slots for each in slot_range[2][3:4]):
+            fields.update(
+                metadata if isinstance(metadata, dict) else zip(metadata[::2], metadata[1::2], strict=True)
+            )
+        nodes = cluster_nodes or b""
+        return cls(
+            Ownership.from_cluster_nodes(nodes),
+            fields.get(b"slot-departures"),
+            b"open-slots" in fields or _OPEN_SLOT.search(nodes.decode("utf-8", "replace")) is not None,
         )
 
 

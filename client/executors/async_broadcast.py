@@ -11,7 +11,8 @@ from typing import Any, Final
 
 import anyio
 
-from pycluster.client.commands.scan_coverage import Ownership, has_open_slots, reports_open_slots
+from pycluster.client.address import Address
+from pycluster.client.commands.scan_coverage import MigrationState
 from pycluster.client.errors import DeadlineExceededError, ResponseError
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.protocol.command_table import Access
@@ -21,6 +22,8 @@ from pycluster.runtime import clock
 KEYSPACE_COMMANDS: Final = ("DBSIZE", "FLUSHALL", "FLUSHDB", "KEYS")
 """Commands that miss a slot, or count it twice, if it moves between the replies of two nodes."""
 _OPEN_SLOT_POLL_S: Final = 0.05
+
+_States = dict[Address, MigrationState | Exception]
 
 
 async def run_on_current_shards(
@@ -45,65 +48,68 @@ async def run_on_current_shards(
         await attempt()
         return
     layout = slots.layout()
-    ownerships = await _query_ownerships(executor)
+    states = await _query_migration_states(executor)
     deadline_ms = clock.monotonic_ms() + executor.options.timeout_ms
     is_repetition = False
     while await attempt():
-        has_waited = await _wait_for_open_slots(executor, deadline_ms)
+        previous_states = states
+        states, has_waited = await _wait_for_open_slots(executor, deadline_ms)
         await executor.reload_slots()
         previous, layout = layout, slots.layout()
-        previous_ownerships, ownerships = ownerships, await _query_ownerships(executor)
         is_moving = layout != previous or has_waited
-        if not is_moving and ownerships == previous_ownerships:
+        if not is_moving and states == previous_states:
             return
-        # A new epoch alone does not show that slots are still moving, so it gets one repetition in any case.
+        # A new state alone does not show that slots are still moving, so it gets one repetition in any case.
         if (is_moving or is_repetition) and clock.monotonic_ms() >= deadline_ms:
             raise DeadlineExceededError("slots to stop moving", None, maybe_executed=True)
+        if layout != previous:
+            states = await _query_migration_states(executor)
         is_repetition = True
 
 
-async def _query_ownerships(executor: AsyncExecutor) -> set[Ownership | None]:
-    """Return the slots and config epochs of the primaries, which reveal a slot that has left and returned.
+async def _wait_for_open_slots(executor: AsyncExecutor, deadline_ms: int) -> tuple[_States, bool]:
+    """Wait until no slot is being migrated key by key.
 
-    A primary that refuses ``CLUSTER NODES`` is omitted. So is a failed one, which the command itself reports.
+    Returns the primaries' states, and whether there was such a slot.
     """
-    replies = await _query_primaries(executor, "NODES")
-    return {Ownership.from_cluster_nodes(reply) for reply in replies if isinstance(reply, bytes)}
-
-
-async def _wait_for_open_slots(executor: AsyncExecutor, deadline_ms: int) -> bool:
-    """Wait until no slot is being migrated key by key. Returns whether there was such a slot."""
     has_waited = False
-    while await _any_slot_is_open(executor):
+    while True:
+        states = await _query_migration_states(executor)
+        for state in states.values():
+            if isinstance(state, Exception):
+                raise state
+        if not any(isinstance(state, MigrationState) and state.has_open_slots for state in states.values()):
+            return states, has_waited
         if clock.monotonic_ms() >= deadline_ms:
             raise DeadlineExceededError("a key-by-key slot migration to finish", None, maybe_executed=True)
         has_waited = True
         await anyio.sleep(_OPEN_SLOT_POLL_S)
-    return has_waited
 
 
-async def _any_slot_is_open(executor: AsyncExecutor) -> bool:
-    """Query every primary, because a node reports only its own open slots.
-
-    A user may be denied ``CLUSTER NODES``, but every client needs ``CLUSTER SLOTS``.
-    """
-    replies = await _query_primaries(executor, "NODES")
-    is_refused = any(
-        isinstance(reply, ResponseError) and reply.code in ("ERR", "NOPERM") for reply in replies
-    )
-    if is_refused:
-        replies = await _query_primaries(executor, "SLOTS")
-    for reply in replies:
-        if isinstance(reply, Exception):
-            raise reply
-    if is_refused:
-        return any(map(reports_open_slots, replies))
-    return any(isinstance(reply, bytes) and has_open_slots(reply) for reply in replies)
-
-
-async def _query_primaries(executor: AsyncExecutor, subcommand: str) -> list[Any]:
+async def _query_migration_states(executor: AsyncExecutor) -> _States:
+    """Query every primary, because a node reports only its own migrations. No two failures are equal."""
     slots = executor.router.slots
-    request = Request[Any](("CLUSTER", subcommand), None, Access.IDEMPOTENT, binary=True)
-    current_primary = slots.track_primaries()
-    parts = [Part(request, node, current_primary=current_primary) for node in slots.primaries()]
-    return await executor.execute_parts(parts, executor.options.timeout_ms)
+    primaries, current_primary = slots.primaries(), slots.track_primaries()
+    parts = [
+        Part(
+            Request[Any](("CLUSTER", name), None, Access.IDEMPOTENT, binary=True),
+            node,
+            current_primary=current_primary,
+        )
+        for node in primaries
+        for name in ("SLOTS", "NODES")
+    ]
+    replies = await executor.execute_parts(parts, executor.options.timeout_ms)
+    return dict(zip(primaries, map(_parse_migration_state, replies[::2], replies[1::2]), strict=True))
+
+
+def _parse_migration_state(cluster_slots: Any, cluster_nodes: Any) -> MigrationState | Exception:
+    # A user may be denied CLUSTER NODES, but every client needs CLUSTER SLOTS.
+    if isinstance(cluster_nodes, ResponseError) and cluster_nodes.code in ("ERR", "NOPERM"):
+        cluster_nodes = None
+    for reply in (cluster_slots, cluster_nodes):
+        if isinstance(reply, Exception):
+            return reply
+    return MigrationState.from_replies(
+        cluster_slots, cluster_nodes if isinstance(cluster_nodes, bytes) else None
+    )

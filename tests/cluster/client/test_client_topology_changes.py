@@ -188,6 +188,20 @@ def test_flush_is_repeated_if_a_slot_leaves_and_returns(
     assert [command[0] for command in old.received] == [b"FLUSHALL"] * 2
 
 
+def test_flush_detects_a_returned_slot_without_cluster_nodes(shell: str, old: ScriptedServer) -> None:
+    async def scenario(client: Any) -> None:
+        assert await client.flushall()
+
+    def flush(_command: list[bytes]) -> bytes:
+        old.slots = slots_reply(old.address).replace(b"*2\r\n", b"*4\r\n") + id_and_metadata
+        return OK
+
+    id_and_metadata = b"$2\r\nid\r\n*2\r\n$15\r\nslot-departures\r\n$1\r\n1\r\n"
+    old.script, old.nodes = flush, b"-NOPERM denied\r\n"
+    shells.run(shell, scenario, old.address)
+    assert [command[0] for command in old.received] == [b"FLUSHALL"] * 2
+
+
 @pytest.mark.parametrize("method", ["hscan", "sscan", "zscan"])
 def test_collection_scan_stays_on_the_primary_if_reads_use_replicas(shell, old, new, method):
     async def scenario(client: Any) -> None:
