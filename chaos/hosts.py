@@ -72,10 +72,14 @@ class Host:
         with self.machine.in_namespace():
             self._supervisor.start(*address_options, *options)
 
-    def join(self, other: "Host") -> None:
+    def join(self, other: "Host", *options: str) -> None:
         """Start this host and join it to the cluster of ``other``. Raises `StartError` on failure."""
         secret = str(other.directory.path / "secret")
-        self.start("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret)
+        self.start("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *options)
+
+    def stop(self) -> None:
+        """Stop this host gracefully, and wait until its supervisor has exited."""
+        self._supervisor.close()
 
     def kill(self) -> None:
         """Kill all of the host's processes at once, simulating a power failure."""
@@ -109,6 +113,8 @@ class HostCluster:
         count: The number of hosts.
         options: ``pycluster up`` options that apply to all hosts.
         spread: Whether to move the primaries to different hosts. Otherwise they stay on the first host.
+        host_options: Further options for each host, such as its zone.
+        spare_count: The number of further hosts, which are not started.
         disk: Returns a context manager that provides the file system of a host's directory.
 
     Raises:
@@ -122,30 +128,34 @@ class HostCluster:
         options: Sequence[str],
         *,
         spread: bool = True,
+        host_options: Sequence[Sequence[str]] = (),
+        spare_count: int = 0,
         disk: Callable[[Path], AbstractContextManager[object]] = nullcontext,
     ) -> None:
         self._count = count
         self._options = options
         self._spread = spread
+        self._host_options = host_options or [()] * count
+        self._spare_count = spare_count
         self._disk = disk
         self._exit_stack = ExitStack()
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
-            self.lan = stack.enter_context(_make_lan(self._count + 1))
+            self.lan = stack.enter_context(_make_lan(self._count + self._spare_count + 1))
             *machines, self.outside = self.lan.machines
             folder = tempfile.mkdtemp(prefix="pycluster-")
             stack.callback(shutil.rmtree, folder, ignore_errors=True)
-            self.hosts = [
-                Host(machine, Path(folder) / str(number)) for number, machine in enumerate(machines, 1)
-            ]
-            for host in self.hosts:
+            hosts = [Host(machine, Path(folder) / str(number)) for number, machine in enumerate(machines, 1)]
+            self.hosts, self.spare_hosts = hosts[: self._count], hosts[self._count :]
+            for host in hosts:
                 stack.enter_context(self._disk(host.directory.path))
                 stack.callback(host.kill)
             first, *others = self.hosts
-            first.start("--nodes", str(SHARDS), "--replicas", "0", "--save", "", *self._options)
-            for host in others:
-                host.join(first)
+            layout = ("--nodes", str(SHARDS), "--replicas", "0")
+            first.start(*layout, "--save", "", *self._options, *self._host_options[0])
+            for host, options in zip(others, self._host_options[1:], strict=True):
+                host.join(first, *options)
             stack.enter_context(self.outside.in_namespace())
             wait_for_health(self.health_problems, START_TIMEOUT_S, StartError)
             if self._spread:

@@ -19,9 +19,11 @@ from pycluster.chaos.hosts import PORT, SHARDS, HostCluster
 from pycluster.chaos.matrix.ports import CLUSTER_PORTS, Port
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.supervisors import Supervisor
+from pycluster.chaos.timeline import RecoveryTimeoutError, wait_for_health
 from pycluster.chaos.topology import PortKind, Topology
 from pycluster.client import Cluster
 from pycluster.cluster.map.cluster_map import ShardRecord
+from pycluster.cluster.map.placement_changes import is_placement_pending
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -32,6 +34,7 @@ from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 DISK_MB = 64
 COMMAND_TIMEOUT_S = 180
+PLAN_TIMEOUT_S = 180
 PROTECTED_PREFIX = "kept:"
 """Keys with this prefix are exempt from eviction."""
 
@@ -50,11 +53,18 @@ _METRICS_OFFSET = 18
 
 @attrs.frozen(kw_only=True)
 class Profile:
-    """The configuration of a cluster. Events with the same profile share a cluster."""
+    """The configuration of a cluster. Events with the same profile share a cluster, unless it has zones.
+
+    Attributes:
+        zones: The zone of each host. A cluster with zones uses automatic placement.
+        replicas: The replicas of each shard under automatic placement.
+    """
 
     options: tuple[str, ...]
     plain_port_settings: str = ""
     hosts: int = 3
+    zones: tuple[str, ...] = ()
+    replicas: int = 0
 
 
 # With STORE and CACHE, no failure may lose an acknowledged write.
@@ -63,6 +73,9 @@ STORE = Profile(options=(*_DURABLE, "--maxmemory", "32mb"))
 CACHE = Profile(
     options=(*_DURABLE, "--cache", "212mb"), plain_port_settings=",maxmemory-policy=allkeys-s3fifo"
 )
+PLACED = attrs.evolve(STORE, zones=("a", "b", "c"), replicas=1)
+REPLICA_PER_ZONE = attrs.evolve(STORE, hosts=4, zones=("a", "b", "c", "a"), replicas=2)
+"""Accepts writes without zone `a`, which has half of the hosts."""
 EVENTUAL = Profile(options=("--appendonly", "yes", "--cluster-node-timeout", "20000"), hosts=2)
 """For events that lose nothing despite asynchronous replication. The long node timeout prevents spurious
 failovers on a busy machine, and is also how long a failover waits for a crashed primary's files.
@@ -93,16 +106,12 @@ def probe_capabilities(*, single_host: bool) -> Capabilities:
 
 
 class Deployment(ABC):
-    """A running cluster with every kind of port. Between events, its first host runs all primaries."""
+    """A running cluster with every kind of port."""
 
     def __init__(self, directories: Sequence[ClusterDirectory], addresses: Sequence[str], port: int) -> None:
-        self.directories = directories
-        self.topology = Topology(directories)
+        self._load(directories)
         self._addresses = addresses
         self._base_port = port
-        self._nodes = {
-            plan.node_id: (each, plan) for each in directories for plan in open_cluster(each.path)[1].nodes
-        }
         self._seeds = [
             (each.target.host, each.target.port)
             for each in self.topology.endpoints()
@@ -172,6 +181,13 @@ class Deployment(ABC):
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(file, copy)
 
+    def _load(self, directories: Sequence[ClusterDirectory]) -> None:
+        self.directories = directories
+        self.topology = Topology(directories)
+        self._nodes = {
+            plan.node_id: (each, plan) for each in directories for plan in open_cluster(each.path)[1].nodes
+        }
+
     def _switch_over(self, shard: ShardRecord, target: str) -> planned_steps.StepResult:
         if not shard.plain_port:
             return planned_steps.switch_over(self.topology, target)
@@ -187,7 +203,7 @@ class Deployment(ABC):
 
 
 class MultiHost(Deployment):
-    """Hosts in network namespaces. Each runs one node of every shard."""
+    """Hosts in network namespaces. Each runs one node of every shard, and the first runs all primaries."""
 
     def __init__(self, cluster: HostCluster) -> None:
         self.cluster = cluster
@@ -203,6 +219,48 @@ class MultiHost(Deployment):
 
     def health_problems(self) -> str:
         return self.cluster.health_problems()
+
+
+class PlacedHosts(Deployment):
+    """Hosts in zones, with automatic placement.
+
+    Events remove the ``founder``, which created the cluster and runs the ports' primaries. The first host,
+    which clients and commands use, is therefore the first that joined.
+    """
+
+    def __init__(self, cluster: HostCluster) -> None:
+        self.cluster = cluster
+        self.founder = cluster.hosts.pop(0)
+        cluster.hosts.append(self.founder)
+        self.first_host = cluster.hosts[0]
+        super().__init__(
+            [each.directory for each in cluster.hosts], [each.name for each in cluster.hosts], PORT
+        )
+
+    def start_supervisor(self) -> None:
+        self.first_host.start()
+
+    def start_command(self, *args: str) -> "subprocess.Popen[str]":
+        return self.first_host.start_command(*args)
+
+    def health_problems(self) -> str:
+        cluster_map = self.cluster.cluster_map
+        if is_placement_pending(cluster_map) or cluster_map.draining_hosts:
+            return "the plan is not complete"
+        return self.cluster.health_problems()
+
+    def fail_back(self) -> str:
+        """Leave the primaries to automatic placement."""
+        return ""
+
+    def wait_for_plan(self) -> None:
+        """Wait until the cluster is healthy and has no plan, and then load its hosts and nodes again.
+
+        Raises:
+            RecoveryTimeoutError: The plan did not complete.
+        """
+        wait_for_health(self.health_problems, PLAN_TIMEOUT_S, RecoveryTimeoutError)
+        self._load([each.directory for each in self.cluster.hosts])
 
 
 class SingleHost(Deployment):
@@ -238,6 +296,21 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
     def disk(path: Path) -> AbstractContextManager[None]:
         return nullcontext() if capabilities.no_disks else private_tmpfs(path, DISK_MB)
 
+    if profile.zones:
+        options = _up_options(profile, PORT)
+        # A joining host inherits every port but the metrics port.
+        host_options = [
+            ("--zone", zone, "--metrics-port", str(PORT + _METRICS_OFFSET)) for zone in profile.zones
+        ]
+        with HostCluster(
+            profile.hosts, options, spread=False, host_options=host_options, spare_count=1, disk=disk
+        ) as cluster:
+            placed = PlacedHosts(cluster)
+            if error := placed.run_command("up", "--placement", "auto", "--replicas", str(profile.replicas)):
+                raise SupervisorError(error)
+            placed.wait_for_plan()
+            yield placed
+        return
     if not capabilities.no_hosts:
         with HostCluster(profile.hosts, _up_options(profile, PORT), spread=False, disk=disk) as cluster:
             yield MultiHost(cluster)

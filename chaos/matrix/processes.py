@@ -16,7 +16,7 @@ def primary_ids(deployment: Deployment) -> list[str]:
 
 
 def replica_ids(deployment: Deployment) -> list[str]:
-    """Return one replica of every shard: the one with the lowest address."""
+    """Return one replica of every shard that has any: the one with the lowest address."""
     cluster_map = deployment.topology.cluster_map
     return [
         min(
@@ -28,6 +28,7 @@ def replica_ids(deployment: Deployment) -> list[str]:
             key=lambda each: (each.host, each.port),
         ).node_id
         for shard in cluster_map.shards
+        if len(cluster_map.members_by_shard[shard.shard_id]) > 1
     ]
 
 

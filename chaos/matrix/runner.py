@@ -27,8 +27,8 @@ def run_matrix(
 ) -> Generator[tuple[str, dict[Cell, Result]], None, None]:
     """Yield each event with the results of its cells.
 
-    A cluster is replaced if the next event needs another profile, or if it has not recovered. After an event
-    with a violated or inconclusive cell, the cluster's logs are copied to ``logs``.
+    A cluster is replaced if it has zones, if it has not recovered, or if the next event needs another
+    profile. After an event with a violated or inconclusive cell, the cluster's logs are copied to ``logs``.
 
     Raises:
         SupervisorError: A cluster failed to start.
@@ -44,7 +44,7 @@ def run_matrix(
                     running = event.profile, cluster.enter_context(deploy(event.profile, capabilities))
                 deployment = running[1]
                 load = Load([CellRun(cell, WORKLOADS[cell.workload], deployment, seed) for cell in runnable])
-                if not _run_event(event, Stage(deployment, load)):
+                if not _run_event(event, Stage(deployment, load)) or event.profile.zones:
                     running = None
                 results |= {run.cell: run.result for run in load.runs}
                 if logs is not None and any(results[cell].status is not Status.PASSED for cell in runnable):

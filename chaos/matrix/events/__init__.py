@@ -6,8 +6,8 @@ from itertools import combinations
 
 import attrs
 
-from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL
-from pycluster.chaos.matrix.events import data, network, processes, resources
+from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL, PLACED, REPLICA_PER_ZONE
+from pycluster.chaos.matrix.events import data, network, placement, processes, resources
 from pycluster.chaos.matrix.events.base import Event
 from pycluster.chaos.matrix.ports import KEYSPACES, SHARDED_PORTS, Port, keyspace_of
 from pycluster.chaos.matrix.processes import PROCESSES, primary_ids, replica_ids
@@ -77,5 +77,10 @@ EVENTS: Mapping[str, Event] = {
     "eventual-migration": attrs.evolve(_MIGRATION, profile=EVENTUAL),
     "lag+crash-primary": _lag_then_crash("primary"),
     "lag+crash-primary+bus": _lag_then_crash("bus", "primary"),
+    "add-host": Event(placement.add_host, is_planned=True, profile=PLACED, needs_hosts=True),
+    "drain-host": Event(placement.drain_host, is_planned=True, profile=PLACED, needs_hosts=True),
+    "lose-host": Event(placement.lose_host, profile=PLACED, needs_hosts=True),
+    "crash-zone": Event(placement.crash_zone, profile=REPLICA_PER_ZONE, needs_hosts=True),
+    "partition-zone": Event(placement.partition_zone, profile=REPLICA_PER_ZONE, needs_hosts=True),
 }
 """Events with the same profile are adjacent, so that they share a cluster."""
