@@ -1,9 +1,11 @@
 """Reports the progress and the problems of automatic placement, for `status` and `doctor`."""
 
-from collections.abc import Iterator
+import os
+from collections.abc import Iterator, Mapping
 
 import attrs
 
+from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement_changes import current_goals, is_placement_pending
 from pycluster.cluster.placement.assessment import describe_weaknesses
@@ -13,6 +15,7 @@ from pycluster.supervisor.connections.placement_requests import local_client
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.wording import join_truncated, pluralize
 
@@ -31,7 +34,7 @@ class PlacementReport:
         has_left: This host has been removed from the cluster.
         slots_left: The number of slots that the current plan has yet to move.
         problems: The steps that have failed, and any obstacle to the plan.
-        notes: The weaknesses that remain after the last plan.
+        notes: The weaknesses that remain after the last plan, and the hosts that are down.
     """
 
     replicas: int
@@ -69,9 +72,41 @@ def placement_report(host: HostState) -> PlacementReport | None:
     if host.bus is None:
         return attrs.evolve(_report_of_map(host.saved.committed_map), waits_for="this host's bus")
     try:
-        return report_of(local_client(host.directory, timeout_s=QUERY_TIMEOUT_S).query())
+        report = report_of(local_client(host.directory, timeout_s=QUERY_TIMEOUT_S).query())
     except SupervisorError as exc:
-        return attrs.evolve(_report_of_map(host.saved.committed_map), waits_for=f"the coordinator ({exc})")
+        report = attrs.evolve(_report_of_map(host.saved.committed_map), waits_for=f"the coordinator ({exc})")
+    undrained = describe_undrained_hosts(
+        host.saved.committed_map,
+        {} if host.versions is None else host.versions.problems,
+        is_pod="KUBERNETES_SERVICE_HOST" in os.environ,
+    )
+    return attrs.evolve(report, notes=(*undrained, *report.notes))
+
+
+def describe_undrained_hosts(
+    cluster_map: ClusterMap, problems: Mapping[str, str], *, is_pod: bool
+) -> Iterator[str]:
+    """Report the hosts that are down but still have nodes. `problems` holds connection errors by host id,
+    which are needed because no host can be fenced without a quorum.
+    """
+    staying = {member.host_id for member in cluster_map.members} - cluster_map.draining_hosts
+    names = [
+        host_display_name(host)
+        for host in cluster_map.hosts
+        if host.host_id in staying
+        and (host.is_fenced or problems.get(host.host_id, "").startswith("unreachable"))
+    ]
+    if not names:
+        return
+    yield (
+        f"{pluralize(len(names), 'host')} down without a drain ({join_truncated(names)}), so copies are "
+        f"missing; start each again, or run `{program_name()} recover --lost HOST` if its disk is lost"
+    )
+    if is_pod:
+        yield (
+            "`kubectl scale` does not drain pods: keep their volumes, restore the number of pods, and then "
+            "lower `replicas` with `helm upgrade`"
+        )
 
 
 def report_of(state: PlacementState) -> PlacementReport:

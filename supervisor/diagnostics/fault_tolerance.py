@@ -34,6 +34,7 @@ def describe_placement(host: HostState) -> list[str]:
     ack_replicas = spec_fields_from_settings(host.config.settings)["ack_replicas"]
     return [
         *describe_fault_tolerance(host.saved.committed_map, ack_replicas),
+        *describe_single_zone(host.saved.committed_map),
         *(f"{each.where}: {each.problem}; {each.remedy}" for each in check_placement(host)),
     ]
 
@@ -67,6 +68,21 @@ def describe_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int) -> list
     elif safe_hosts:
         lines.append(f"can lose any one of the hosts {join_truncated(safe_hosts)}")
     return lines
+
+
+def describe_single_zone(cluster_map: ClusterMap) -> list[str]:
+    """Report that no host has a zone label, or that all hosts have the same label."""
+    zone, *others = hosts_by_zone(cluster_map)
+    if others:
+        return []
+    if zone:
+        return [
+            f"not protected against the loss of zone {zone}, which has all hosts; join hosts in other zones"
+        ]
+    return [
+        "not protected against the loss of a zone: no host has a zone label; "
+        f"run `{program_name()} up --zone NAME` on each"
+    ]
 
 
 def check_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int) -> Iterator[Finding]:

@@ -7,10 +7,12 @@ import attrs
 from unit.cluster.plans import incarnation_of, planned_cluster_map, run_id
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.supervisor.diagnostics.auto_placement import describe_undrained_hosts
 from pycluster.supervisor.diagnostics.fault_tolerance import (
     check_fault_tolerance,
     check_recorded_zone,
     describe_fault_tolerance,
+    describe_single_zone,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.cluster_samples import add_host_metrics
@@ -80,6 +82,25 @@ def test_unlabelled_hosts_count_as_one_zone():
     text = "\n".join(report(zoned_map("a--", nodes=3, in_sync=(1, 2)), 0))
     assert "cannot lose the hosts without a zone: the remaining voters would have no quorum" in text
     assert "up --zone NAME" in text
+
+
+def test_hosts_in_one_zone_or_without_labels_are_reported_as_unprotected():
+    unlabelled, one, two = (
+        describe_single_zone(zoned_map(zones, nodes=2, in_sync=(1,))) for zones in ("---", "aaa", "aab")
+    )
+    assert "no host has a zone label" in unlabelled[0]
+    assert one[0].startswith("not protected against the loss of zone a")
+    assert not two
+
+
+def test_pods_that_stopped_without_a_drain_are_reported_even_without_a_quorum():
+    cluster_map = zoned_map("abc", nodes=3, in_sync=(1, 2))
+    assert not list(describe_undrained_hosts(cluster_map, {}, is_pod=True))
+    problems = {digit * 40: "unreachable: connection refused" for digit in "12"}
+    hosts, hint = describe_undrained_hosts(cluster_map, problems, is_pod=True)
+    assert hosts.startswith("2 hosts down without a drain (11111111, 22222222)")
+    assert hint.endswith("lower `replicas` with `helm upgrade`")
+    assert list(describe_undrained_hosts(cluster_map, problems, is_pod=False)) == [hosts]
 
 
 def test_fenced_host_counts_as_lost_already():
