@@ -21,11 +21,18 @@ class MigrationTarget:
 
 
 async def open_import_link(
-    engine: Engine, node: PrimaryAddress, secret: str, number: int, *, timeout_s: float
+    engine: Engine,
+    node: PrimaryAddress,
+    secret: str,
+    number: int,
+    *,
+    planned_bytes: int | None = None,
+    timeout_s: float,
 ) -> tuple[LinkStream, bytes]:
     """Connect to the target node, authenticate as a cluster member and identify the import.
 
-    Returns the connection and any bytes received after the last reply.
+    Returns the connection and any bytes received after the last reply. With ``planned_bytes``, the estimated
+    size of the keys, the target fails the import instead of evicting keys.
 
     Raises:
         EngineError: TLS is enabled but no certificates are configured.
@@ -34,10 +41,16 @@ async def open_import_link(
         OSError, trio.BrokenResourceError: the target is unreachable, or the connection was lost.
         trio.TooSlowError: the target did not respond within ``timeout_s``.
     """
+    command = (
+        "CLUSTER",
+        "IMPORTLINK",
+        str(number),
+        *(() if planned_bytes is None else (str(planned_bytes),)),
+    )
     with trio.fail_after(timeout_s):
         stream = await open_link(engine, node.host, node.port, is_member=True, local_peer=node.local_peer)
         try:
-            line, received = await send_as_member(stream, secret, ("CLUSTER", "IMPORTLINK", str(number)))
+            line, received = await send_as_member(stream, secret, command)
             if line.startswith(RETRYABLE_ERRORS):
                 raise NotReadyError(line[1:])
             if line != "+OK":

@@ -30,7 +30,7 @@ REPORT_INTERVAL_S = 0.05
 """How often progress is reported to the coordinator. Completion is reported immediately."""
 
 MEMORY_CHECK_INTERVAL_S = 0.005
-"""How often the target's memory is checked, if the directive has a `bytes_max`."""
+"""How often a directive with a `bytes_max` tests for the cutover, before which it checks the target."""
 
 TARGET_READY_TIMEOUT_S = 0.5
 """The longest time that paused clients wait for the target to learn that it owns the slots. This normally
@@ -178,11 +178,11 @@ class SlotExport:
         try:
             async with AsyncExitStack() as stack:
                 memory = None
-                stream, received = await self._connect(directive, node)
+                stream, received = await self._connect(directive, node, size)
                 # The engine duplicates the socket.
                 with stream.socket:
                     if directive.bytes_max:
-                        memory = await self._monitor_target(node, size, stack)
+                        memory = await self._monitor_target(node, stack)
                     slots = to_bitmap(directive.slots)
                     stream.transfer_tls(self._engine)
                     self._engine.export_slots(stream.socket.fileno(), slots=slots, received=received)
@@ -195,12 +195,12 @@ class SlotExport:
         else:
             self._fail(f"OOM: {node} {problem} during the migration; raise its memory limit")
 
-    async def _monitor_target(self, node: PrimaryAddress, size: int, stack: AsyncExitStack) -> TargetMemory:
+    async def _monitor_target(self, node: PrimaryAddress, stack: AsyncExitStack) -> TargetMemory:
         with trio.fail_after(CONNECT_TIMEOUT_S):
             stream = await open_link(
                 self._engine, node.host, node.port, is_member=True, local_peer=node.local_peer
             )
-            memory = TargetMemory(await stack.enter_async_context(stream), size)
+            memory = TargetMemory(await stack.enter_async_context(stream))
             await memory.start(self._engine.secret)
         return memory
 
@@ -216,7 +216,7 @@ class SlotExport:
                 await trio.sleep(MEMORY_CHECK_INTERVAL_S)
                 state = self._engine.export_state()
                 level_version = self._pause_version if state is not None and state["is_level"] else 0
-                if problem := await memory.check():
+                if level_version and (problem := await memory.check()):
                     return problem
                 self._checked_version = level_version
 
@@ -233,7 +233,9 @@ class SlotExport:
             self._stop_export()
         self.on_change()
 
-    async def _connect(self, directive: ExportDirective, node: PrimaryAddress) -> tuple[LinkStream, bytes]:
+    async def _connect(
+        self, directive: ExportDirective, node: PrimaryAddress, size: int
+    ) -> tuple[LinkStream, bytes]:
         """Connect to the target, retrying because it may learn of the import slightly later than this
         node, or be unreachable for a while.
         """
@@ -241,7 +243,12 @@ class SlotExport:
         while True:
             try:
                 return await open_import_link(
-                    self._engine, node, self._engine.secret, directive.import_id, timeout_s=CONNECT_TIMEOUT_S
+                    self._engine,
+                    node,
+                    self._engine.secret,
+                    directive.import_id,
+                    planned_bytes=size if directive.bytes_max else None,
+                    timeout_s=CONNECT_TIMEOUT_S,
                 )
             except NotReadyError:
                 if trio.current_time() >= deadline:

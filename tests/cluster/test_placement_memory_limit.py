@@ -7,21 +7,24 @@ from support.waiting import wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-SMALL_KEYS = {f"{{b}}{number}": "x" for number in range(20_000)}
+SMALL_KEYS = {f"{{b}}{number}": "x" for number in range(100_000)}
 """These keys are in slot 3300, which stays, and make the average key small."""
 
 
-@pytest.mark.extended("unit tests cover the memory check")
-def test_step_with_underestimated_slots_is_reported_and_moves_no_keys() -> None:
+@pytest.mark.extended
+@pytest.mark.parametrize(("count", "size"), [(300, 100_000), (30_000, 1_000), (2, 15_000_000)])
+def test_step_with_underestimated_slots_is_reported_and_evicts_no_key(count: int, size: int) -> None:
     with LocalCluster(
         nodes=1, replicas=0, maxmemory="64mb", settings={"maxmemory-policy": "allkeys-lru"}
     ) as cluster:
         cli, source = CommandLine(cluster.directory), redis.Redis(*cluster.address)
         # {a} is in slot 15495, which the first step moves.
-        large_keys = [f"{{a}}{number}" for number in range(300)]
+        large_keys = [f"{{a}}{number}" for number in range(count)]
         source.mset(SMALL_KEYS)
-        for key in large_keys:
-            source.set(key, b"x" * 100_000)
+        with source.pipeline(transaction=False) as pipeline:
+            for key in large_keys:
+                pipeline.set(key, b"x" * size)
+            pipeline.execute()
         cli.succeed("add-node")
         port = next(node["port"] for node in cli.status()["nodes"] if node["port"] != cluster.address[1])
         target = redis.Redis(cluster.address[0], port)
@@ -31,8 +34,9 @@ def test_step_with_underestimated_slots_is_reported_and_moves_no_keys() -> None:
         def problems() -> list[str]:
             return list((cli.status().get("placement") or {}).get("problems", ()))
 
-        wait_until(lambda: any("its memory limit" in each for each in problems()), "the step to fail")
+        wait_until(lambda: any("without evicting" in each for each in problems()), "the step to fail")
         assert source.exists(*large_keys) == len(large_keys)
+        assert target.info("stats")["evicted_keys"] == 0
         target.config_set("maxmemory", "64mb")
         wait_until(lambda: cli.status()["placement"]["is_done"], "the end of the plan")
         assert target.exists(*large_keys) == len(large_keys)

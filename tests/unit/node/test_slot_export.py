@@ -297,24 +297,7 @@ async def test_export_that_exceeds_the_room_of_the_target_does_not_start(
 
 
 @pytest.mark.parametrize(
-    ("expected", "changes", "problem"),
-    [
-        (100, {"used_memory": "950"}, ""),
-        (100, {"used_memory": "951"}, "is about to reach its memory limit, with 951 of 1000 bytes used"),
-        (100, {"used_memory": "999", "mem_not_counted_for_evict": "100"}, ""),
-        (100, {"used_memory": "5000", "maxmemory": "0"}, ""),
-        (880, {"used_memory": "990"}, ""),
-        (880, {"used_memory": "991"}, "is about to reach its memory limit, with 991 of 1000 bytes used"),
-        (100, {"evicted_keys": "9"}, "reached its memory limit and evicted 2 keys"),
-    ],
+    ("evicted", "problem"), [("7", ""), ("9", "reached its memory limit and evicted 2 keys")]
 )
-def test_planned_migration_stops_when_the_target_nears_its_limit_or_evicts(
-    expected: int, changes: dict[str, str], problem: str
-) -> None:
-    initial = {
-        "used_memory": "100",
-        "mem_not_counted_for_evict": "0",
-        "maxmemory": "1000",
-        "evicted_keys": "7",
-    }
-    assert memory_problem(initial, initial | changes, expected) == problem
+def test_planned_migration_fails_if_the_target_has_evicted_keys(evicted: str, problem: str) -> None:
+    assert memory_problem({"evicted_keys": "7"}, {"evicted_keys": evicted}) == problem

@@ -6,7 +6,7 @@ use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags};
 use pycluster_server::cluster::ownership::cluster_slot;
 
-use super::{own_link, proxy_link};
+use super::{own_link, proxy_link, slot_import};
 use crate::{Outcome, registry};
 
 /// Rejects a command without running it. `id` is its command table id, if it is known.
@@ -83,6 +83,11 @@ pub(super) fn reject_oversized(
     entry: Entry,
     first_key: Option<FirstKey>,
 ) -> Outcome {
+    if session.flags.contains(SessionFlags::SLOT_IMPORT) {
+        reject(core, session, reply, entry.spec.name, Some(entry.id), slot_import::DOES_NOT_FIT);
+        session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        return Outcome::Done;
+    }
     if core.server.identity.cluster
         && let Some(key) = first_key.filter(|key| !args.get(key.index).is_empty())
         && let Err(error) = cluster_slot(

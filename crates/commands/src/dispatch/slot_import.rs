@@ -5,11 +5,16 @@ use pycluster_resp::slot::SlotIndex;
 use pycluster_resp::{Args, Reply};
 use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags, WaitReason};
+use pycluster_server::limits::memory as memory_limit;
 use pycluster_store::keyspace::ExpiryMode;
 
 use super::eviction::evict_if_needed;
 use super::reject::reject;
 use crate::{Outcome, execute};
+
+/// The error that ends a planned import before it causes evictions.
+pub(super) const DOES_NOT_FIT: CommandError =
+    CommandError::from_static("OOM the slots do not fit without evicting keys; raise its memory limit");
 
 /// Runs a command from the source node of a slot migration. Slot ownership is not checked, and the source
 /// controls key expiry. The source gets a reply only on failure or when it queries this node's progress.
@@ -34,6 +39,7 @@ pub(super) fn run_from_source(
         return Outcome::Postponed;
     }
     let permitted = check_importing(core, session, slot)
+        .and_then(|()| check_free_memory(core, session))
         .and_then(|()| evict_if_needed(core, session, reply, args, spec.flags))
         .and_then(|()| core.server.check_node_state::<false>(session, reply.protocol, spec, spec.flags));
     if let Err(error) = permitted {
@@ -76,6 +82,14 @@ fn check_importing(core: &Core, session: &Session, slot: Option<SlotIndex>) -> R
         }
         _ => Ok(()),
     }
+}
+
+/// Checks that a planned import has not used up the memory that it may fill.
+fn check_free_memory(core: &Core, session: &Session) -> Result<(), CommandError> {
+    if memory_limit::import_free_bytes(&core.keyspace, &core.server, session.key) == Some(0) {
+        return Err(DOES_NOT_FIT);
+    }
+    Ok(())
 }
 
 /// Returns whether the command may fail without aborting the migration. This node may already have a function

@@ -15,6 +15,7 @@ use pycluster_store::evict::{Evictor, NoCandidate, Policy, time_budget_us, unevi
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::clock::{Now, monotonic_us};
 
+use crate::clients::ClientKey;
 use crate::observe::LatencyEvent;
 use crate::server::Server;
 
@@ -45,6 +46,11 @@ const ALWAYS_ALLOWED_REQUEST_BYTES: u64 = 1 << 20;
 /// limit by this many bytes, or by 1/8 of the limit if that is less.
 const READ_OVERHEAD_BYTES_MAX: u64 = 1 << 20;
 const READ_OVERHEAD_SHIFT: u32 = 3;
+
+/// A planned import leaves 1/20 of the limit free for clients. If the import was expected to need more, it
+/// leaves half of the expected remainder, and at least 1/128 of the limit.
+const IMPORT_HEADROOM_DIVISOR: u64 = 20;
+const IMPORT_HEADROOM_DIVISOR_MAX: u64 = 128;
 
 /// The result of an eviction cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -241,6 +247,22 @@ pub fn may_queue(keyspace: &Keyspace, server: &Server, queued_bytes: u64) -> boo
         || queued_bytes <= client_eviction_bytes_max(server)
         // More memory is free than the eviction for the last request would have left.
         || counted_bytes(keyspace, server) + ALWAYS_ALLOWED_REQUEST_BYTES <= limit_bytes
+}
+
+/// Makes the import from `client`, whose estimated size is `expected_bytes`, fail before it causes evictions.
+pub fn plan_import(keyspace: &Keyspace, server: &mut Server, client: ClientKey, expected_bytes: u64) {
+    let planned_bytes = counted_bytes(keyspace, server).saturating_add(expected_bytes);
+    server.ownership.imports.set_planned_bytes(client, planned_bytes);
+}
+
+/// Returns the bytes that the import from `client` may still add, or `None` if the import may cause evictions
+/// or memory is unlimited.
+pub fn import_free_bytes(keyspace: &Keyspace, server: &Server, client: ClientKey) -> Option<u64> {
+    let limit_bytes = server.config.maxmemory;
+    let planned_bytes = server.ownership.imports.planned_bytes(client).filter(|_| limit_bytes > 0)?;
+    let headroom_bytes = (limit_bytes.saturating_sub(planned_bytes) / 2)
+        .clamp(limit_bytes / IMPORT_HEADROOM_DIVISOR_MAX, limit_bytes / IMPORT_HEADROOM_DIVISOR);
+    Some((limit_bytes - headroom_bytes).saturating_sub(counted_bytes(keyspace, server)))
 }
 
 /// Returns the bytes in use that count towards the limit.

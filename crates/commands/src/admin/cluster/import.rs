@@ -5,12 +5,14 @@ use pycluster_protocol::CommandError;
 use pycluster_resp::parse_i64;
 use pycluster_resp::slot::SlotSet;
 use pycluster_server::clients::{SessionFlags, WaitReason};
+use pycluster_server::limits::memory as memory_limit;
 
 use super::require_cluster_mode;
 use crate::call::{Call, CommandResult};
 use crate::data_types::stream;
 
-/// `CLUSTER IMPORTLINK number` opens the import link. These subcommands then follow on the same connection:
+/// `CLUSTER IMPORTLINK number [bytes]` opens the import link. With `bytes`, the estimated size of the keys, the
+/// import fails instead of causing evictions. These subcommands then follow on the same connection:
 ///
 /// - `SLOTS bitmap`: announces the slots whose data follows.
 /// - `USED IDLE|FREQ value key [value key ...]`: sets the LRU or LFU data of keys that were sent.
@@ -45,14 +47,22 @@ fn open_link(call: &mut Call<'_>) -> CommandResult {
     if !call.session.flags.contains(SessionFlags::INTERNAL) {
         return Err(CommandError::from_static("NOPERM CLUSTER IMPORTLINK is for the cluster's own nodes"));
     }
-    let number = parse_i64(call.args.get(2)).and_then(|number| u64::try_from(number).ok());
-    let number = number.filter(|_| call.args.len() == 3).ok_or(CommandError::SYNTAX)?;
+    let parse = |arg: &[u8]| parse_i64(arg).and_then(|it| u64::try_from(it).ok()).ok_or(CommandError::SYNTAX);
+    let number = parse(call.args.get(2))?;
+    let expected_bytes = match call.args.len() {
+        3 => None,
+        4 => Some(parse(call.args.get(3))?),
+        _ => return Err(CommandError::SYNTAX),
+    };
     if !call.server.ownership.topology.has_imports() || call.server.replication.is_replica() {
         return Err(CommandError::from_static("TRYAGAIN This node is not importing any slots"));
     }
     // Exempt the link from client eviction and the idle timeout.
     call.session.flags.insert(SessionFlags::SLOT_IMPORT | SessionFlags::NO_EVICT);
     call.server.ownership.imports.add(call.session.key, number);
+    if let Some(bytes) = expected_bytes {
+        memory_limit::plan_import(call.keys.keyspace, call.server, call.session.key, bytes);
+    }
     call.reply.ok();
     Ok(())
 }

@@ -205,7 +205,11 @@ impl LinkThread {
             if !self.receive_pieces() {
                 return Ok(());
             }
-            let is_drained = self.write().map_err(|error| format!("cannot write to the target: {error}"))?;
+            let is_drained = self.write().or_else(|error| {
+                // The target may have replied with an error before it closed the connection.
+                self.read_replies()?;
+                Err(format!("cannot write to the target: {error}"))
+            })?;
             if is_drained {
                 self.shared.is_sleeping.store(true, Ordering::SeqCst);
                 // Check again: a piece queued just before `is_sleeping` was set did not trigger a wakeup.

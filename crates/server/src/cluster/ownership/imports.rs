@@ -24,6 +24,8 @@ struct ImportLink {
     /// The id of the import in the cluster map. Later imports have higher ids.
     import_id: u64,
     slots: SlotSet,
+    /// The memory usage expected after the import, if the import must not cause evictions.
+    planned_bytes: Option<u64>,
 }
 
 impl Imports {
@@ -35,7 +37,19 @@ impl Imports {
 
     /// Registers a client as the source of an import.
     pub fn add(&mut self, client: ClientKey, import_id: u64) {
-        self.links.push(ImportLink { client, import_id, slots: SlotSet::default() });
+        self.links.push(ImportLink { client, import_id, slots: SlotSet::default(), planned_bytes: None });
+    }
+
+    /// Marks the import from `client` as planned: it fails instead of causing evictions.
+    pub(crate) fn set_planned_bytes(&mut self, client: ClientKey, bytes: u64) {
+        if let Some(link) = self.links.iter_mut().find(|link| link.client == client) {
+            link.planned_bytes = Some(bytes);
+        }
+    }
+
+    /// Returns the memory usage expected after the import from `client`, if that import is planned.
+    pub(crate) fn planned_bytes(&self, client: ClientKey) -> Option<u64> {
+        self.links.iter().find(|link| link.client == client)?.planned_bytes
     }
 
     /// Unregisters a disconnected client.
