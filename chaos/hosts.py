@@ -13,7 +13,7 @@ from pycluster.chaos.namespaces import Lan, Machine
 from pycluster.chaos.supervisors import START_TIMEOUT_S, Supervisor
 from pycluster.chaos.timeline import wait_for_health
 from pycluster.cluster.consensus.persistent_state import PersistentState
-from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord, ShardRecord
 from pycluster.cluster.map.voters import desired_voter_count
 from pycluster.runtime.polling import poll
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
@@ -217,7 +217,7 @@ class HostCluster:
             if len(cluster_map.previous_voters) < desired_voter_count(len(self.hosts)):
                 parts.append(f"only {len(cluster_map.previous_voters)} hosts are voters")
             for shard in cluster_map.shards:
-                replica_count = len(cluster_map.members_by_shard[shard.shard_id]) - 1
+                replica_count = _in_sync_count(cluster_map, shard)
                 if shard.primary_run_id is None or len(shard.in_sync_set) < replica_count:
                     parts.append(
                         f"slots {shard.display_name} have {len(shard.in_sync_set)} of "
@@ -227,6 +227,13 @@ class HostCluster:
                 filter(None, (host.health_problems() for host in self.hosts))
             )
         return "a host has no cluster map yet"
+
+
+def _in_sync_count(cluster_map: ClusterMap, shard: ShardRecord) -> int:
+    """Return how many replicas must be in the in-sync set. Those in the primary's zone may be standbys."""
+    zones = [cluster_map.zone_of(member.node_id) for member in cluster_map.members_by_shard[shard.shard_id]]
+    primary_zone = cluster_map.zone_of(shard.primary_id)
+    return sum(zone != primary_zone for zone in zones) or len(zones) - 1
 
 
 def _make_lan(count: int) -> Lan:
