@@ -81,6 +81,8 @@ def remove_host(
         raise InputError(f"hosts can only be drained with automatic placement; turn it on with `{command}`")
     if not (hosts := _find_hosts(names, cluster_map, missing_ok=missing_ok)):
         click.echo("none of these hosts is part of the cluster")
+    elif cancel and cluster_map.draining_hosts.isdisjoint(hosts):
+        click.echo("none of these hosts is being drained")
     elif cancel:
         client.change(DrainHosts(host_ids=tuple(hosts), is_draining=False))
         click.echo("cancelled the drain; the data is balanced again in the background")

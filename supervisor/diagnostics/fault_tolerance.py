@@ -11,6 +11,7 @@ from pycluster.cluster.map.voters import ZONES_MIN
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.diagnostics.remedies import Remedy
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.state.host import HostState
@@ -28,8 +29,11 @@ _SYNC_REMEDY = Remedy("start any stopped hosts and replicas, and wait until the 
 
 
 def describe_placement(host: HostState) -> list[str]:
-    """Describe the losses that the cluster tolerates, and then its weaknesses. Empty for a single host."""
-    if host.saved is None or len(host.hosts) == 1:
+    """Describe the losses that the cluster tolerates, and then its weaknesses.
+
+    Empty for a single host, and without a quorum, when the cluster map does not show which hosts are down.
+    """
+    if host.saved is None or len(host.hosts) == 1 or lease_problem(host.directory):
         return []
     ack_replicas = spec_fields_from_settings(host.config.settings)["ack_replicas"]
     return [
