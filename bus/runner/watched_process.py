@@ -54,8 +54,8 @@ class WatchedProcess:
     def is_responsive(self) -> bool:
         """Return whether the process has made progress since the last check, or is idle.
 
-        A process in a slow command counts as busy, not dead, as long as it uses CPU time or waits for disk
-        I/O.
+        A process in a slow command or in slow background work counts as busy, not dead, as long as it uses
+        CPU time or waits for disk I/O.
         """
         if not self.process.is_running():
             return False
@@ -70,8 +70,7 @@ class WatchedProcess:
         ):
             return True
         cpu_ticks_before, self._cpu_ticks = self._cpu_ticks, self.process.cpu_ticks()
-        is_busy = self._cpu_ticks != cpu_ticks_before or self.process.is_in_disk_wait()
-        return bool(self._last_heartbeat.command) and is_busy
+        return self._cpu_ticks != cpu_ticks_before or self.process.is_in_disk_wait()
 
     def read_heartbeat(self) -> HeartbeatSample | None:
         """Return the latest heartbeat. It remains readable after the process exits, until :meth:`close`."""

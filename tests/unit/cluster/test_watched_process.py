@@ -78,8 +78,9 @@ def test_process_stuck_in_an_event_loop_iteration_is_unresponsive(sleeping):
     assert sleeping.watched.is_responsive()
 
 
-def test_slow_command_that_uses_cpu_is_responsive(computing):
-    computing.write_heartbeat(5, 3)
+@pytest.mark.parametrize("command", [3, 0], ids=["command", "background work"])
+def test_slow_iteration_that_uses_cpu_is_responsive(computing, command):
+    computing.write_heartbeat(5, command)
     for _ in range(3):
         ticks = computing.watched.process.cpu_ticks()
         wait_until(lambda: computing.watched.process.cpu_ticks() > ticks, "a clock tick")  # noqa: B023
