@@ -42,6 +42,9 @@ ELECTION_TIMEOUT_MS = 700
 intervals.
 """
 
+PRE_VOTE_ROUNDS_MAX = 8
+"""The number of pre-vote rounds that await replies, so that slow voters can still elect a coordinator."""
+
 QUEUED_CHANGES_MAX = 4_096
 
 COORDINATOR_CHANGED_ERROR = "the coordinator changed before the request completed"
@@ -65,8 +68,8 @@ class Proposal:
 class _PreVoting:
     """The pre-vote state: a candidate checks whether a quorum has also lost contact with the coordinator."""
 
-    round: int
-    granted_by: set[HostId]
+    granted_by: dict[int, set[HostId]]
+    """The voters that have granted each of the recent rounds."""
     resend_ms: int
 
 
@@ -202,8 +205,10 @@ class Coordinator:
                     self._start_pre_vote(cluster_map, now_ms)
             case _Preparing() as state:
                 if now_ms >= state.resend_ms:
-                    # Retry with a higher ballot, because the acceptors may have promised another candidate.
-                    self._start_phase_1(cluster_map, now_ms)
+                    # Keep the ballot, or promises that take longer than the resend interval would never
+                    # count. An acceptor that has promised another candidate replies with a nack.
+                    state.resend_ms = self._next_prepare_ms(now_ms)
+                    self._send_prepares(cluster_map if state.best is None else state.best.accepted, state)
             case _Leading() as state:
                 if not self._has_quorum_contact(state, now_ms):
                     # Check-quorum: a leader that can send but not receive would otherwise block elections
@@ -243,9 +248,9 @@ class Coordinator:
     ) -> None:
         """Count a pre-vote reply, and start phase 1 once a quorum has granted the pre-vote."""
         state = self._state
-        if isinstance(state, _PreVoting) and state.round == message.round and message.is_granted:
-            state.granted_by.add(sender)
-            if cluster_map.has_quorum(state.granted_by):
+        if isinstance(state, _PreVoting) and message.round in state.granted_by and message.is_granted:
+            state.granted_by[message.round].add(sender)
+            if cluster_map.has_quorum(state.granted_by[message.round]):
                 self._start_phase_1(cluster_map, now_ms)
 
     def handle_promise(self, sender: HostId, message: Promise, *, now_ms: int) -> None:
@@ -331,11 +336,11 @@ class Coordinator:
         self._pre_vote_round += 1
         # Randomize the election timeout, so that the first candidate can finish before the next one starts.
         self._election_jitter_ms = self._rng.randrange(ELECTION_TIMEOUT_MS)
-        state = _PreVoting(
-            round=self._pre_vote_round, granted_by={self._host_id}, resend_ms=now_ms + RESEND_INTERVAL_MS
-        )
-        self._state = state
-        if cluster_map.has_quorum(state.granted_by):
+        granted_by = self._state.granted_by if isinstance(self._state, _PreVoting) else {}
+        granted_by[self._pre_vote_round] = {self._host_id}
+        granted_by.pop(self._pre_vote_round - PRE_VOTE_ROUNDS_MAX, None)
+        self._state = _PreVoting(granted_by=granted_by, resend_ms=now_ms + RESEND_INTERVAL_MS)
+        if cluster_map.has_quorum({self._host_id}):
             self._start_phase_1(cluster_map, now_ms)
             return
         for voter in sorted(_joint_voters(cluster_map) - {self._host_id}):
@@ -345,9 +350,13 @@ class Coordinator:
         self._highest_ballot_number += 1
         self.ballot = Ballot(number=self._highest_ballot_number, host_id=self._host_id)
         self._acceptor.promise_own_ballot(self.ballot)
-        resend_ms = now_ms + RESEND_INTERVAL_MS + self._rng.randrange(2 * RESEND_INTERVAL_MS)
-        self._state = state = _Preparing(promised_by=set(), best=None, resend_ms=resend_ms)
+        self._state = state = _Preparing(
+            promised_by=set(), best=None, resend_ms=self._next_prepare_ms(now_ms)
+        )
         self._send_prepares(cluster_map, state)
+
+    def _next_prepare_ms(self, now_ms: int) -> int:
+        return now_ms + RESEND_INTERVAL_MS + self._rng.randrange(2 * RESEND_INTERVAL_MS)
 
     def _send_prepares(self, cluster_map: ClusterMap, state: _Preparing) -> None:
         for voter in sorted(_joint_voters(cluster_map) - state.promised_by):
