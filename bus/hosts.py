@@ -18,7 +18,7 @@ from pycluster.bus.requests.forwarding import RequestOrigin
 from pycluster.bus.requests.join_handler import HostRequest, JoinHandler
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.map.cluster_map import HostId, Incarnation
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation
 from pycluster.cluster.map.host_changes import ChangeHostAddress
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.peers import (
@@ -84,6 +84,8 @@ class Peers:
         """Maps each host to two addresses: its last announced address, and its address in the cluster map at
         that time.
         """
+        self._current_addresses_map: ClusterMap | None = None
+        """The cluster map that is known to have every announced address."""
         self._links = PeerLinks(self._identity, spec.secret, self._tls, self._address_of, clock.new_rng())
         self._listener = PeerListener(
             self._identity, spec.secret, self._tls, self._serve, PasswordAuthenticator(spec.directory)
@@ -134,7 +136,7 @@ class Peers:
 
     async def _serve(self, stream: PeerStream) -> None:
         """Handle another host's messages until it disconnects."""
-        peer = stream.peer
+        peer, is_link = stream.peer, False
         while (frame := await stream.receive()) is not None:
             try:
                 message = decode(frame)
@@ -153,6 +155,9 @@ class Peers:
                 await self._pubsub.serve(stream, message)
                 return
             else:
+                if not is_link:
+                    is_link = True
+                    stream.set_probes(is_relaxed=True)
                 self._listener.record_activity(peer)
                 self._handle_message(peer, message)
 
@@ -161,24 +166,29 @@ class Peers:
         if peer.host_id in hosts:
             self.versions[peer.host_id] = peer.version
         if peer.bus_port:
-            self._announced_addresses[peer.host_id] = (
-                (peer.bus_host, peer.bus_port),
-                self._address_in_map(peer.host_id),
-            )
+            addresses = (peer.bus_host, peer.bus_port), self._address_in_map(peer.host_id)
+            if self._announced_addresses.get(peer.host_id) != addresses:
+                self._announced_addresses[peer.host_id], self._current_addresses_map = addresses, None
         if peer.host_id in hosts or isinstance(message, NON_MEMBER_MESSAGE_TYPES):
-            with self._runner.handling_events() as host:
-                host.handle_message(peer.host_id, message, now_ms=clock.boottime_ms())
+            self._runner.handle_message(peer.host_id, message)
 
     async def _update_addresses(self) -> None:
         """While this host is the coordinator, write changed host addresses to the cluster map."""
         while True:
-            await self._runner.wait_until(
-                lambda: self._runner.host.is_coordinator and any(self._address_changes())
-            )
+            await self._runner.wait_until(self._has_address_changes)
             with self._runner.handling_events() as host:
                 for change in self._address_changes():
                     host.propose(change, now_ms=clock.boottime_ms())
             await trio.sleep(ADDRESS_UPDATE_INTERVAL_S)
+
+    def _has_address_changes(self) -> bool:
+        host = self._runner.host
+        if not host.is_coordinator or host.cluster_map is self._current_addresses_map:
+            return False
+        if any(self._address_changes()):
+            return True
+        self._current_addresses_map = host.cluster_map
+        return False
 
     def _address_changes(self) -> Iterator[ChangeHostAddress]:
         for record in self._runner.host.cluster_map.hosts:

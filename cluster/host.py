@@ -80,6 +80,7 @@ class Host:
         self._steps = StepQueue(self.host_id, self._outbox)
         self.cluster_map = persistent_state.committed_map
         """The latest cluster map that is known to be committed."""
+        self._peers = self._find_peers()
         self._distributor = MapDistributor(self.host_id, self.cluster_map, self._outbox)
         self.nodes = NodeHealth(self._members(), node_timeout_ms=rules.node_timeout_ms, now_ms=now_ms)
         self._consensus = PaxosParticipant(
@@ -173,6 +174,11 @@ class Host:
         ]
 
     @property
+    def wake_ms(self) -> int | None:
+        """The result of :meth:`next_deadline_ms` after the last event, but not before that event."""
+        return self._expected_wake_ms
+
+    @property
     def incarnation(self) -> int:
         """The number of times that this host's bus has started."""
         return self._incarnation
@@ -250,6 +256,9 @@ class Host:
 
     def handle_message(self, sender: HostId, message: object, *, now_ms: int) -> None:
         """Handle a message from another host."""
+        if self._is_routine_renewal(sender, message, now_ms):
+            self._handle(sender, message, now_ms)
+            return
         self._compensate_for_stall(now_ms)
         self._handle(sender, message, now_ms)
         self.handle_time(now_ms=now_ms)
@@ -287,9 +296,8 @@ class Host:
             # Lease requests also serve as the host's heartbeat to the voters. A sole voter therefore sends a
             # lease request to itself, although it needs no lease.
             self._lease_holder.handle_time(self.cluster_map, self._coordinator.ballot, now_ms=now_ms)
-            peers = [host.host_id for host in self.cluster_map.hosts if host.host_id != self.host_id]
             if self._is_start_persisted:
-                self._gossip.handle_time(self.nodes, peers, now_ms=now_ms)
+                self._gossip.handle_time(self.nodes, self._peers, now_ms=now_ms)
         self._consensus.handle_time(self.cluster_map, now_ms=now_ms)
         if self._coordinator.is_leader:
             self._run_coordinator_duties(now_ms)
@@ -378,6 +386,15 @@ class Host:
             case _ if isinstance(message, AgreementMessage):
                 self._handle_consensus_message(sender, message, now_ms)
 
+    def _is_routine_renewal(self, sender: HostId, message: object, now_ms: int) -> bool:
+        """Whether a message only renews a lease while no timer is due. Nearly all messages of an idle cluster
+        do, and they need no :meth:`handle_time`.
+        """
+        if self._expected_wake_ms is None or now_ms >= self._expected_wake_ms:
+            return False
+        host = self.cluster_map.hosts_by_id.get(sender)
+        return isinstance(message, LeaseRequest | LeaseReply) and host is not None and not host.is_fenced
+
     @property
     def _latest_map(self) -> ClusterMap:
         """The map that this host has accepted as a voter, or a later map committed without its vote."""
@@ -421,6 +438,7 @@ class Host:
             and cluster_map.cluster_id == self.cluster_map.cluster_id
         ):
             self.cluster_map = cluster_map
+            self._peers = self._find_peers()
             self._distributor.record(cluster_map)
             self.nodes.set_members(self._members())
             if not cluster_map.has_quorum({self.host_id}):
@@ -428,6 +446,9 @@ class Host:
                 self._outbox.must_save = True
             if self._duties.controller is not None:
                 self._duties.controller.handle_cluster_map(cluster_map)
+
+    def _find_peers(self) -> list[HostId]:
+        return [host.host_id for host in self.cluster_map.hosts if host.host_id != self.host_id]
 
     def _members(self) -> list[NodeId]:
         """Return the ids of this host's nodes."""

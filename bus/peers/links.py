@@ -100,6 +100,7 @@ class PeerLinks:
                     if stream.peer.host_id != host_id:
                         raise PeerError(f"that address belongs to host {stream.peer.host_id:.8}")
                     log.info("connected to host %.8s at %s", host_id, name)
+                    stream.set_probes(is_relaxed=True)
                     link.protocol_level = stream.peer.knows
                     self.problems.pop(host_id, None)
                     backoff.reset()

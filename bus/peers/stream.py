@@ -2,6 +2,7 @@
 
 import errno
 import os
+import socket
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -18,14 +19,15 @@ from pycluster.bus.peers.handshake import (
     PeerIdentity,
     ServerHandshake,
 )
+from pycluster.bus.peers.liveness import RELAXED_PROBE_IDLE_S, StallDetector
 from pycluster.bus.peers.password_exchange import PasswordExchange
 from pycluster.bus.peers.tls import ONLY_TLS, HostTls, TlsStream
 from pycluster.runtime.frames import RECEIVE_BYTES, FrameError, encode_frame
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.sockets.tcp_links import (
+    PROBE_INTERVAL_S,
     enable_probes,
     open_tcp_link,
-    receive_unless_stalled,
     root_cause,
 )
 
@@ -59,9 +61,17 @@ class PeerStream:
         self.uses_password = isinstance(handshake, ServerHandshake) and handshake.uses_password
         """Whether the peer authenticated with the password rather than the cluster secret."""
         self._send_lock = trio.Lock()
+        self._stalls = StallDetector(stream.socket)
         self.peer = peer
         self.local_host = str(stream.socket.getsockname()[0])
         """The local IP address of the connection."""
+
+    def set_probes(self, *, is_relaxed: bool) -> None:
+        """Send keepalive probes rarely, or every second as on a new connection. A send detects a dead
+        connection either way.
+        """
+        idle_s = RELAXED_PROBE_IDLE_S if is_relaxed else PROBE_INTERVAL_S
+        self._stream.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, idle_s)
 
     async def send(self, message: Mapping[str, Any]) -> None:
         """Send one frame.
@@ -74,9 +84,20 @@ class PeerStream:
 
     async def send_encoded(self, data: bytes) -> None:
         """Send one frame produced by :func:`encode_frame`."""
-        async with self._send_lock:
+        # A pass through the event loop costs more than a small frame, so take a free lock without one.
+        if self._send_lock.locked():
+            await self._send_lock.acquire()
+        else:
+            self._send_lock.acquire_nowait()
+        try:
+            # A send that is cancelled after signing would leave a gap in the sequence numbers.
+            await trio.lowlevel.checkpoint_if_cancelled()
+            self._stalls.record_send()
             # Sign under the lock, because MACs include a sequence number that must match the send order.
             await self._stream.send_all(self._handshake.sign(data))
+            self._stalls.record_send()
+        finally:
+            self._send_lock.release()
 
     async def receive(self) -> dict[str, Any] | None:
         """Return the next frame, or None if the peer has closed the connection.
@@ -86,14 +107,14 @@ class PeerStream:
             FrameError: a frame is malformed.
             trio.BrokenResourceError: the connection is lost.
         """
-        await trio.lowlevel.checkpoint()
-        if (frame := self._handshake.next_frame()) is not None:
-            return frame
-        data = b""
-        if not self._handshake.buffered_bytes:
+        if self._handshake.buffered_bytes:
+            await trio.lowlevel.checkpoint()
+        else:
             if not (data := await self._receive_some()):
                 return None
             self._handshake.receive(data)
+        if (frame := self._handshake.next_frame()) is not None:
+            return frame
         with trio.move_on_after(FRAME_TIMEOUT_S):
             while (frame := self._handshake.next_frame()) is None:
                 if not (data := await self._receive_some()):
@@ -104,7 +125,7 @@ class PeerStream:
 
     async def _receive_some(self) -> bytes:
         receive = partial(self._stream.receive_some, RECEIVE_BYTES)
-        return bytes(await receive_unless_stalled(self._stream.socket, receive))
+        return bytes(await self._stalls.receive(receive))
 
     async def wait_closed(self) -> None:
         """Discard incoming frames until the connection is closed or lost."""

@@ -3,12 +3,17 @@
 Each host opens one connection to every other host. On that connection it receives the subscriptions of the
 remote nodes and sends the matching published messages. A message is sent once per host, however many of that
 host's nodes subscribe to it.
+
+These connections are mostly idle and their number is quadratic, so TCP keepalive probes are rare. A host
+must still notice that its peer has reset the connection during a partition, or it would miss new
+subscriptions. It therefore sends an empty message as a probe when the peer connects or reports a lost
+connection.
 """
 
 import logging
 import random
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import attrs
@@ -25,7 +30,7 @@ from pycluster.cluster.messages.local import MessageError, decode, encode, messa
 from pycluster.cluster.messages.pubsub import FromBus, PeerListingBegin
 from pycluster.cluster.pubsub.subscription_table import PeerKind
 from pycluster.cluster.view import NodeId
-from pycluster.cluster.wire import wire_names
+from pycluster.cluster.wire import LATER, wire_names
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.frames import FrameError
 
@@ -56,7 +61,9 @@ class SubscriptionsRequest:
 class PublishedMessages:
     """A batch of published messages in the nodes' encoding, and the nodes that subscribe to any of them.
 
-    A large batch is split into consecutive parts. Only the last part has ``is_last_part`` set.
+    A large batch is split into consecutive parts. Only the last part has ``is_last_part`` set. A probe is
+    an empty part, which may arrive between any others. With ``requests_probe``, it reports that the sender
+    has lost the receiver's connection.
     """
 
     wire_name = "PublishedMessages"
@@ -64,10 +71,35 @@ class PublishedMessages:
     node_ids: tuple[NodeId, ...]
     data: bytes
     is_last_part: bool = True
+    requests_probe: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 PubSubRequest = SubscriptionsRequest
 """The first message of a pub/sub connection between hosts."""
+
+
+class _Prober:
+    """Sends probes on an outgoing connection. A dead connection then fails at once."""
+
+    def __init__(self) -> None:
+        self._is_due = trio.Event()
+        self._requests_probe = False
+
+    def probe(self, *, requests_probe: bool = False) -> None:
+        """Queue a probe."""
+        self._requests_probe |= requests_probe
+        self._is_due.set()
+
+    async def run(self, stream: PeerStream) -> None:
+        """Send the probes until the connection breaks, which the receiving task also detects."""
+        with suppress(trio.BrokenResourceError):
+            while True:
+                await self._is_due.wait()
+                probe = PublishedMessages(
+                    node_ids=(), data=b"", is_last_part=False, requests_probe=self._requests_probe
+                )
+                self._is_due, self._requests_probe = trio.Event(), False
+                await stream.send(encode(probe))
 
 
 class PubSubBridge:
@@ -97,6 +129,9 @@ class PubSubBridge:
         self._scopes: dict[HostId, trio.CancelScope] = {}
         self._queues: dict[HostId, MessageQueue] = {}
         """The send queue of each connected host."""
+        self._probers: dict[HostId, _Prober] = {}
+        self._streams: dict[PeerStream, HostId] = {}
+        self._fenced: set[HostId] = set()
         self._reconnect_events: dict[HostId, trio.Event] = {}
         """For each unreachable host, an event that is set when that host connects to this one."""
 
@@ -112,7 +147,28 @@ class PubSubBridge:
                 for host_id in hosts - self._scopes.keys():
                     self._scopes[host_id] = scope = trio.CancelScope()
                     tasks.start_soon(self._maintain_connection, host_id, scope)
+                self._set_fenced({host.host_id for host in cluster_map.hosts if host.is_fenced})
                 await self._wait_for_change(cluster_map)
+
+    def _set_fenced(self, fenced: set[HostId]) -> None:
+        """Probe fenced hosts every second, so that subscribers and publishers do not wait for a dead host."""
+        changed, self._fenced = fenced ^ self._fenced, fenced
+        for stream, host_id in self._streams.items():
+            if host_id in changed:
+                stream.set_probes(is_relaxed=host_id not in fenced)
+
+    @contextmanager
+    def _managing_probes(self, stream: PeerStream, host_id: HostId) -> Iterator[None]:
+        stream.set_probes(is_relaxed=host_id not in self._fenced)
+        self._streams[stream] = host_id
+        try:
+            yield
+        finally:
+            del self._streams[stream]
+
+    def _probe(self, host_id: HostId, *, requests_probe: bool = False) -> None:
+        if (prober := self._probers.get(host_id)) is not None:
+            prober.probe(requests_probe=requests_probe)
 
     async def _wait_for_change(self, cluster_map: ClusterMap) -> None:
         await self._runner.wait_until(lambda: self._runner.host.cluster_map is not cluster_map)
@@ -132,8 +188,15 @@ class PubSubBridge:
         """Send local subscriptions to another host and deliver its published messages, until it
         disconnects.
         """
-        if (reconnected := self._reconnect_events.get(stream.peer.host_id)) is not None:
+        host_id = stream.peer.host_id
+        if (reconnected := self._reconnect_events.get(host_id)) is not None:
             reconnected.set()
+        self._probe(host_id)
+        with self._managing_probes(stream, host_id):
+            await self._serve_connection(stream)
+        self._probe(host_id, requests_probe=True)
+
+    async def _serve_connection(self, stream: PeerStream) -> None:
         welcomed = trio.Event()
         welcomed.set()
         async with trio.open_nursery() as tasks:
@@ -163,7 +226,10 @@ class PubSubBridge:
             message = decode(frame)
             if not isinstance(message, PublishedMessages):
                 raise MessageError(f"expected PublishedMessages, got {type(message).__name__}")
-            parts.append(message.data)
+            if message.requests_probe:
+                self._probe(stream.peer.host_id)
+            if message.data:
+                parts.append(message.data)
             if message.is_last_part:
                 self._relay.deliver(message.node_ids, b"".join(parts))
                 parts.clear()
@@ -179,7 +245,8 @@ class PubSubBridge:
                 try:
                     async with await self._connect(host_id) as stream:
                         backoff.reset()
-                        await self._run_connection(host_id, stream)
+                        with self._managing_probes(stream, host_id):
+                            await self._run_connection(host_id, stream)
                     reason = "the peer closed the connection"
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
                     reason = reason_of(exc)
@@ -202,16 +269,18 @@ class PubSubBridge:
         failure: Exception | None = None
         await stream.send(encode(SubscriptionsRequest()))
         self._queues[host_id] = queue = MessageQueue(f"host {host_id:.8}")
+        self._probers[host_id] = prober = _Prober()
         try:
             async with trio.open_nursery() as tasks:
                 tasks.start_soon(_send_all, stream, queue)
+                tasks.start_soon(prober.run, stream)
                 try:
                     await self._receive_subscriptions(host_id, stream)
                 except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
                     failure = exc
                 tasks.cancel_scope.cancel()
         finally:
-            del self._queues[host_id]
+            del self._queues[host_id], self._probers[host_id]
         if failure is not None:
             raise failure
 

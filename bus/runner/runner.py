@@ -7,6 +7,7 @@ import signal
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
+from math import inf
 
 import attrs
 import trio
@@ -21,7 +22,7 @@ from pycluster.cluster.controller.node_health import CHECKS_PER_TIMEOUT
 from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.controller.view_builder import RecordCache, build_view
 from pycluster.cluster.host import Host
-from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation
 from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR, SEQ_NUMBERS_PER_INCARNATION
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.peers import Accept, AcceptDelta
@@ -111,8 +112,9 @@ class HostRunner:
         self._send_after_save: tuple[Envelope, ...] = ()
         self._save_requested = trio.Event()
         self._disk_error = ""
-        self._timer_wakeup = trio.Event()
-        self._event_processed = trio.Event()
+        self._timer = trio.CancelScope()
+        self._timer_ms: int | None = None
+        self._waiters: dict[trio.Event, Callable[[], bool]] = {}
         self._waits: dict[ShardId, str] = {}
         self._view_inputs: tuple[ClusterMap, int, dict[ShardId, str]] = (
             host.cluster_map,
@@ -147,6 +149,14 @@ class HostRunner:
         """
         yield self.host
         self.host.handle_time(now_ms=clock.boottime_ms())
+        self._apply_effects()
+
+    def handle_message(self, sender: HostId, message: object) -> None:
+        """Handle another host's message. Unlike :meth:`handling_events`, this runs the timers only once."""
+        self.host.handle_message(sender, message, now_ms=clock.boottime_ms())
+        self._apply_effects()
+
+    def _apply_effects(self) -> None:
         if self.lease is not None:
             self.lease.update(self.host, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
         added_count = self._proposals.added_count
@@ -154,9 +164,12 @@ class HostRunner:
         self._execute_steps(holds_accepts=self._proposals.added_count > added_count)
         self._publish_view()
         self._record_commits()
-        self._timer_wakeup.set()
-        self._event_processed.set()
-        self._event_processed = trio.Event()
+        if self.host.wake_ms != self._timer_ms:
+            self._set_timer()
+        # Check here, because waking each waiting task would cost more than most events.
+        for is_satisfied, predicate in self._waiters.items():
+            if not is_satisfied.is_set() and predicate():
+                is_satisfied.set()
 
     @contextmanager
     def handling_process_events(self, node_id: NodeId) -> Iterator[Host]:
@@ -177,7 +190,11 @@ class HostRunner:
     async def wait_until(self, predicate: Callable[[], bool]) -> None:
         """Wait until the predicate is true. It is checked after each event."""
         while not predicate():
-            await self._event_processed.wait()
+            self._waiters[is_satisfied := trio.Event()] = predicate
+            try:
+                await is_satisfied.wait()
+            finally:
+                del self._waiters[is_satisfied]
 
     async def wait_until_saved(self, version: int, timeout_s: float) -> str:
         """Wait until this host's state file has a committed version of the map. Return an error message, or
@@ -430,16 +447,16 @@ class HostRunner:
 
     async def _run_timer(self) -> None:
         while True:
-            self._timer_wakeup = trio.Event()
-            deadline_ms = self.host.next_deadline_ms()
-            if deadline_ms is None:
-                await self._timer_wakeup.wait()
-                continue
-            with trio.move_on_after(max(deadline_ms - clock.boottime_ms(), 0) / 1_000):
-                await self._timer_wakeup.wait()
-                continue
+            with trio.CancelScope() as self._timer:
+                self._set_timer()
+                await trio.sleep_forever()
             with self.handling_events():
                 pass
+
+    def _set_timer(self) -> None:
+        self._timer_ms = deadline_ms = self.host.wake_ms
+        delay_s = inf if deadline_ms is None else max(deadline_ms - clock.boottime_ms(), 0) / 1_000
+        self._timer.deadline = trio.current_time() + delay_s
 
     async def _save_loop(self) -> None:
         """Write the state machine's persistent state to disk, retrying indefinitely."""

@@ -61,6 +61,8 @@ class Gossip:
         self._own = _HostGossip(seq=first_seq + now_ms % SEQ_OFFSET_RANGE)
         self._known = {host_id: self._own}
         self._peers: Sequence[HostId] = ()
+        self._summary: tuple[GossipDigest, GossipVersionVector] | None = None
+        """The digest and version vector of `_known`, cached until it changes."""
         self._seen_change_count = -1
         self._next_anti_entropy_ms = now_ms
         self.change_count = 0
@@ -97,16 +99,17 @@ class Gossip:
             peers: The other hosts.
             now_ms: The monotonic time.
         """
-        if peers != self._peers:
-            self._peers = peers
-            self._known = {key: each for key, each in self._known.items() if key in {*peers, self._host_id}}
+        if peers is not self._peers:
+            self._peers, hosts = peers, {*peers, self._host_id}
+            self._known = {key: each for key, each in self._known.items() if key in hosts}
+            self._summary = None
         if nodes.change_count != self._seen_change_count:
             self._seen_change_count = nodes.change_count
             self._publish_changes(nodes.node_states.values())
         if peers and now_ms >= self._next_anti_entropy_ms:
             self._next_anti_entropy_ms = now_ms + ANTI_ENTROPY_INTERVAL_MS
-            digest = GossipDigest(digest=self._digest())
-            self._outbox.send(self._rng.choice(peers), digest, fallback=self._version_vector())
+            digest, version_vector = self._summarize()
+            self._outbox.send(self._rng.choice(peers), digest, fallback=version_vector)
 
     def next_deadline_ms(self) -> int:
         """Return when :meth:`handle_time` must next be called."""
@@ -128,11 +131,12 @@ class Gossip:
             known.nodes.clear()
         known.nodes.update({each.node_id: each for each in update.nodes})
         self.change_count += 1
+        self._summary = None
         self._push(update.host_id, since_seq=before, exclude=sender)
 
     def handle_digest(self, sender: HostId, message: GossipDigest) -> None:
         """Reply with this host's version vector if the peer's digest differs from the local one."""
-        if message.digest != self._digest():
+        if message != self._summarize()[0]:
             self._send_version_vector(sender)
 
     def handle_version_vector(self, sender: HostId, message: GossipVersionVector) -> None:
@@ -145,6 +149,7 @@ class Gossip:
             # seen.
             self._own.seq = theirs[self._host_id]
             self._own.nodes.clear()
+            self._summary = None
             self._seen_change_count = -1
         for host_id, known in self._known.items():
             if known.seq > theirs.get(host_id, 0) and known.nodes:
@@ -177,7 +182,7 @@ class Gossip:
                 self._own.nodes[node_state.node_id] = update
                 changed = True
         if changed:
-            self._own.seq = seq
+            self._own.seq, self._summary = seq, None
             self._push(self._host_id, since_seq=before)
 
     def _push(self, host_id: HostId, *, since_seq: int, exclude: HostId | None = None) -> None:
@@ -198,6 +203,11 @@ class Gossip:
     def _version_vector(self, *, is_answer: bool = False) -> GossipVersionVector:
         versions = tuple(GossipVersion(host_id=key, seq=each.seq) for key, each in self._known.items())
         return GossipVersionVector(versions=versions, is_reply=is_answer)
+
+    def _summarize(self) -> tuple[GossipDigest, GossipVersionVector]:
+        if self._summary is None:
+            self._summary = GossipDigest(digest=self._digest()), self._version_vector()
+        return self._summary
 
     def _digest(self) -> bytes:
         # Skip hosts without nodes: they send no updates, so peers do not know their sequence numbers.

@@ -91,14 +91,21 @@ async def receive_unless_stalled(
     if connection.family == socket.AF_UNIX:
         return await receive()
     while True:
-        if connection.fileno() < 0:
-            raise trio.ClosedResourceError
-        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-        retransmits, probes, backoff, *silences_ms = _TCP_INFO.unpack(info)
-        remaining_s = SILENCE_MAX_S - min(silences_ms) / 1_000
-        # Window probes back off, and keepalive probes do not.
-        if remaining_s <= 0 and max(retransmits, probes if backoff else 0) >= UNANSWERED_SEGMENTS_MIN:
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            raise trio.BrokenResourceError("the peer's host does not respond")
-        with trio.move_on_after(max(remaining_s, CHECK_INTERVAL_S)):
+        with trio.move_on_after(check_not_stalled(connection)):
             return await receive()
+
+
+def check_not_stalled(connection: trio.socket.SocketType) -> float:
+    """Raise like `receive_unless_stalled` if a TCP connection is stalled. Return the seconds until the next
+    check.
+    """
+    if connection.fileno() < 0:
+        raise trio.ClosedResourceError
+    info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+    retransmits, probes, backoff, *silences_ms = _TCP_INFO.unpack(info)
+    remaining_s: float = SILENCE_MAX_S - min(silences_ms) / 1_000
+    # Window probes back off, and keepalive probes do not.
+    if remaining_s <= 0 and max(retransmits, probes if backoff else 0) >= UNANSWERED_SEGMENTS_MIN:
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        raise trio.BrokenResourceError("the peer's host does not respond")
+    return max(remaining_s, CHECK_INTERVAL_S)

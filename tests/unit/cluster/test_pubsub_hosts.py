@@ -10,10 +10,15 @@ import trio
 import trio.testing
 
 from pycluster.bus.peers.stream import PeerStream
-from pycluster.bus.pubsub.hosts import RECONNECT_DELAY_MIN_S, PubSubBridge, SubscriptionsRequest
+from pycluster.bus.pubsub.hosts import (
+    RECONNECT_DELAY_MIN_S,
+    PublishedMessages,
+    PubSubBridge,
+    SubscriptionsRequest,
+)
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.pubsub.relay import RELAY_SOCKET_NAME
-from pycluster.cluster.messages.local import encode
+from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.pubsub import PeerDisconnected, PeerListingBegin
 
 LOCAL_HOST, REMOTE_HOST = "a" * 40, "b" * 40
@@ -28,10 +33,14 @@ class FakeRunner:
         self._changed = trio.Event()
         self.set_nodes(*node_ids)
 
-    def set_nodes(self, *node_ids: str) -> None:
+    def set_nodes(self, *node_ids: str, is_fenced: bool = False) -> None:
         """Install a new cluster map with these nodes."""
         members = {node_id: SimpleNamespace(host_id=REMOTE_HOST, shard_id="shard") for node_id in node_ids}
-        self.host.cluster_map = SimpleNamespace(members=tuple(members.values()), members_by_id=members)
+        self.host.cluster_map = SimpleNamespace(
+            members=tuple(members.values()),
+            members_by_id=members,
+            hosts=[SimpleNamespace(host_id=REMOTE_HOST, is_fenced=is_fenced)],
+        )
         self._changed.set()
         self._changed = trio.Event()
 
@@ -47,6 +56,8 @@ class FakePeerStream:
 
     def __init__(self) -> None:
         self._sender, self._receiver = trio.open_memory_channel[Any](0)
+        self.sent: list[object] = []
+        self.is_relaxed = False
 
     async def __aenter__(self) -> "FakePeerStream":
         return self
@@ -54,8 +65,15 @@ class FakePeerStream:
     async def __aexit__(self, *_: object) -> None:
         """Do nothing."""
 
-    async def send(self, message: object) -> None:
-        """Discard the message."""
+    def set_probes(self, *, is_relaxed: bool) -> None:
+        self.is_relaxed = is_relaxed
+
+    async def send(self, message: dict[str, Any]) -> None:
+        self.sent.append(decode(message))
+
+    async def disconnect(self) -> None:
+        await self._sender.send(None)
+        await trio.testing.wait_all_tasks_blocked()
 
     async def receive(self) -> Any:
         return await self._receiver.receive()
@@ -106,4 +124,37 @@ async def test_connection_tolerates_nodes_missing_from_the_cluster_map(
     await remote.inject(PeerDisconnected(node_id=OLD_NODE))
     assert (hub.socket_name_of(OLD_NODE), hub.socket_name_of(NEW_NODE)) == (None, RELAY_SOCKET_NAME)
     assert calls == [REMOTE_HOST]
+    nursery.cancel_scope.cancel()
+
+
+async def test_idle_connection_is_probed_only_when_it_may_be_dead(
+    tmp_path: Path, nursery: trio.Nursery
+) -> None:
+    outgoing: Any = FakePeerStream()
+    incoming: Any = FakePeerStream()
+
+    async def call(host_id: str) -> PeerStream:
+        stream: PeerStream = outgoing
+        return stream
+
+    runner: Any = FakeRunner(OLD_NODE)
+    bridge = PubSubBridge(PubSubHub(()), runner, tmp_path, call, random.Random(1))
+    nursery.start_soon(bridge.run)
+    await outgoing.inject(PeerListingBegin(node_id=OLD_NODE, link="node-1.sock"))
+    probe = PublishedMessages(node_ids=(), data=b"", is_last_part=False)
+    request = PublishedMessages(node_ids=(), data=b"", is_last_part=False, requests_probe=True)
+
+    nursery.start_soon(bridge.serve, incoming, SubscriptionsRequest())
+    await incoming.inject(probe)
+    assert outgoing.sent == [SubscriptionsRequest(), probe]
+    await incoming.inject(request)
+    assert outgoing.sent[2:] == [probe]
+
+    for is_fenced in (True, False):
+        runner.set_nodes(OLD_NODE, is_fenced=is_fenced)
+        await trio.testing.wait_all_tasks_blocked()
+        assert outgoing.is_relaxed is incoming.is_relaxed is (not is_fenced)
+
+    await incoming.disconnect()
+    assert outgoing.sent[3:] == [request]
     nursery.cancel_scope.cancel()

@@ -1,0 +1,54 @@
+"""Detects that a connection to another host is dead, without periodic work while the connection is idle.
+
+A host has four connections to each other host. A timer for each would make an idle bus's CPU time grow with
+the size of the cluster.
+"""
+
+import fcntl
+import struct
+import termios
+from collections.abc import Awaitable, Callable
+from math import inf
+from typing import TypeVar
+
+import trio
+
+from pycluster.runtime.sockets.tcp_links import SILENCE_MAX_S, check_not_stalled
+
+T = TypeVar("T")
+
+RELAXED_PROBE_IDLE_S = 30
+"""The idle time before a TCP keepalive probe, on connections that exist between all pairs of hosts."""
+
+_QUEUED_BYTES = struct.Struct("i")
+
+
+class StallDetector:
+    """Checks a TCP connection for a stall, but only while sent data may be unacknowledged."""
+
+    def __init__(self, connection: trio.socket.SocketType) -> None:
+        self._connection = connection
+        self._check_s = inf
+        self._receiving = trio.CancelScope()
+
+    def record_send(self) -> None:
+        """Schedule a check, unless one is pending. Call this before and after each send."""
+        if self._check_s == inf:
+            self._check_s = self._receiving.deadline = trio.current_time() + SILENCE_MAX_S
+
+    async def receive(self, receive: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of `receive`, which must be safe to cancel and repeat.
+
+        Raises:
+            trio.BrokenResourceError: sent data is undelivered and the peer's kernel has stopped responding.
+        """
+        while True:
+            if trio.current_time() >= self._check_s:
+                self._check()
+            with trio.CancelScope(deadline=self._check_s) as self._receiving:
+                return await receive()
+
+    def _check(self) -> None:
+        delay_s = check_not_stalled(self._connection)
+        queued = fcntl.ioctl(self._connection.fileno(), termios.TIOCOUTQ, bytes(_QUEUED_BYTES.size))
+        self._check_s = trio.current_time() + delay_s if _QUEUED_BYTES.unpack(queued)[0] else inf
