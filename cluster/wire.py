@@ -13,10 +13,13 @@ import enum
 import types
 import typing
 from collections.abc import Callable, Mapping
-from functools import cache
+from functools import cache, cached_property
+from operator import attrgetter
 from typing import Any, TypeVar
+from weakref import WeakValueDictionary
 
 import attrs
+import cbor2
 
 from pycluster.cluster.slots import SlotRange
 
@@ -57,6 +60,23 @@ class Codec:
     decode: Callable[[Any], Any]
 
 
+@attrs.frozen
+class SharedRecord:
+    """The base class of immutable records that are part of many messages and files.
+
+    Such a record is encoded only once, and decoding reuses an equal record that is still in memory.
+    """
+
+    @cached_property
+    def _plain(self) -> object:
+        plain = _record_codec(type(self)).encode(self)
+        _shared_records[type(self), cbor2.dumps(plain)] = self
+        return plain
+
+
+_shared_records: WeakValueDictionary[tuple[type, bytes], SharedRecord] = WeakValueDictionary()
+
+
 def wire_names(**names: str) -> Callable[[C], C]:
     """Class decorator that encodes fields under other names, given as `attribute="wire_name"`.
 
@@ -74,8 +94,8 @@ def wire_names(**names: str) -> Callable[[C], C]:
 
 
 def to_plain(record: object) -> dict[str, Any]:
-    """Convert an attrs object to a map of plain CBOR values."""
-    plain: dict[str, Any] = codec_of(typing.cast(Any, type(record))).encode(record)
+    """Convert an attrs object to a map of plain CBOR values. The caller must not modify nested maps."""
+    plain: dict[str, Any] = _record_codec(typing.cast(Any, type(record))).encode(record)
     return plain
 
 
@@ -113,6 +133,8 @@ def codec_of(kind: Any) -> Codec:
         return _mapping_codec(codec_of(arguments[1]))
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
         return _enum_codec(kind)
+    if isinstance(kind, type) and issubclass(kind, SharedRecord):
+        return _shared_record_codec(kind)
     if isinstance(kind, type) and attrs.has(kind):
         return _record_codec(kind)
     raise TypeError(f"{kind!r} cannot be part of a message")
@@ -189,6 +211,20 @@ def _enum_codec(kind: type[enum.Enum]) -> Codec:
     return Codec(lambda member: member.value, decode)
 
 
+def _shared_record_codec(kind: type[SharedRecord]) -> Codec:
+    decode_new = _record_codec(kind).decode
+
+    def decode(plain: object) -> object:
+        try:
+            known = _shared_records.get((kind, cbor2.dumps(plain)))
+        except cbor2.CBOREncodeError as exc:
+            raise _MismatchError(f"is invalid: {exc}") from exc
+        return decode_new(plain) if known is None else known
+
+    return Codec(attrgetter("_plain"), decode)
+
+
+@cache
 def _record_codec(kind: type[attrs.AttrsInstance]) -> Codec:
     hints = typing.get_type_hints(kind)
     pinned = {name: wire for base in kind.__mro__ for name, wire in _pinned_names.get(base, {}).items()}

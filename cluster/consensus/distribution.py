@@ -5,8 +5,10 @@ from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.delta import MapDelta, apply_delta, compute_delta
 from pycluster.cluster.messages.peers import CommittedDelta, CommittedMap, MapRequest
 
-RETAINED_VERSIONS_MAX = 8
-"""The number of recent versions kept as delta bases. A host that is further behind gets the complete map."""
+RETAINED_VERSIONS_MAX = 64
+"""The number of recent versions kept as delta bases, which covers several seconds of automatic placement. A
+host that is further behind gets the complete map from every voter, which slows it down further.
+"""
 
 
 class MapDistributor:

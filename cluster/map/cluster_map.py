@@ -29,7 +29,7 @@ from pycluster.cluster.view import (
     is_host,
     is_port,
 )
-from pycluster.cluster.wire import LATER, to_plain, wire_names
+from pycluster.cluster.wire import LATER, SharedRecord, to_plain, wire_names
 from pycluster.runtime.zones import ZONE_CHARS_MAX
 
 VOTERS_MAX = 5
@@ -52,7 +52,7 @@ class Incarnation:
 
 
 @attrs.frozen
-class _Record:
+class _Record(SharedRecord):
     """The base class of cluster map records. Unchanged records are shared between map versions."""
 
     @cached_property

@@ -1,5 +1,7 @@
 """The initial cluster map of a plan, and how changes are applied to it."""
 
+import operator
+
 import attrs
 import pytest
 from unit.cluster.plans import (
@@ -24,6 +26,7 @@ from pycluster.cluster.map.changes import (
 )
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.plan import PlanError
+from pycluster.cluster.wire import from_plain, to_plain
 
 CLUSTER_MAP = planned_cluster_map()
 FIRST = CLUSTER_MAP.shards[0]
@@ -148,3 +151,10 @@ def test_map_with_two_owners_of_a_slot_is_invalid():
     twice = attrs.evolve(CLUSTER_MAP.shards[1], slots=CLUSTER_MAP.shards[0].slots)
     with pytest.raises(ValueError, match="slot 0 has two owners"):
         attrs.evolve(CLUSTER_MAP, shards=(CLUSTER_MAP.shards[0], twice, CLUSTER_MAP.shards[2]))
+
+
+def test_decoding_reuses_the_records_that_are_in_memory() -> None:
+    cluster_map = planned_cluster_map()
+    decoded = from_plain(ClusterMap, to_plain(cluster_map), "cluster_map")
+    assert decoded == cluster_map
+    assert all(map(operator.is_, decoded.members, cluster_map.members))
