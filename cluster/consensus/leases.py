@@ -8,6 +8,8 @@ renewed, and its shards fail over once a quorum has seen the last lease expire.
 Grants are not persisted, so a restarted voter waits for a full grant before it reports any lease as expired.
 """
 
+from math import inf
+
 import attrs
 
 from pycluster.cluster.consensus.outbox import Outbox
@@ -112,6 +114,15 @@ class _Grant:
     last_contact_ms: int
 
 
+@attrs.frozen
+class _CachedReport:
+    """A voter report for the map `accepted`. No timeout changes it before `valid_until_ms`."""
+
+    report: VoterReport
+    accepted: ClusterMap
+    valid_until_ms: float
+
+
 class LeaseGrantor:
     """Grants leases as a voter. Grants are not persisted; after a restart, the voter waits out a full lease
     instead.
@@ -123,6 +134,8 @@ class LeaseGrantor:
         self._voters_version: int | None = None
         self._voters_changed_ms = now_ms
         self._grants: dict[HostId, _Grant] = {}
+        self._cached: _CachedReport | None = None
+        """The coordinator needs its report after every event, and gets lease requests from all hosts."""
 
     def handle_request(
         self,
@@ -146,6 +159,11 @@ class LeaseGrantor:
         host = latest_map.hosts_by_id.get(sender)
         if host is None:
             return
+        cached = self._cached
+        if cached is not None and (
+            sender in cached.report.unreachable or sender in cached.report.lease_expired
+        ):
+            self._cached = None
         grant = self._grants.setdefault(sender, _Grant(until_ms=0, last_contact_ms=now_ms))
         if message.got_recent_reply:
             # Only count two-way contact: a host that can send but not receive has no lease, and needs a
@@ -163,18 +181,25 @@ class LeaseGrantor:
         """Do not count the time that this host was stalled as silence of the other hosts. Grants keep their
         expiry times.
         """
+        self._cached = None
         for grant in self._grants.values():
             grant.last_contact_ms = min(grant.last_contact_ms + stall_ms, now_ms)
 
     def build_voter_report(self, accepted: ClusterMap, *, node_timeout_ms: int, now_ms: int) -> VoterReport:
         """Report which hosts are unreachable, and which fenced hosts' leases have expired."""
+        cached = self._cached
+        if cached is None or cached.accepted is not accepted or now_ms >= cached.valid_until_ms:
+            self._cached = cached = self._compute_report(accepted, node_timeout_ms, now_ms)
+        return cached.report
+
+    def _compute_report(self, accepted: ClusterMap, node_timeout_ms: int, now_ms: int) -> _CachedReport:
         if accepted.voters_version != self._voters_version:
             if self._voters_version is not None:
                 # Restart the timeouts: hosts contact a new voter only after they have learned that it is a
                 # voter.
                 self._voters_changed_ms = now_ms
             self._voters_version = accepted.voters_version
-        unreachable, lease_expired = [], []
+        unreachable, lease_expired, valid_until_ms = [], [], inf
         for host in accepted.hosts:
             grant = self._grants.get(host.host_id)
             last_contact_ms = grant.last_contact_ms if grant else None
@@ -184,9 +209,14 @@ class LeaseGrantor:
                 last_contact_ms = max(self._voters_changed_ms, last_contact_ms or 0)
             if last_contact_ms is None or now_ms - last_contact_ms >= node_timeout_ms:
                 unreachable.append(host.host_id)
+            else:
+                valid_until_ms = min(valid_until_ms, last_contact_ms + node_timeout_ms)
             until_ms = max(self._started_ms + GRANT_DURATION_MS, grant.until_ms if grant else 0)
             if host.is_fenced and now_ms >= until_ms:
                 lease_expired.append(host.host_id)
-        return VoterReport(
+            elif host.is_fenced:
+                valid_until_ms = min(valid_until_ms, until_ms)
+        report = VoterReport(
             unreachable=tuple(unreachable), lease_expired=tuple(lease_expired), version=accepted.version
         )
+        return _CachedReport(report, accepted, valid_until_ms)

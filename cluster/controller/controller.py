@@ -37,6 +37,8 @@ class Controller:
         self._election_ms = election_ms
         self._shard_controllers: dict[ShardId, ShardController] = {}
         self._dirty_shards: set[ShardId] = set()
+        self._wake_ms: dict[ShardId, int] = {}
+        """The pending timers of the shards. An idle shard has none, and so costs nothing per event."""
         self._changed_nodes: set[NodeId] = set()
         self._zones_may_differ = False
         self._cluster_map: ClusterMap | None = None
@@ -61,6 +63,7 @@ class Controller:
                 self._shard_controllers[shard.shard_id] = ShardController(waits=waits)
         for shard_id in self._shard_controllers.keys() - cluster_map.shards_by_id.keys():
             self._shard_controllers[shard_id].abort_requests()
+            self._wake_ms.pop(shard_id, None)
         self._shard_controllers = {
             shard.shard_id: self._shard_controllers[shard.shard_id] for shard in cluster_map.shards
         }
@@ -145,11 +148,7 @@ class Controller:
         """Reconcile all dirty or due shards. Return the map changes to propose and the directives to send."""
         if self._cluster_map is None:
             return [], []
-        due = {
-            shard_id
-            for shard_id, shard_controller in self._shard_controllers.items()
-            if shard_controller.wake_ms is not None and shard_controller.wake_ms <= now_ms
-        }
+        due = {shard_id for shard_id, wake_ms in self._wake_ms.items() if wake_ms <= now_ms}
         changes: list[Change] = list(self._update_addresses(self._cluster_map))
         changes += self._update_zones(self._cluster_map)
         directives: list[NodeDirective | ExportDirective] = []
@@ -161,6 +160,10 @@ class Controller:
             shard_changes, shard_directives = shard_controller.reconcile(
                 shard, self._cluster_map, self.incarnations, self._rules, now_ms=now_ms
             )
+            if shard_controller.wake_ms is None:
+                self._wake_ms.pop(shard_id, None)
+            else:
+                self._wake_ms[shard_id] = shard_controller.wake_ms
             changes += shard_changes
             directives += shard_directives
         has_changes = bool(self._dirty_shards or due)
@@ -189,8 +192,11 @@ class Controller:
         """Return when :meth:`reconcile` must next be called, or None if no timer is pending."""
         if self._dirty_shards:
             return 0
-        deadlines = [shard_controller.wake_ms for shard_controller in self._shard_controllers.values()]
-        deadlines += [self._replica_balancer.next_deadline_ms(), self._migrations.next_deadline_ms()]
+        deadlines = [
+            *self._wake_ms.values(),
+            self._replica_balancer.next_deadline_ms(),
+            self._migrations.next_deadline_ms(),
+        ]
         return min((each for each in deadlines if each is not None), default=None)
 
     def _update_addresses(self, cluster_map: ClusterMap) -> Iterator[Change]:

@@ -5,7 +5,7 @@ acknowledged.
 from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.consensus.proposer import RESEND_INTERVAL_MS
 from pycluster.cluster.controller.node_health import NodeHealth
-from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.messages.peers import Ballot, HostReport
 from pycluster.cluster.rules import FailoverRules
 
@@ -23,7 +23,10 @@ class HostReporter:
     def __init__(self, first_seq: int, outbox: Outbox, rules: FailoverRules, *, now_ms: int) -> None:
         self._outbox = outbox
         self._rules = rules
-        self._reported: tuple[int, int, Ballot] | None = None
+        self._reported: object = None
+        self._in_map: tuple[Incarnation, ...] = ()
+        """The local incarnations that the cluster map names. Other changes of the map need no report."""
+        self._in_map_inputs: tuple[int, int] | None = None
         self._seq = first_seq
         self._acked_seq = -1
         self._resend_ms = now_ms
@@ -46,11 +49,9 @@ class HostReporter:
         be re-elected after losing all reports.
         """
         is_auto = cluster_map.placement.is_auto
-        state = (
-            nodes.change_count + cluster_map.version,
-            nodes.memory_change_count if is_auto else 0,
-            ballot,
-        )
+        if (inputs := (nodes.change_count, cluster_map.version)) != self._in_map_inputs:
+            self._in_map_inputs, self._in_map = inputs, _local_incarnations(cluster_map, nodes)
+        state = (nodes.change_count, self._in_map, nodes.memory_change_count if is_auto else None, ballot)
         if state != self._reported:
             self._reported = state
             self._seq += 1
@@ -59,13 +60,7 @@ class HostReporter:
         if self._acked_seq >= self._seq or now_ms < self._resend_ms:
             return
         self._resend_ms = now_ms + RESEND_INTERVAL_MS
-        in_map = [
-            incarnation
-            for shard in cluster_map.shards
-            for incarnation in (shard.primary, *shard.in_sync_set)
-            if incarnation
-        ]
-        exited = tuple(incarnation for incarnation in in_map if nodes.has_exited(incarnation))
+        exited = tuple(incarnation for incarnation in self._in_map if nodes.has_exited(incarnation))
         report = HostReport(
             seq=self._seq,
             incarnations=nodes.reports(),
@@ -85,3 +80,14 @@ class HostReporter:
         acknowledged.
         """
         return self._resend_ms if self._acked_seq < self._seq else None
+
+
+def _local_incarnations(cluster_map: ClusterMap, nodes: NodeHealth) -> tuple[Incarnation, ...]:
+    """Return the incarnations of `nodes` that are a primary or in an in-sync set."""
+    return tuple(
+        incarnation
+        for node_id in nodes.node_states
+        if (shard := cluster_map.shard_of(node_id)) is not None
+        for incarnation in (shard.primary, *shard.in_sync_set)
+        if incarnation is not None and incarnation.node_id == node_id
+    )

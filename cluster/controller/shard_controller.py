@@ -139,6 +139,8 @@ class ShardController:
         if primary is None or not incarnations.may_accept_writes(primary, primary_host):
             decision = self._advance_failover(shard, cluster_map, incarnations, rules, now_ms)
         else:
+            # A fenced host can return before its primary has been replaced.
+            self.vacant_since_ms = None
             self.failover.handle_primary_alive(shard, now_ms=now_ms)
             self.last_live_primary = primary if incarnations.live_report(primary) else self.last_live_primary
             members, primary_report = (

@@ -79,3 +79,26 @@ def test_failover_is_recorded_if_another_replica_is_proposed_before_the_commit()
     committed, *_ = apply_changes(cluster_map, [first])
     controller.handle_cluster_map(committed)
     assert [change.new_primary for change in controller.primary_changes] == [first.incarnation]
+
+
+def test_outage_that_ends_without_a_failover_does_not_count_towards_the_next_one():
+    cluster_map = planned_cluster_map(2, 1)
+    (shard,) = cluster_map.shards
+    primary, replica = incarnation_of(0), incarnation_of(1)
+    shard = attrs.evolve(shard, primary_run_id=primary.run_id, is_new=False, in_sync_set=(replica,))
+    cluster_map = attrs.evolve(cluster_map, shards=(shard,))
+    controller = Controller(EVENTUAL)
+    controller.handle_cluster_map(cluster_map)
+    for now_ms, lease_expired in enumerate((frozenset({HOST_ID}), frozenset[str]())):
+        controller.handle_host_verdict(unreachable=lease_expired, lease_expired=lease_expired)
+        controller.reconcile(now_ms=now_ms)
+
+    state = ReplicationState(fence_version=shard.entry_version, replication_id="a", offset=6)
+    end = FinalPosition(incarnation=primary, replication_id="a", offset=6, up_to_date_offset=0)
+    reports = (IncarnationReport(incarnation=replica, is_connected=True, data=state),)
+    controller.handle_report(
+        HOST_ID, HostReport(seq=1, incarnations=reports, exited=(primary,), final_positions=(end,))
+    )
+    changes, _directives = controller.reconcile(now_ms=LATER_MS)
+    controller.handle_cluster_map(apply_changes(cluster_map, changes)[0])
+    assert [change.began_ms for change in controller.primary_changes] == [LATER_MS]

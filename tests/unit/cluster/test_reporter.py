@@ -1,5 +1,6 @@
 """When a host sends and resends the report on its nodes."""
 
+import attrs
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.consensus.outbox import Outbox
@@ -14,6 +15,7 @@ class ReporterHarness:
 
     def __init__(self) -> None:
         self.outbox, self.nodes = Outbox(), NodeHealth([], node_timeout_ms=1_000, now_ms=0)
+        self.cluster_map = planned_cluster_map()
         self.reporter = HostReporter(
             0, self.outbox, FailoverRules(ack_replicas=1, node_timeout_ms=1_000), now_ms=0
         )
@@ -21,7 +23,7 @@ class ReporterHarness:
     def sent_at(self, now_ms: int, ballot: int = 1) -> list[int]:
         """Return the sequence numbers of the reports sent at `now_ms`."""
         coordinator = Ballot(number=ballot, host_id=HOST_ID)
-        self.reporter.handle_time(self.nodes, planned_cluster_map(), coordinator, now_ms=now_ms)
+        self.reporter.handle_time(self.nodes, self.cluster_map, coordinator, now_ms=now_ms)
         sent = [each.message for each in self.outbox.take_ready()]
         return [each.seq for each in sent if isinstance(each, HostReport)]
 
@@ -44,3 +46,15 @@ def test_sequence_number_skips_ahead_of_a_higher_ack() -> None:
     reports.sent_at(0)
     reports.reporter.handle_ack(700)
     assert reports.sent_at(1) == [701]
+
+
+def test_new_map_version_causes_a_report_only_if_it_names_another_local_incarnation() -> None:
+    reports = ReporterHarness()
+    first, *others = reports.cluster_map.shards
+    reports.nodes.set_members([first.primary_id])
+    reports.reporter.handle_ack(*reports.sent_at(0))
+    reports.cluster_map = attrs.evolve(reports.cluster_map, version=100)
+    assert reports.sent_at(1) == []
+    promoted = attrs.evolve(first, primary_run_id="f" * 40)
+    reports.cluster_map = attrs.evolve(reports.cluster_map, version=101, shards=(promoted, *others))
+    assert len(reports.sent_at(2)) == 1
