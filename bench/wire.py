@@ -15,15 +15,15 @@ TIMEOUT_S = 120.0
 
 
 class Connection:
-    """A blocking connection to a server on the loopback interface.
+    """A blocking connection to a server, by default on the loopback interface.
 
     Raises:
         BenchError: The server closed the connection, replied with an error, or did not reply within
             ``TIMEOUT_S``.
     """
 
-    def __init__(self, port: int) -> None:
-        self._socket = socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_S)
+    def __init__(self, port: int, *, host: str = "127.0.0.1") -> None:
+        self._socket = socket.create_connection((host, port), timeout=TIMEOUT_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._reader = hiredis.Reader()
         self._received_bytes = 0

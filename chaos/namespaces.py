@@ -44,6 +44,11 @@ class Machine:
         """The command prefix that runs a command on this machine."""
         return ["nsenter", f"--net=/proc/{os.getpid()}/fd/{self.namespace}"]
 
+    @property
+    def hub_port(self) -> str:
+        """The name of the hub's interface that leads to this machine."""
+        return f"to{self.address.rpartition('.')[2]}"
+
     @contextmanager
     def in_namespace(self) -> Iterator[None]:
         """Move this thread into the namespace for the block. Sockets, threads and processes created there
@@ -89,6 +94,8 @@ class Machine:
 class Lan:
     """An isolated network of machines with the addresses 10.77.0.1, 10.77.0.2, and so on.
 
+    The bridge is in the namespace of ``hub``.
+
     Raises:
         OSError: The namespaces could not be created, for example for lack of permission.
     """
@@ -97,19 +104,19 @@ class Lan:
         self.machines: tuple[Machine, ...] = ()
         is_linked = threading.Event()
         try:
-            self._hub, hub_thread = _new_machine("", is_linked)
-            self._run_ip_commands(self._hub, "link add lan type bridge", "link set lan up")
+            self.hub, hub_thread = _new_machine("", is_linked)
+            run_ip_commands(self.hub, "link add lan type bridge", "link set lan up")
             for number in range(1, count + 1):
                 machine, _thread = _new_machine(f"{SUBNET}.{number}", is_linked)
                 self.machines += (machine,)
-                self._run_ip_commands(
+                run_ip_commands(
                     machine,
                     "link set lo up",
                     f"link add eth0 type veth peer name to{number} netns {hub_thread}",
                     f"address add {machine.address}/24 dev eth0",
                     "link set eth0 up",
                 )
-                self._run_ip_commands(self._hub, f"link set to{number} master lan up")
+                run_ip_commands(self.hub, f"link set to{number} master lan up")
         except BaseException:
             self.close()
             raise
@@ -118,7 +125,7 @@ class Lan:
 
     def close(self) -> None:
         """Close the namespace descriptors. Each namespace disappears when its last process exits."""
-        for machine in (*self.machines, *([self._hub] if hasattr(self, "_hub") else ())):
+        for machine in (*self.machines, *([self.hub] if hasattr(self, "hub") else ())):
             os.close(machine.namespace)
         self.machines = ()
 
@@ -135,14 +142,12 @@ class Lan:
         for source, others in routes:
             # The source keeps sending, but to a MAC address that no machine has.
             blackhole = f"lladdr {BLACKHOLE_MAC} nud permanent dev eth0"
-            self._run_ip_commands(
-                source, *(f"neighbour replace {each.address} {blackhole}" for each in others)
-            )
+            run_ip_commands(source, *(f"neighbour replace {each.address} {blackhole}" for each in others))
         try:
             yield
         finally:
             for source, others in routes:
-                self._run_ip_commands(source, *(f"neighbour del {each.address} dev eth0" for each in others))
+                run_ip_commands(source, *(f"neighbour del {each.address} dev eth0" for each in others))
 
     @contextmanager
     def drop_tcp_except_ports(
@@ -160,10 +165,8 @@ class Lan:
         ]
         with ExitStack() as stack:
             for source in sources:
-                self._run_ip_commands(source, *(f"rule add {rule}" for rule in rules))
-                stack.callback(
-                    self._run_ip_commands, source, *(f"rule del {rule}" for rule in reversed(rules))
-                )
+                run_ip_commands(source, *(f"rule add {rule}" for rule in rules))
+                stack.callback(run_ip_commands, source, *(f"rule del {rule}" for rule in reversed(rules)))
             yield
 
     @contextmanager
@@ -187,29 +190,30 @@ class Lan:
     @contextmanager
     def packets_delayed(self, machine: Machine, delay_ms: int) -> Iterator[None]:
         """Delay all packets to and from ``machine`` by ``delay_ms``."""
-        port = f"to{machine.address.rpartition('.')[2]}"
-        self._run_ip_commands(
-            self._hub,
+        port = machine.hub_port
+        run_ip_commands(
+            self.hub,
             "link add near type veth peer name far",
             "link set far master lan up",
             "link set near up",
             f"link set {port} nomaster",
         )
-        with self._hub.in_namespace():
+        with self.hub.in_namespace():
             link = SlowLink(port, "near", delay_ms)
         try:
             yield
         finally:
             link.close()
-            self._run_ip_commands(self._hub, f"link set {port} master lan", "link del near")
+            run_ip_commands(self.hub, f"link set {port} master lan", "link del near")
 
-    def _run_ip_commands(self, machine: Machine, *commands: str) -> None:
-        """Run a batch of ``ip`` commands on a machine."""
-        argv, lines = ["ip", "-batch", "-"], "\n".join(commands)
-        with machine.in_namespace():
-            completed = subprocess.run(argv, input=lines, capture_output=True, text=True, check=False)
-        if completed.returncode:
-            raise OSError(f"ip {lines!r}: {completed.stderr.strip()}")
+
+def run_ip_commands(machine: Machine, *commands: str) -> None:
+    """Run a batch of ``ip`` commands on a machine. Raises `OSError` if one fails."""
+    argv, lines = ["ip", "-batch", "-"], "\n".join(commands)
+    with machine.in_namespace():
+        completed = subprocess.run(argv, input=lines, capture_output=True, text=True, check=False)
+    if completed.returncode:
+        raise OSError(f"ip {lines!r}: {completed.stderr.strip()}")
 
 
 def enter_network(namespace: int) -> None:
