@@ -73,8 +73,9 @@ class Machine:
         """Return all processes in this machine's namespace, except the current process."""
         found = []
         for pid in psutil.pids():
-            process = ProcessIdentity.from_pid(pid)
             with suppress(OSError):
+                # Check again afterwards, in case the pid has been reused.
+                process = ProcessIdentity.from_pid(pid) if self._contains(pid) else None
                 if process is not None and pid != os.getpid() and self._contains(pid):
                     found.append(process)
         return found

@@ -72,8 +72,12 @@ class Fleet:
         began_s = time.monotonic()
         if not self.hosts:
             self._create_cluster()
-        with ThreadPoolExecutor(len(ZONES)) as pool:
+        pool = ThreadPoolExecutor(len(ZONES))
+        try:
             list(pool.map(self._join, [self._add_host() for _ in range(len(self.hosts), count)]))
+        finally:
+            # After an error or an interrupt, the remaining joins end when their hosts are killed.
+            pool.shutdown(wait=False)
         joined_s = time.monotonic()
         self.wait_until_settled()
         placed_s = time.monotonic()
