@@ -69,7 +69,7 @@ class SharedRecord:
 
     @cached_property
     def _plain(self) -> object:
-        plain = _record_codec(type(self)).encode(self)
+        plain = _record_codec(typing.cast(Any, type(self))).encode(self)
         _shared_records[type(self), cbor2.dumps(plain)] = self
         return plain
 
@@ -212,7 +212,7 @@ def _enum_codec(kind: type[enum.Enum]) -> Codec:
 
 
 def _shared_record_codec(kind: type[SharedRecord]) -> Codec:
-    decode_new = _record_codec(kind).decode
+    decode_new = _record_codec(typing.cast(Any, kind)).decode
 
     def decode(plain: object) -> object:
         try:
