@@ -170,8 +170,9 @@ def test_backfill_pauses_while_memory_is_full(node):
     limit_bytes = node.client.info("memory")["used_memory"] + 200_000
     node.client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "noeviction")
     run(node, CREATE)
-    # The query waits until the backfill pauses, and then sees the partial index.
-    assert run(node, "FT.SEARCH idx * LIMIT 0 0")[0] < 20_000
+    for query in ("FT.SEARCH idx *", "FT.AGGREGATE idx *", "FT.TAGVALS idx tag"):
+        with pytest.raises(redis.BusyLoadingError, match=r"built from the existing keys: \d+ % done"):
+            run(node, query)
     assert node.client.info("memory")["used_memory"] < limit_bytes + (2 << 20)
     node.client.config_set("maxmemory", 0)
     wait_until_indexed(node)

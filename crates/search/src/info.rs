@@ -32,7 +32,8 @@ pub fn info_reply(name: &[u8], definition: &Definition, stats: &IndexStats, prot
     ]);
     pairs.extend(definition.stopwords.as_deref().map(|words| ("stopwords_list", strings(words))));
     let mut index_errors = errors(&stats.failures);
-    index_errors.push(("background indexing status", Reply::Simple("OK")));
+    let status = if stats.is_indexing { "in progress" } else { "OK" };
+    index_errors.push(("background indexing status", Reply::Simple(status)));
     let field_statistics = definition.fields.iter().enumerate().map(|(position, field)| {
         let failures = stats.field_failures.get(position).cloned().unwrap_or_default();
         map([names(field), vec![("Index Errors", map(errors(&failures)))]].concat())

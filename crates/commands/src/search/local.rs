@@ -10,7 +10,8 @@ use pycluster_search::{
 };
 use pycluster_server::acl::{self, Access};
 use pycluster_server::clients::WaitReason;
-use pycluster_store::search::{BackfillCause, INDEXED_DB, VisibleDocuments};
+use pycluster_server::cluster::search_coordinator::INCOMPLETE_INDEX_PREFIX;
+use pycluster_store::search::{BackfillCause, INDEXED_DB, LiveIndex, VisibleDocuments};
 use pycluster_system::clock::monotonic_us;
 
 use crate::call::{Call, CommandResult};
@@ -27,8 +28,6 @@ const OTHER_DATABASE: CommandError =
 const NO_ACCESS: CommandError = CommandError::from_static(
     "NOPERM User does not have the required permissions for all keys that the index covers",
 );
-const REBUILDING: CommandError =
-    CommandError::from_static("LOADING The search index is being rebuilt from the loaded keys");
 
 /// Checks that the client has selected the indexed database.
 pub(super) fn check_database(call: &Call<'_>) -> CommandResult {
@@ -66,7 +65,7 @@ pub(super) fn budget(call: &Call<'_>, timeout: Option<Duration>) -> Budget {
 /// return without a reply, and runs again later.
 ///
 /// # Errors
-/// Fails if there is no such index, or if it is still being rebuilt after the wait.
+/// Fails if there is no such index.
 pub(super) fn must_wait(call: &mut Call<'_>, name: &[u8]) -> Result<bool, CommandError> {
     let may_wait = call.may_block() && !call.session.is_script;
     let keyspace = &mut *call.keys.keyspace;
@@ -80,7 +79,7 @@ pub(super) fn must_wait(call: &mut Call<'_>, name: &[u8]) -> Result<bool, Comman
         call.session.waiting = WaitReason::Snapshot;
         return Ok(true);
     }
-    if live.backfill_cause() == Some(BackfillCause::ReplacedKeys) { Err(REBUILDING) } else { Ok(false) }
+    Ok(false)
 }
 
 /// Runs this node's part of a query.
@@ -105,18 +104,31 @@ pub(super) fn tag_values(call: &Call<'_>, name: &[u8], field: &[u8]) -> Result<V
     read_index(call, name, |index| index.tag_values(field, &mut budget))
 }
 
-/// Calls `read` with the index. While an altered index is being built, its previous version answers the
-/// queries that do not use a new field.
+/// Calls `read` with a complete index. While an altered index is being built, its previous version answers
+/// the queries that do not use a new field.
 fn read_index<T>(
     call: &Call<'_>,
     name: &[u8],
     mut read: impl FnMut(&Index) -> search::Result<T>,
 ) -> Result<T, CommandError> {
     let live = call.keys.keyspace.search.index(name)?;
-    Ok(match live.previous().map(&mut read) {
-        None | Some(Err(Error::Invalid(_))) => read(&live.index)?,
-        Some(result) => result?,
-    })
+    let Some(cause) = live.backfill_cause() else { return Ok(read(&live.index)?) };
+    match live.previous().map(&mut read) {
+        None => {}
+        // Other arguments may name a new field. If not, the request gets its own error.
+        Some(Err(Error::Invalid(_))) => drop(read(&live.index)?),
+        Some(result) => return Ok(result?),
+    }
+    Err(incomplete_index_error(live, cause))
+}
+
+fn incomplete_index_error(live: &LiveIndex, cause: BackfillCause) -> CommandError {
+    let work = match cause {
+        BackfillCause::NewDefinition => "built from the existing keys",
+        BackfillCause::ReplacedKeys => "rebuilt from the loaded keys",
+    };
+    let percent = live.stats().scanned_percent();
+    CommandError::new(format!("{INCOMPLETE_INDEX_PREFIX} {work}: {percent} % done"))
 }
 
 pub(super) fn stats(call: &Call<'_>, name: &[u8]) -> Result<IndexStats, CommandError> {

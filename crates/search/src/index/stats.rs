@@ -83,6 +83,11 @@ impl Default for IndexStats {
 }
 
 impl IndexStats {
+    /// Returns the progress of the backfill in whole percent, rounded down.
+    pub fn scanned_percent(&self) -> u64 {
+        (self.scanned_share * 100.0) as u64
+    }
+
     /// Adds the statistics of another shard. The progress of a backfill is that of the slowest shard.
     pub fn add(&mut self, other: &Self) {
         self.is_indexing |= other.is_indexing;

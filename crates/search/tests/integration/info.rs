@@ -45,7 +45,7 @@ fn statistics_of_shards_are_summed() {
         sum.add(&stats);
     }
     let errors = "{indexing failures 1 last indexing error Invalid numeric value: 'many' last indexing error key p:2 \
-                  background indexing status OK}";
+                  background indexing status in progress}";
     for (name, expected) in [
         ("index_name", "idx"),
         ("index_definition", "{key_type HASH prefixes [p:] default_score 1.0 indexes_all false}"),

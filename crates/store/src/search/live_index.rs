@@ -12,9 +12,9 @@ const BACKFILL_WAIT_US: u64 = 1_000_000;
 /// The reason why existing keys must be indexed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackfillCause {
-    /// The index was created or altered. As in Redis, queries may see a partial index meanwhile.
+    /// The index was created or altered. The previous definition's index, if any, answers meanwhile.
     NewDefinition,
-    /// The keys were loaded or swapped. Clients expect a complete index, so queries never see a partial one.
+    /// The keys were loaded or swapped.
     ReplacedKeys,
 }
 
@@ -118,7 +118,8 @@ impl LiveIndex {
         self.backfill.as_ref().is_some_and(|backfill| backfill.started_us.is_none_or(is_recent))
     }
 
-    pub(super) fn backfill_slices(&self) -> u64 {
+    /// Returns how many slices the backfill has run, which shows whether it advances.
+    pub fn backfill_slices(&self) -> u64 {
         self.backfill.as_ref().map_or(0, |backfill| backfill.slices)
     }
 

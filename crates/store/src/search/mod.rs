@@ -8,8 +8,7 @@ mod live_index;
 
 pub use documents::VisibleDocuments;
 pub(crate) use documents::with_document;
-pub use live_index::BackfillCause;
-pub(crate) use live_index::LiveIndex;
+pub use live_index::{BackfillCause, LiveIndex};
 
 use std::sync::Arc;
 

@@ -30,6 +30,10 @@ const QUEUED_JOBS_MAX: usize = 4_096;
 /// No further job is accepted once the arguments of the queued jobs have this size.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 
+/// The start of the error for a query on an index whose backfill is running. Coordinators of all releases
+/// receive it, so it must not change.
+pub const INCOMPLETE_INDEX_PREFIX: &str = "LOADING The search index is being";
+
 const OVERLOADED_ERROR: CommandError =
     CommandError::from_static("TRYAGAIN Too many search commands are waiting for the shards on this node");
 const THREAD_SPAWN_ERROR: CommandError =

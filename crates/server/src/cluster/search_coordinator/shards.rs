@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use pycluster_protocol::{CommandError, error_code};
 
 use super::connection::{Address, Connection, Credentials, Response};
-use super::lock;
 use super::shard_reply::{ShardReply, check_coverage};
+use super::{INCOMPLETE_INDEX_PREFIX, lock};
 
 /// The maximum total size of the replies to one fan-out.
 const REPLY_BYTES_MAX: usize = 512 << 20;
@@ -179,6 +179,10 @@ fn reject_transient(address: &Address, responses: Vec<Response>) -> Result<Vec<R
         )
     };
     match responses.iter().filter_map(|response| response.as_ref().err()).find(is_transient) {
+        // A backfill can take minutes, and retries would occupy the threads that other indexes need.
+        Some(error) if error.starts_with(INCOMPLETE_INDEX_PREFIX.as_bytes()) => {
+            Err(CommandError::new(format!("{} on {address}", String::from_utf8_lossy(error))).into())
+        }
         Some(error) => {
             Err(Failure::Transient(format!("{address} replied {}", String::from_utf8_lossy(error))))
         }
