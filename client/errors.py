@@ -178,7 +178,7 @@ class TryAgainError(ResponseError):
 
 
 class LoadingError(ResponseError):
-    """The server is still loading its data from disk. The command was not executed."""
+    """The server is still loading its data or building a search index. The command was not executed."""
 
 
 class MasterDownError(ResponseError):

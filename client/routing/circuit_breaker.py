@@ -150,7 +150,7 @@ class CircuitBreaker:
         return is_new_outage
 
     def should_log_refusal(self) -> bool:
-        """Return whether to log a refused write, which is true once per `REFUSAL_LOG_INTERVAL_MS`."""
+        """Return whether to log a refused request, which is true once per `REFUSAL_LOG_INTERVAL_MS`."""
         now_ms = self._monotonic_ms()
         if now_ms < self._next_refusal_log_ms:
             return False
@@ -196,6 +196,11 @@ def is_write_refusal(error: Exception) -> bool:
 def is_pool_exhausted(error: Exception) -> bool:
     """Return whether a command timed out waiting for a pooled connection, which does not imply an outage."""
     return isinstance(error, DeadlineExceededError) and error.waited_for == FREE_CONNECTION
+
+
+def is_incomplete_index(error: Exception) -> bool:
+    """Return whether a search failed because its index is being built. Other commands are still served."""
+    return isinstance(error, LoadingError) and error.message.startswith("LOADING The search index ")
 
 
 def tolerate_startup_outage(error: ClusterError) -> None:

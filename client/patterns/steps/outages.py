@@ -16,6 +16,7 @@ from pycluster.client.routing.circuit_breaker import (
     PROBE_BUDGET,
     CircuitBreaker,
     RetryBudget,
+    is_incomplete_index,
     is_outage,
     is_pool_exhausted,
     is_unavailable,
@@ -55,6 +56,9 @@ def record_failure(breaker: CircuitBreaker, key: str, error: ClusterError) -> No
     if is_write_refusal(error):
         if breaker.should_log_refusal():
             log.warning("the cluster refuses writes to %s: %s", key, error)
+    elif is_incomplete_index(error):
+        if breaker.should_log_refusal():
+            log.warning("cannot search for %s: %s", key, error)
     elif is_unavailable(error) and not is_pool_exhausted(error) and breaker.trip(key):
         log.warning("the cluster is unavailable for %s; failing fast until it recovers: %s", key, error)
 

@@ -139,6 +139,12 @@ def test_refused_write_is_an_outage_that_leaves_the_breaker_closed(
     assert [code in record.getMessage() for record in caplog.records] == [True]
 
 
+def test_incomplete_search_index_does_not_open_the_breaker() -> None:
+    breaker = BreakerHarness().breaker
+    record_failure(breaker, LOW, error_from_reply("LOADING The search index is being built: 3 % done"))
+    assert not breaker.is_open
+
+
 def test_node_that_is_busy_with_a_script_opens_the_breaker() -> None:
     breaker = BreakerHarness().breaker
     record_failure(breaker, LOW, error_from_reply("BUSYKEY Target key name already exists."))
