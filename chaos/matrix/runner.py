@@ -96,7 +96,7 @@ def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
     stage.load.require_progress(Status.VIOLATED, "no recovery")
     if _fail_back(deployment):
         stage.load.require_progress(Status.VIOLATED, "no recovery from the switchover back")
-    return Circumstances(is_planned=event.is_planned)
+    return Circumstances(is_planned=event.is_planned, closes_ports=event.closes_ports)
 
 
 def _fail_back(deployment: Deployment) -> bool:

@@ -63,7 +63,7 @@ EVENTS: Mapping[str, Event] = {
     "restart-proxy": Event(processes.restart_proxy, is_planned=True),
     **{f"restart-{kind}": _terminate(kind) for kind in ("bus", "fork-server", "relay", "metrics")},
     "restart-rolling": _RESTART_ROLLING,
-    "restart-host": Event(processes.restart_host, is_planned=True),
+    "restart-host": Event(processes.restart_host, is_planned=True, closes_ports=True),
     "migration": _MIGRATION,
     "backup": Event(partial(data.backup_and_restore, source=None), is_planned=True),
     **{f"backup-from-{port}": _backup_from(port) for port in Port if port is not Port.UNIX},

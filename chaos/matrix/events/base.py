@@ -41,11 +41,13 @@ class Event:
     Attributes:
         act: Causes the event, and returns when its cause is removed. The runner waits for the recovery.
         is_planned: Whether the event must deliver the reply of every command that has run.
+        closes_ports: Whether the event, although planned, leaves some ports unserved for a while.
         ports: The ports whose data the event affects.
     """
 
     act: Callable[[Stage], None]
     is_planned: bool = attrs.field(default=False, kw_only=True)
+    closes_ports: bool = attrs.field(default=False, kw_only=True)
     ports: frozenset[Port] = attrs.field(default=ALL_PORTS, kw_only=True)
     profile: Profile = attrs.field(default=STORE, kw_only=True)
     needs_hosts: bool = attrs.field(default=False, kw_only=True)

@@ -28,6 +28,7 @@ class Circumstances:
     """The facts about an event that decide which trade-offs apply."""
 
     is_planned: bool
+    closes_ports: bool = False
 
 
 class Workload(ABC):
