@@ -29,6 +29,7 @@ async def handle_switchover(
             now_ms=clock.boottime_ms(),
         )
     if switchover is not None:
+        switchover.needs_indexes &= request.needs_indexes
         await runner.wait_until(lambda: switchover.outcome is not None)
         problem = (
             ""

@@ -175,5 +175,6 @@ def _transfer_state(migration: Migration) -> TransferState:
         keys_total=0 if report is None else report.keys_total,
         keys_sent=0 if report is None else report.keys_sent,
         has_moved=migration.has_succeeded,
+        waits_for="" if migration.backfill is None else str(migration.backfill),
         problem=migration.problem,
     )

@@ -81,7 +81,7 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
     switchovers = _choose_switchovers(query_shards(config) if moved else change.shards)
     if switchovers and not dry_run:
         for node, _before in switchovers:
-            query_node(node, [("CLUSTER", "FAILOVER")])
+            _promote(change.directory, node)
         wait_for_view(change.directory, config)
     if as_json:
         promotions = {before.name: node.name for node, before in switchovers}
@@ -96,6 +96,18 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
         click.echo("the cluster is already balanced")
     for node, before in switchovers:
         click.echo(f"{node.name} {'would replace' if dry_run else 'replaces'} {before.name} as primary")
+
+
+def _promote(directory: ClusterDirectory, replica: ShardNode) -> None:
+    """Switch over to a replica as soon as it has its primary's search indexes."""
+    from pycluster.supervisor.state.backfills import wait_for_backfills
+
+    wait_for_backfills(
+        directory,
+        lambda each: each.node_id == replica.node_id and each.is_behind,
+        lambda note: click.echo(note, err=True),
+    )
+    query_node(replica, [("CLUSTER", "FAILOVER")])
 
 
 def _run_placement(directory: ClusterDirectory, *, dry_run: bool, as_json: bool) -> None:

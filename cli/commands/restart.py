@@ -52,6 +52,7 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
       pycluster restart 7001
       pycluster restart --rolling --all-hosts
     """
+    from pycluster.supervisor.state.backfills import ProgressNotes, query_backfills
     from pycluster.supervisor.state.convergence import wait_for_view
 
     ignore_hangup()
@@ -78,10 +79,14 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
     for warn in ack_replicas_warnings(config, min_replica_count(directory, config)):
         click.echo(warn, err=True)
     if node is not None:
-        plan = config.find_node(node)
+        plan, notes = config.find_node(node), ProgressNotes(partial(click.echo, err=True))
+
+        def show_progress() -> None:
+            notes.show(query_backfills(directory, lambda each: each.awaited_by == plan.node_id))
+
         with control.require_supervisor(path, f"{plan.name} cannot be restarted"):
             request = {"t": "Restart", "node": plan.node_id, "force": force}
-            reply = control.request(directory.control_socket, request)
+            reply = control.request(directory.control_socket, request, on_heartbeat=show_progress)
         wait_for_view(directory, config)
         click.echo(f"{plan.name} restarted")
         if problem := reply.get("problem"):

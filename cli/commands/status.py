@@ -150,6 +150,7 @@ def cluster_report(host: HostState) -> ClusterReport:
         report = with_remote_nodes(report, records)
     history = collect_history(directory, bytes_max=HISTORY_BYTES_MAX, voters_only=True)
     known = with_history(report.all_nodes, history.failovers)
+    backfills = bus.backfills if bus else ()
     has_sockets = listeners_match_pids(directory.path, {node.port: node.pid for node in report.nodes})
     return attrs.evolve(
         report,
@@ -157,6 +158,8 @@ def cluster_report(host: HostState) -> ClusterReport:
         elsewhere=known[len(report.nodes) :],
         waits=unavailable_shards(bus),
         replication_stalls=tuple(map(str, bus.stalls)) if bus else (),
+        index_faults=tuple(str(each) for each in backfills if each.is_fault),
+        new_indexes=tuple(str(each) for each in backfills if not each.is_fault),
         missing_history=history.missing,
         versions=known_versions(host),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
@@ -210,7 +213,12 @@ def status_text(
     history = FAILOVER_COLUMNS if any(map(_was_promoted, report.all_nodes)) else ()
     limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
     columns = (*COLUMNS, *replication, *history, *limits, *USAGE_COLUMNS)
-    problems = [*map(str, report.waits), *report.replication_stalls]
+    problems = [
+        *map(str, report.waits),
+        *report.replication_stalls,
+        *report.index_faults,
+        *report.new_indexes,
+    ]
     problems += [
         f"{node.name} {node.disk_problem}; see its log for the cause"
         for node in report.nodes

@@ -160,7 +160,9 @@ class _MigrationRequest:
         for transfer, state in zip(self._transfers, self._states, strict=True):
             fraction = min(state.keys_sent / state.keys_total, 1) if state.keys_total else 0
             done += transfer.slot_count * (1 if state.has_moved else fraction)
-            if state.keys_total and not state.has_moved:
+            if state.waits_for and not state.has_moved:
+                in_flight.append(f"{self._names[transfer.target]} {state.waits_for}")
+            elif state.keys_total and not state.has_moved:
                 source, target = self._names[transfer.source], self._names[transfer.target]
                 in_flight.append(f"{source} to {target}")
         self._progress.show(int(done), total, ", ".join(["slots", *in_flight]))

@@ -58,9 +58,14 @@ class Candidates:
         pool = [
             each for each in pool if not any(_precedes(self.reported[each], other) for other in survivors)
         ]
-        # On a tie, prefer the previous primary's node.
+        # On a tie, prefer the previous primary's node, and then a node whose search indexes are complete.
         candidates = sorted(
-            pool, key=lambda incarnation: (incarnation.node_id != shard.primary_id, incarnation)
+            pool,
+            key=lambda each: (
+                each.node_id != shard.primary_id,
+                self.reported[each].backfill is not None,
+                each,
+            ),
         )
         best = candidates[0]
         for incarnation in candidates[1:]:

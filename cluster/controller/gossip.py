@@ -176,6 +176,7 @@ class Gossip:
                 replication_fault=node_state.replication_fault,
                 up_to_date_replicas=node_state.up_to_date_replicas,
                 is_empty=node_state.is_empty,
+                backfill=node_state.backfill,
             )
             known = self._own.nodes.get(node_state.node_id)
             if known is None or attrs.evolve(known, seq=seq) != update:

@@ -9,6 +9,7 @@ failed import is removed from the map, the target discards the data that it has 
 import attrs
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.index_readiness import awaited_backfill
 from pycluster.cluster.map.changes import Change, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.slot_changes import (
@@ -17,6 +18,7 @@ from pycluster.cluster.map.slot_changes import (
     CompleteImport,
     ResumeImportSource,
 )
+from pycluster.cluster.messages.backfills import Backfill
 from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange, is_subset, normalize_ranges
 from pycluster.cluster.view import ShardId, SlotImport
@@ -75,6 +77,7 @@ class Migration:
         last_progress_ms: The time of the last progress; initially the time of the request.
         bytes_max: The target's free memory, if the target must not evict keys; otherwise 0.
         report: The source primary's latest export report, or None until the export has started.
+        backfill: The target's backfill that delays the cutover, because searches would fail until its end.
     """
 
     source: ShardId
@@ -85,6 +88,7 @@ class Migration:
     has_succeeded: bool = False
     problem: str = ""
     report: ExportReport | None = None
+    backfill: Backfill | None = None
     _is_cancelled: bool = False
     _not_before_ms: int = 0
     _keys_sent_ms: int | None = None
@@ -131,8 +135,16 @@ class Migration:
             self.has_succeeded = True
             return MigrationStep()
         slot_import = next((each for each in target.imports if each.source == self.source), None)
+        self.backfill = awaited_backfill(
+            incarnations.get(target.primary_id), incarnations.get(source.primary_id)
+        )
+        if self.backfill is not None:
+            self.last_progress_ms = now_ms
+            if self.backfill.is_stalled:
+                self._last_problem = f"the target {self.backfill}"
         should_abort = (
             now_ms - self.last_progress_ms >= STALL_TIMEOUT_MS
+            or (self.backfill is not None and self.backfill.is_stalled)
             or self._pauses >= WRITE_PAUSES_MAX
             or len(self._failed_imports) >= FAILURES_MAX
             or OOM_PREFIX in self._last_problem
@@ -153,7 +165,7 @@ class Migration:
         if not is_stable:
             self._last_problem = "the source or target shard has no primary"
         if slot_import is not None:
-            is_ready = is_stable and has_replica
+            is_ready = is_stable and has_replica and self.backfill is None
             if is_stable and not has_replica:
                 self._last_problem = NO_TARGET_REPLICA_ERROR
             return self._advance_import(

@@ -14,6 +14,7 @@ from collections.abc import Collection, Container, Iterable, Mapping
 import attrs
 
 from pycluster.cluster.map.cluster_map import Incarnation, RunId
+from pycluster.cluster.messages.backfills import Backfill
 from pycluster.cluster.messages.incarnations import (
     CleanShutdown,
     FinalPosition,
@@ -108,6 +109,11 @@ class LocalNodeState:
     def up_to_date_replicas(self) -> tuple[RunId, ...]:
         """The replicas that the node, as a primary, has confirmed to be up to date."""
         return () if self.data is None else self.data.up_to_date_replicas or ()
+
+    @property
+    def backfill(self) -> Backfill | None:
+        """The node's incomplete search indexes."""
+        return None if self.data is None else self.data.backfill
 
     @property
     def report(self) -> IncarnationReport | None:

@@ -16,6 +16,7 @@ from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover import Decision
 from pycluster.cluster.controller.failover_waits import PAUSE_WAIT
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.index_readiness import awaited_backfill
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective
@@ -42,6 +43,10 @@ class SwitchoverOutcome(enum.Enum):
         "cluster-replica-no-failover prevents the automatic promotion of this shard's replicas"
     )
     LOADING = "the replica is still loading its files"
+    INDEXING = "the replica is still building its search indexes"
+    INDEXING_STALLED = (
+        "the replica has stopped building its search indexes, probably because its memory is full"
+    )
     REFUSES_WRITES = "the replica would refuse writes"
     TIMED_OUT = "no replica caught up in time"
     PRIMARY_DOWN = "the primary is down"
@@ -56,12 +61,15 @@ class Switchover:
         old_primary: The incarnation that is primary when the switchover starts.
         target: The node to promote, or None for the first replica that catches up.
         is_forced: If the primary is down, promote the best available replica even if that loses data.
+        needs_indexes: Unless forced, fail instead of promoting a replica that lacks a search index of the
+            primary. Otherwise such a replica is only the last choice.
     """
 
     old_primary: Incarnation | None
     target: NodeId | None
     deadline_ms: int
     is_forced: bool = False
+    needs_indexes: bool = True
     outcome: SwitchoverOutcome | None = None
 
     _candidates: frozenset[Incarnation] | None = attrs.field(default=None, init=False)
@@ -91,36 +99,39 @@ class Switchover:
         )
         if self._candidates is None:
             up_to_date = [
-                report.incarnation
+                report
                 for report in incarnations.up_to_date_replicas(shard, members)
                 if report.data is not None and self._is_promotable(report)
             ]
             candidate_deadline_ms = self.deadline_ms - SWITCHOVER_TIMEOUT_MS + CANDIDATE_WAIT_MS
             if (
-                not up_to_date
+                not self._best_indexed(up_to_date, primary_report)
                 and now_ms < candidate_deadline_ms
-                and self._expects_candidate(shard, members, incarnations)
+                and (up_to_date or self._expects_candidate(shard, members, incarnations))
             ):
                 # The primary keeps accepting writes until there is a candidate.
                 return Decision(wake_ms=candidate_deadline_ms, waits_for="a replica to be up to date")
-            self._candidates = frozenset(up_to_date)
+            self._candidates = frozenset(report.incarnation for report in up_to_date)
         candidates = [
             report
             for incarnation in sorted(self._candidates)
             if (report := incarnations.live_report(incarnation)) is not None
         ]
         # When a replica reports its offset, it also reports again whether it could accept writes.
-        replicas = [report for report in candidates if not _refuses_writes(report)]
-        if not replicas and _refuses_writes(primary_report):
+        writable = [report for report in candidates if not _refuses_writes(report)]
+        if not writable and _refuses_writes(primary_report):
             # The current primary refuses writes too, so such a replica is no worse.
-            replicas = candidates
+            writable = candidates
+        replicas = self._best_indexed(writable, primary_report)
         if not replicas or now_ms >= self.deadline_ms:
-            failure = (
-                SwitchoverOutcome.REFUSES_WRITES
-                if candidates
-                else self._no_candidate_outcome(shard, members, incarnations)
-            )
-            self.outcome = SwitchoverOutcome.TIMED_OUT if replicas else failure
+            if replicas:
+                self.outcome = SwitchoverOutcome.TIMED_OUT
+            elif writable:
+                self.outcome = _indexing_outcome(writable)
+            elif candidates:
+                self.outcome = SwitchoverOutcome.REFUSES_WRITES
+            else:
+                self.outcome = self._no_candidate_outcome(shard, members, incarnations)
             # The new entry version also releases the fenced replicas.
             return Decision(change=_promote(shard, primary, shard.in_sync_set)) if is_paused else Decision()
         if not is_paused or primary_report.data is None:
@@ -143,6 +154,13 @@ class Switchover:
             if report.data is not None and report.data.fence_version != shard.entry_version
         )
         return Decision(directives=directives, wake_ms=self.deadline_ms, waits_for="a replica to catch up")
+
+    def _best_indexed(
+        self, replicas: list[IncarnationReport], primary: IncarnationReport
+    ) -> list[IncarnationReport]:
+        """Return the replicas that have the primary's search indexes, or else all, if that is allowed."""
+        ready = [each for each in replicas if awaited_backfill(each, primary) is None]
+        return ready if ready or (self.needs_indexes and not self.is_forced) else replicas
 
     def _expects_candidate(
         self, shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
@@ -172,6 +190,11 @@ class Switchover:
         if self.target is not None:
             return self.target == replica.incarnation.node_id
         return replica.data is None or not replica.data.no_failover
+
+
+def _indexing_outcome(replicas: Sequence[IncarnationReport]) -> SwitchoverOutcome:
+    is_stalled = all(each.data and each.data.backfill and each.data.backfill.is_stalled for each in replicas)
+    return SwitchoverOutcome.INDEXING_STALLED if is_stalled else SwitchoverOutcome.INDEXING
 
 
 def _refuses_writes(report: IncarnationReport) -> bool:

@@ -3,6 +3,7 @@
 import attrs
 
 from pycluster.cluster.map.cluster_map import Incarnation, RunId
+from pycluster.cluster.messages.backfills import Backfill
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.replication_position import ReplicationPosition
 from pycluster.cluster.slots import SlotRange
@@ -83,6 +84,7 @@ class ReplicationState:
         no_failover: As a replica, it may only be promoted manually.
         is_syncing: It is receiving a full sync.
         probe: The result of its latest probe round; None if it has not probed.
+        backfill: Its incomplete search indexes; None if there are none.
     """
 
     upstream_run_id: RunId | None = None
@@ -102,6 +104,7 @@ class ReplicationState:
     no_failover: bool = attrs.field(default=False, metadata={LATER: True})
     is_syncing: bool = attrs.field(default=False, metadata={LATER: True})
     probe: ProbeReport | None = attrs.field(default=None, metadata={LATER: True})
+    backfill: Backfill | None = attrs.field(default=None, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:
@@ -186,7 +189,8 @@ class SwitchoverRequest:
     """A node's request for a switchover of its shard: to itself, or to any replica if `promote_self` is
     false.
 
-    `is_forced` accepts the loss of acknowledged writes if there is no other way.
+    `is_forced` accepts the loss of acknowledged writes if there is no other way. With `needs_indexes`, the
+    switchover fails instead of promoting a replica that lacks a search index of the primary.
     """
 
     wire_name = "HandoverRequest"
@@ -194,6 +198,7 @@ class SwitchoverRequest:
     request_id: int = attrs.field(validator=is_counter)
     promote_self: bool
     is_forced: bool = False
+    needs_indexes: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @message_class

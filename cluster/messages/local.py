@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 import attrs
 from attrs.validators import instance_of, optional
 
+from pycluster.cluster.messages.backfills import NodeBackfill
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import (
     NOTHING_ANNOUNCED,
@@ -303,3 +304,4 @@ class BusStatus:
     nodes: tuple[NodeReport, ...] = ()
     waits: tuple[ShardWait, ...] = attrs.field(default=(), metadata={LATER: True})
     stalls: tuple[ReplicationStall, ...] = attrs.field(default=(), metadata={LATER: True})
+    backfills: tuple[NodeBackfill, ...] = attrs.field(default=(), metadata={LATER: True})

@@ -8,6 +8,7 @@ import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, RunId, is_zone
 from pycluster.cluster.map.delta import MapDelta
+from pycluster.cluster.messages.backfills import Backfill
 from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
 from pycluster.cluster.messages.local import (
     PROTOCOL_VERSION,
@@ -370,6 +371,7 @@ class NodeGossip:
         replication_fault: Only set for a primary.
         up_to_date_replicas: The replicas that the node, as a primary, has confirmed to be up to date.
         is_empty: The node has had no copy of its shard's data for the node timeout.
+        backfill: The node's incomplete search indexes.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -384,6 +386,7 @@ class NodeGossip:
     replication_fault: ReplicationFault | None = attrs.field(default=None, metadata={LATER: True})
     up_to_date_replicas: tuple[RunId, ...] = attrs.field(default=(), metadata={LATER: True})
     is_empty: bool = attrs.field(default=False, metadata={LATER: True})
+    backfill: Backfill | None = attrs.field(default=None, metadata={LATER: True})
 
 
 @message_class

@@ -114,11 +114,15 @@ class CancelTransfer:
 
 @attrs.frozen(kw_only=True)
 class TransferState:
-    """The progress of one transfer. `keys_total` is 0 until the source has started sending."""
+    """The progress of one transfer. `keys_total` is 0 until the source has started sending.
+
+    `waits_for` describes the target's backfill while it delays the cutover.
+    """
 
     keys_total: int = attrs.field(default=0, validator=is_counter)
     keys_sent: int = attrs.field(default=0, validator=is_counter)
     has_moved: bool = False
+    waits_for: str = attrs.field(default="", validator=instance_of(str), metadata={LATER: True})
     problem: str = attrs.field(default="", validator=instance_of(str))
 
 

@@ -8,6 +8,7 @@ import attrs
 
 from pycluster.cluster.consensus.proposer import Proposal
 from pycluster.cluster.controller.controller import Controller
+from pycluster.cluster.controller.index_readiness import awaited_backfill
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement import Goals
 from pycluster.cluster.map.placement_changes import SetGoals, fingerprint, is_placement_pending
@@ -162,7 +163,9 @@ class PlacementDriver:
         }
         self._obstacle = schedule.obstacle
         if schedule.steps or schedule.is_waiting:
-            self._waits_for = "" if self._running else _describe_wait(layout)
+            self._waits_for = ""
+            if not self._running:
+                self._explain_wait(layout)
             return
         for replica in goals.port_replicas:
             host = cluster_map.hosts_by_id[replica.host_id].bus_host or "this host"
@@ -172,6 +175,17 @@ class PlacementDriver:
         if not (schedule.obstacle or goals.port_replicas) or now_ms >= self._replan_ms:
             self._replan_ms = now_ms + REPLAN_INTERVAL_MS
             self._replan(layout, goals)
+
+    def _explain_wait(self, layout: Layout) -> None:
+        """Record why no step can start. A stalled backfill is an obstacle."""
+        self._waits_for = _describe_wait(layout)
+        report_of = self._controller.incarnations.get
+        for shard in layout.shards:
+            for node in shard.running_nodes:
+                if backfill := awaited_backfill(report_of(node.node_id), report_of(shard.primary.node_id)):
+                    self._waits_for = f"{node.name}, which {backfill}"
+                    if backfill.is_stalled:
+                        self._obstacle = f"{node.name} {backfill}"
 
     def _replan(self, layout: Layout, previous: Goals) -> None:
         """Start the next plan after one that is complete or stuck, or record that nothing is left to do."""

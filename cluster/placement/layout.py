@@ -21,7 +21,7 @@ class Node:
     Attributes:
         capacity_bytes: The memory that it has for data.
         is_leaving: Its host is draining or has been declared lost.
-        is_synced: It is a running primary or an up-to-date replica.
+        is_synced: It is a running primary or an up-to-date replica that has the primary's search indexes.
         is_promotable: Its settings allow an automatic promotion.
     """
 

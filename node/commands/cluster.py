@@ -14,6 +14,9 @@ from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall, Handler, HandlerTable
 from pycluster.node.replies import CommandError, CommandReply, VerbatimString, ok_or_raise
 
+FAILOVER_ATTEMPTS_MAX = 5
+"""How often `CLUSTER FAILOVER` tries while this replica builds a search index. Each try takes a second."""
+
 
 @attrs.frozen(kw_only=True)
 class ClusterState:
@@ -120,15 +123,22 @@ class ClusterCommands:
         """``CLUSTER FAILOVER [FORCE | TAKEOVER]``: promote this replica.
 
         The reply is sent once the promotion is complete. FORCE promotes the replica even if the primary is
-        down and other replicas may have more data. TAKEOVER is treated like FORCE, because a single
-        coordinator decides.
+        down and other replicas may have more data, or if its search indexes are incomplete. TAKEOVER is
+        treated like FORCE, because a single coordinator decides.
         """
         options = [option.upper() for option in call.arguments]
         if options not in ([], [b"FORCE"], [b"TAKEOVER"]):
             raise CommandError("ERR syntax error")
         if self._replies.me.role is Role.PRIMARY:
             raise CommandError("ERR You should send CLUSTER FAILOVER to a replica")
-        problem = await self._request_switchover(promote_self=True, is_forced=bool(options))
+        for _ in range(FAILOVER_ATTEMPTS_MAX):
+            problem = await self._request_switchover(promote_self=True, is_forced=bool(options))
+            if problem != SwitchoverOutcome.INDEXING.value:
+                break
+        else:
+            raise CommandError(
+                f"ERR {problem}; `pycluster status` shows the progress, and FORCE does not wait"
+            )
         if problem == SwitchoverOutcome.PRIMARY_DOWN.value:
             raise CommandError("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
         return ok_or_raise(problem)

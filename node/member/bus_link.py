@@ -180,14 +180,16 @@ class BusLink:
         """The number of messages exchanged so far."""
         return LinkCounters(sent_count=self._sent_count, received_count=self._received_count)
 
-    async def switch_over(self, *, promote_self: bool, is_forced: bool = False) -> str:
+    async def switch_over(
+        self, *, promote_self: bool, is_forced: bool = False, needs_indexes: bool = True
+    ) -> str:
         """Request a switchover in this node's shard, to this node or to any replica.
 
         Waits for the outcome, then returns an error message, or an empty string on success.
         """
         return await self._request(
             lambda number: SwitchoverRequest(
-                request_id=number, promote_self=promote_self, is_forced=is_forced
+                request_id=number, promote_self=promote_self, is_forced=is_forced, needs_indexes=needs_indexes
             )
         )
 

@@ -213,7 +213,8 @@ async def serve_member(
         tasks_after_load=(
             replication.run,
             shard_state.run,
-            shard_state.report_disk_errors,
+            shard_state.report_engine_changes,
+            partial(shard_state.backfills.run, shard_state.report_state_change),
             partial(shard_state.reachability.run, member.shard_peers, shard_state.report_state_change),
             restart_file.run,
             *(() if export is None else (export.run,)),

@@ -27,7 +27,9 @@ SWITCHOVER_TIMEOUT_S = 8.0
 PRIMARY_CHANGE_TIMEOUT_S = 5.0
 """Timeout for a change of primary that is already in progress."""
 REPLICA_SYNC_TIMEOUT_S = 60.0
-"""How long a stopping node keeps serving while a replica syncs. The supervisor's timeout is longer."""
+"""How long a stopping node keeps serving while a replica syncs or builds its search indexes. The
+supervisor's timeout is longer.
+"""
 CATCH_UP_TIMEOUT_S = 2.0
 """How long a replica may take to catch up after it has loaded its files."""
 COORDINATOR_TIMEOUT_S = 5.0
@@ -37,12 +39,18 @@ REDIRECT_QUIET_S = 0.1
 REDIRECT_TIMEOUT_S = 1.0
 """The limit of that wait, because some clients never update their slot table."""
 RETRY_DELAY_S = 0.1
+INDEXING_RETRY_DELAY_S = 0.5
+"""Longer, because the coordinator maintains the in-sync set only between two switchovers."""
 POLL_INTERVAL_S = 0.02
 CLUSTER_STOP_POLLS_MAX = 15
 """How many times to poll for a full stop before concluding that no full stop is in progress."""
 
 
-_TRANSIENT_ERRORS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value)
+_TRANSIENT_ERRORS = (
+    SwitchoverOutcome.LOADING.value,
+    SwitchoverOutcome.NO_REPLICA.value,
+    SwitchoverOutcome.INDEXING.value,
+)
 _COORDINATOR_DECISIONS = frozenset(
     outcome.value for outcome in SwitchoverOutcome if outcome is not SwitchoverOutcome.COORDINATOR_REPLACED
 )
@@ -52,7 +60,7 @@ _COORDINATOR_DECISIONS = frozenset(
 class Link(Protocol):
     """The connection to the bus. See ``BusLink``."""
 
-    async def switch_over(self, *, promote_self: bool) -> str:
+    async def switch_over(self, *, promote_self: bool, needs_indexes: bool) -> str:
         """Request a switchover."""
 
     async def leave(self, exit_notice: CleanShutdown) -> None:
@@ -114,17 +122,30 @@ class ShutdownCoordinator:
     async def switch_over(self, *, wait_for_sync: bool) -> str:
         """Switch over to a replica. Return an error message, or an empty string on success.
 
-        With ``wait_for_sync``, the node keeps serving while a replica syncs. Writes pause once the replica
-        has nearly caught up. After a switchover, this method waits for clients to move to the new primary.
+        With ``wait_for_sync``, the node keeps serving while a replica syncs and builds its search indexes.
+        Writes pause once the replica has nearly caught up. After a switchover, this method waits for clients
+        to move to the new primary.
         """
         began_s, last_progress_s, is_waiting = trio.current_time(), -inf, False
+        needs_indexes = wait_for_sync
         try:
             while True:
-                problem = await self._try_switchover()
+                problem = await self._try_switchover(needs_indexes=needs_indexes)
                 if not problem:
                     break
                 now_s = trio.current_time()
-                if problem == SwitchoverOutcome.LOADING.value or (
+                if needs_indexes and (
+                    problem == SwitchoverOutcome.INDEXING_STALLED.value
+                    or (
+                        problem == SwitchoverOutcome.INDEXING.value
+                        and now_s >= began_s + REPLICA_SYNC_TIMEOUT_S
+                    )
+                ):
+                    # A restart from a file would need a backfill too, and would interrupt all commands.
+                    log.warning("switching over although searches will fail for a while: %s", problem)
+                    needs_indexes = False
+                    continue
+                if problem in (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.INDEXING.value) or (
                     problem == SwitchoverOutcome.NO_REPLICA.value and self._is_sending_full_sync
                 ):
                     last_progress_s = now_s
@@ -142,7 +163,8 @@ class ShutdownCoordinator:
                     )
                     # Show in INFO what the shutdown is waiting for.
                     self._engine.set_failover_state("waiting-for-sync")
-                await trio.sleep(RETRY_DELAY_S)
+                is_indexing = problem == SwitchoverOutcome.INDEXING.value
+                await trio.sleep(INDEXING_RETRY_DELAY_S if is_indexing else RETRY_DELAY_S)
                 await self.wait_for_stable_primary()
                 if self.has_primary and self._engine.replication()["role"] != "primary":
                     break  # the switchover was committed, but its reply was lost
@@ -183,13 +205,13 @@ class ShutdownCoordinator:
         replication = self._engine.replication()
         return bool(replication["replicas"] and replication["counting"])
 
-    async def _try_switchover(self) -> str:
+    async def _try_switchover(self, *, needs_indexes: bool) -> str:
         """Try one switchover to a replica that has nearly caught up. The result is as for
         :meth:`switch_over`.
         """
         problem = "the switchover request timed out"
         with trio.move_on_after(SWITCHOVER_TIMEOUT_S):
-            problem = await self._link.switch_over(promote_self=False)
+            problem = await self._link.switch_over(promote_self=False, needs_indexes=needs_indexes)
         if problem == BUS_DISCONNECTED_ERROR:
             # In a full stop, the bus may have received its signal before the stop is visible here.
             for _ in range(CLUSTER_STOP_POLLS_MAX):

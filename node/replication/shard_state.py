@@ -21,6 +21,7 @@ from pycluster.cluster.messages.incarnations import (
 from pycluster.cluster.view import ShardId
 from pycluster.node._engine import Engine
 from pycluster.node.process.turns import TurnNotifier
+from pycluster.node.replication.backfill_monitor import BackfillMonitor
 from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.misconf import write_rejection_reason
 from pycluster.node.replication.reachability import ReachabilityProber
@@ -96,6 +97,7 @@ class ShardState:
         self._directive: NodeDirective | None = None
         self._directive_received = trio.Event()
         self.reachability = ReachabilityProber()
+        self.backfills = BackfillMonitor(engine)
         self.changed = trio.Event()
         """Set, and then replaced, when the result of :meth:`replication_state` may have changed."""
 
@@ -143,6 +145,7 @@ class ShardState:
             up_to_date_replicas=tuple(state["counting"]) if state["role"] == "primary" else (),
             is_syncing=is_syncing,
             probe=probe,
+            backfill=self.backfills.read(),
         )
 
     def report_state_change(self) -> None:
@@ -261,10 +264,11 @@ class ShardState:
                     self._link.stand_by()
             self.report_state_change()
 
-    async def report_disk_errors(self) -> None:
-        """Report whenever disk errors start or stop blocking writes, until cancelled."""
+    async def report_engine_changes(self) -> None:
+        """Report when disk errors start or stop blocking writes, and detect backfills, until cancelled."""
         last_reason = ""
         while True:
+            self.backfills.read()
             reason = write_rejection_reason(self._engine)
             if reason != last_reason:
                 last_reason = reason

@@ -22,6 +22,7 @@ def describe_problems(summary: Overview) -> Iterator[str]:
     if summary.bus_answers and has_slots and owned < SLOT_COUNT:
         yield f"{SLOT_COUNT - owned} slots have no owner"
     yield from summary.replication_stalls
+    yield from summary.index_faults
     yield from (_describe_node(row) for row in sorted(summary.rows, key=_is_replica) if row.state != OK)
     yield from summary.host_problems
 

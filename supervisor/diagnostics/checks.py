@@ -25,6 +25,7 @@ from pycluster.supervisor.diagnostics.context import CheckContext, Users
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files
 from pycluster.supervisor.diagnostics.hosts import fenced_hosts, lease_problem
+from pycluster.supervisor.diagnostics.index_checks import check_indexes
 from pycluster.supervisor.diagnostics.inspection import inspect_cluster
 from pycluster.supervisor.diagnostics.process_checks import (
     SUPERVISOR_NAME,
@@ -156,6 +157,7 @@ def _check_running_cluster(
     cluster = attrs.evolve(cluster, recovery_remedies=recovery_remedies(host, cluster, supervisor))
     yield from check_resources(cluster)
     yield from check_replication(cluster)
+    yield from check_indexes(cluster)
     yield from check_replies(cluster)
     yield from check_users(cluster, partial(_configured_users, host.directory, host.config))
     yield from check_open_slots(cluster)

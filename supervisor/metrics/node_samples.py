@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 
 from pycluster.runtime import clock
+from pycluster.runtime.parsing.backfills import parse_backfills
 from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
 from pycluster.supervisor.metrics.exposition import Series, escape, is_number
@@ -64,6 +65,7 @@ def add_node_metrics(node: Series, stats: NodeInfo) -> list[str]:
         _add_slowlog_and_latency,
         _add_limits,
         _add_cluster,
+        _add_search,
     ):
         try:
             add(node, stats)
@@ -79,6 +81,14 @@ def _add_cluster(node: Series, stats: NodeInfo) -> None:
             "cluster_stats_messages_received": "cluster_messages_received_total",
         }.get(field, field)
         node.gauge(f"redis_{name}", f"The CLUSTER INFO field {field}", _STATUS_VALUES.get(value, value))
+
+
+def _add_search(node: Series, stats: NodeInfo) -> None:
+    if stats.number("search_number_of_indexes"):
+        name, count = "pycluster_search_backfill", stats.number("search_indexes_backfilling")
+        percent = min((each.percent for each in parse_backfills(stats.info)), default=0 if count else 100)
+        node.gauge(f"{name}s", "Number of search indexes that are being built", count)
+        node.gauge(f"{name}_ratio", "Progress of the slowest search index, or 1", percent / 100)
 
 
 @lru_cache(maxsize=1_000)

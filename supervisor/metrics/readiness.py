@@ -13,6 +13,7 @@ from pycluster.supervisor.connections.proxy_control import query_proxy_stats
 from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
+from pycluster.supervisor.state.backfills import backfills_of
 
 BUS_TIMEOUT_S = 2.0
 CACHE_TTL_MS = 200
@@ -58,12 +59,18 @@ class Readiness:
             bus = await query_bus_status(self._directory.bus_socket, with_nodes=True, timeout_s=BUS_TIMEOUT_S)
         except BusUnresponsiveError as exc:
             return [f"the bus is not responding: {exc}"]
-        return list(readiness_problems({node.record.node_id: node.record for node in bus.nodes}, local_ids))
+        nodes = {node.record.node_id: node.record for node in bus.nodes}
+        rebuilding = {
+            each.node_id for each in backfills_of(bus) if each.is_behind and each.backfill.is_rebuild
+        }
+        return list(readiness_problems(nodes, local_ids, rebuilding))
 
 
-def readiness_problems(nodes: Mapping[NodeId, NodeRecord], local_ids: Collection[NodeId]) -> Iterator[str]:
+def readiness_problems(
+    nodes: Mapping[NodeId, NodeRecord], local_ids: Collection[NodeId], rebuilding: Collection[NodeId] = ()
+) -> Iterator[str]:
     """Yield a problem for each local shard that has neither its primary nor an up-to-date replica on this
-    host.
+    host. The replicas in `rebuilding` lack a search index of their primary, so they do not count.
     """
     shards: dict[ShardId, list[NodeRecord]] = {}
     for node_id in local_ids:
@@ -72,7 +79,7 @@ def readiness_problems(nodes: Mapping[NodeId, NodeRecord], local_ids: Collection
         else:
             yield f"node {node_id:.8} has not joined yet"
     for members in shards.values():
-        if not any(map(_is_ready, members)):
+        if not any(_is_ready(node) and node.node_id not in rebuilding for node in members):
             problem = "is not in sync or" if len(members) == 1 else "are not in sync or"
             yield f"{' and '.join(str(node.port) for node in members)} {problem} not serving yet"
 

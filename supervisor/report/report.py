@@ -180,6 +180,8 @@ class ClusterReport:
             another cluster.
         replication_stalls: Describes shards that accept writes although running replicas do not receive those
             writes.
+        index_faults: Describes the nodes that are rebuilding search indexes, or whose backfill has stalled.
+        new_indexes: Describes the other nodes that are building search indexes.
         missing_history: A message for each voter whose failover records could not be queried.
     """
 
@@ -200,6 +202,8 @@ class ClusterReport:
     memcached_ports: tuple[MemcachedPort, ...] = ()
     unix_sockets: str = ""
     replication_stalls: tuple[str, ...] = ()
+    index_faults: tuple[str, ...] = ()
+    new_indexes: tuple[str, ...] = ()
     missing_history: tuple[str, ...] = ()
     proxy_ports: tuple[ProxyPort, ...] = ()
     proxy: ProcessReport | None = None
@@ -214,12 +218,13 @@ class ClusterReport:
     def state(self) -> str:
         """The overall health: `ok`, `degraded` or `down`.
 
-        `ok` requires that every node is serving without memory, disk, replication or settings problems, that
-        every slot and plain port accepts writes, that every host is reachable, that every proxy port is
-        served, and that a supervisor is running. `down` means that no node is known to be serving, or that
-        this host has no nodes and its bus is stopped or partitioned. Anything else is `degraded`.
+        `ok` requires that every node is serving without memory, disk, replication, index or settings
+        problems, that every slot and plain port accepts writes, that every host is reachable, that every
+        proxy port is served, and that a supervisor is running. `down` means that no node is known to be
+        serving, or that this host has no nodes and its bus is stopped or partitioned. Anything else is
+        `degraded`.
         """
-        has_faults = bool(self.hosts_away or self.waits or self.replication_stalls)
+        has_faults = bool(self.hosts_away or self.waits or self.replication_stalls or self.index_faults)
         has_faults |= self.proxy is not None and self.proxy.state != SERVING
         if not self.nodes and self.bus.state != SERVING:
             return "down"

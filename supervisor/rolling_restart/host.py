@@ -11,12 +11,14 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.rolling_restart_lock import rolling_restart_lock
 from pycluster.supervisor.report.redundancy import unreplicated_primaries
+from pycluster.supervisor.report.report import NodeReport
 from pycluster.supervisor.rolling_restart.nodes import restart_one_by_one, wait_until_healthy
 from pycluster.supervisor.rolling_restart.replacement import (
     collect_cluster_state,
     replace_supervisor,
     replace_witness,
 )
+from pycluster.supervisor.state.backfills import wait_for_backfills
 from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.wording import join_truncated
 
@@ -36,10 +38,16 @@ def rolling_restart_host(
 
     Raises:
         NotRunningError: no supervisor or witness is running.
-        SupervisorError: a process does not come back or cannot read this host's files, or another rolling
-            restart is in progress.
+        SupervisorError: a process does not come back or cannot read this host's files, a node has
+            stopped rebuilding its search indexes, or another rolling restart is in progress.
     """
     get_state = partial(collect_cluster_state, directory, config)
+
+    def restart_node(node: NodeReport) -> None:
+        # The supervisor would wait too, but cannot show the progress.
+        wait_for_backfills(directory, lambda each: each.awaited_by == node.node_id, report_note)
+        control.request(directory.control_socket, {"t": "Restart", "node": node.node_id})
+
     with rolling_restart_lock(directory) as lock:
         check_upgrade(directory, config)
         check_host_versions(known_versions(HostState(directory, config)))
@@ -55,18 +63,17 @@ def rolling_restart_host(
             report_done("supervisor restarted")
             control.request(directory.control_socket, {"t": "RestartBus"})
             report_done("bus restarted")
-            for each in restart_one_by_one(
-                get_state,
-                lambda each: control.request(
-                    directory.control_socket, {"t": "Restart", "node": each.node_id}
-                ),
-                report_note,
-            ):
+            for each in restart_one_by_one(get_state, restart_node, report_note):
                 report_done(f"{each.name} restarted")
             if config.proxy_ports:
                 # The proxy comes last, because it hides the nodes' switchovers from its clients.
                 control.request(directory.control_socket, {"t": "RestartProxy"})
                 report_done("proxy restarted")
+            # The next host may run a release that does not wait for indexes.
+            local_ids = {plan.node_id for plan in config.nodes}
+            wait_for_backfills(
+                directory, lambda each: each.node_id in local_ids and each.backfill.is_rebuild, report_note
+            )
         else:
             replace_witness(directory)
             report_done("witness restarted")

@@ -11,6 +11,7 @@ from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.report.report import unavailable_shards
 from pycluster.supervisor.report.table import Column, table_lines
+from pycluster.supervisor.state.backfills import backfills_of
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.sample import NodeState, Sample
 from pycluster.supervisor.stats.proxy_rows import ProxyRow
@@ -97,6 +98,7 @@ class Overview:
     bus_answers: bool = True
     has_supervisor: bool = True
     replication_stalls: tuple[str, ...] = ()
+    index_faults: tuple[str, ...] = ()
     proxies: tuple[ProxyRow, ...] = ()
 
     @property
@@ -110,7 +112,7 @@ class Overview:
         is_healthy = (
             all_nodes_ok
             and has_all_slots
-            and not (self.waits or self.replication_stalls)
+            and not (self.waits or self.replication_stalls or self.index_faults)
             and self.bus_answers
             and self.has_supervisor
             and all(row.is_serving for row in self.proxies)
@@ -159,6 +161,7 @@ class Overview:
             *self.host_problems,
             *self.waits,
             *self.replication_stalls,
+            *self.index_faults,
             *problems,
             *events[-EVENTS_MAX:],
         ]
@@ -198,6 +201,7 @@ def build_overview(before: Mapping[str, NodeInfo], sample: Sample[NodeInfo], sec
         bus_answers=sample.bus is not None,
         has_supervisor=sample.has_supervisor,
         replication_stalls=tuple(map(str, sample.bus.stalls if sample.bus else ())),
+        index_faults=tuple(str(each) for each in backfills_of(sample.bus) if each.is_fault),
     )
 
 

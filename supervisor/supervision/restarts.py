@@ -19,6 +19,7 @@ from pycluster.supervisor.report.redundancy import (
 )
 from pycluster.supervisor.rolling_restart.nodes import next_to_restart
 from pycluster.supervisor.rolling_restart.replacement import collect_cluster_state
+from pycluster.supervisor.state.backfills import ProgressNotes, check_progress, query_backfills
 from pycluster.supervisor.supervision.children import Child
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated
@@ -59,11 +60,14 @@ class NodeRestarter:
         Raises:
             InputError: there is no such node.
             StartError: the node keeps serving because it cannot save data that no other node has or because
-                a replica has rejected a setting, or the node does not come back.
+                a replica has rejected a setting or stopped building its search indexes, or the node does not
+                come back.
         """
         async with self._lock:
             node = self._child_of(self._tree.config.find_node(name))
             has_no_replica = await self._wait_for_replicas(node, is_forced=is_forced) and not is_forced
+            while not is_forced and await self._wait_for_indexes(node):
+                has_no_replica = await self._wait_for_replicas(node, is_forced=False)
             # The node may have to save its data and then load it again.
             timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
             with trio.move_on_after(timeout_s) as scope:
@@ -114,6 +118,19 @@ class NodeRestarter:
             log.warning("restarting %s without waiting any longer for %s", node.name, join_truncated(lagging))
             return True
         return state is None or node.name in unreplicated_primaries(state)
+
+    async def _wait_for_indexes(self, node: Child) -> bool:
+        """Wait until a replica has the search indexes to take over. Return whether that took any waiting."""
+        assert node.plan is not None, "the child is a node, not the bus"
+        node_id, has_waited = node.plan.node_id, False
+        query = partial(query_backfills, self._directory, lambda each: each.awaited_by == node_id)
+        notes = ProgressNotes(partial(log.info, "%s: %s", node.name))
+        while backfills := await trio.to_thread.run_sync(query, abandon_on_cancel=True):
+            check_progress(backfills)
+            notes.show(backfills)
+            has_waited = True
+            await trio.sleep(POLL_INTERVAL_S)
+        return has_waited
 
     async def _wait_in_sync(self, node: Child) -> str:
         """Wait until a restarted node is in sync. Return a warning if it stops making progress."""

@@ -1,9 +1,12 @@
 """Search results stay complete, and index changes run once, during failovers and slot migrations."""
 
+import re
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 import pytest
 import redis
+from differential.wire import Wire
 from proxy.clusters import ProxiedCluster, connect, kill_process, suspended
 from proxy.load import Workload, running_workloads
 from search.sharded import (
@@ -18,7 +21,9 @@ from search.sharded import (
 )
 from support.waiting import wait_until
 
+from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.state.backfills import query_backfills, wait_for_backfills
 
 FIRST_SLOT_KEY = "3560"
 """A key in slot 0, whose primary coordinates the proxy's searches and applies all index changes."""
@@ -81,6 +86,50 @@ def test_new_shard_gets_the_definitions_with_its_slots(takes_all_slots: bool) ->
         with running_workloads({"proxy": searches(cluster.port), "new node": searches(new.port)}):
             cluster.move_slots("0-16383" if takes_all_slots else "0-8000", new)
         assert node.dbsize() > 0
+
+
+@contextmanager
+def index_stalled_on(cluster: ProxiedCluster, node: NodeReport) -> Iterator[None]:
+    """Create the index `late`, whose backfill cannot advance on one primary until the block ends."""
+    with raw_client(cluster.port) as client, connect(node.port) as full:
+        before = full.config_get("maxmemory", "maxmemory-policy")
+        run(full, "CONFIG SET maxmemory 1 maxmemory-policy noeviction")
+        try:
+            run(client, "FT.CREATE late PREFIX 1 doc: SCHEMA n NUMERIC")
+            yield
+        finally:
+            run(full, "CONFIG SET", *(each for pair in before.items() for each in pair))
+        wait_until(lambda: cluster.node_total("search_indexes_backfilling") == 0, "the backfill")
+        assert_finds_all(client, "late")
+        run(client, "FT.DROPINDEX late")
+
+
+def test_search_on_an_incomplete_index_gets_loading_and_other_commands_are_served(
+    cluster: ProxiedCluster,
+) -> None:
+    first, other = cluster.primary_of(FIRST_SLOT_KEY), cluster.other_primary(FIRST_SLOT_KEY)
+    with index_stalled_on(cluster, other):
+        for port in (first.port, other.port, cluster.port):
+            with Wire(port) as wire, raw_client(port) as client:
+                error, count = wire.exchange(
+                    [(b"FT.SEARCH", index, b"*", b"LIMIT", b"0", b"0") for index in (b"late", b"idx")]
+                )
+                assert re.fullmatch(rb"-LOADING .*: \d+ %% done on \S+:%d\r\n" % other.port, error.raw)
+                assert count.raw == b"*1\r\n:%d\r\n" % DOCUMENT_COUNT
+                info = run(client, "FT.INFO late")
+                assert info[info.index(b"Index Errors") + 1][-1] == b"in progress"
+
+
+def test_stalled_backfill_is_reported_and_ends_the_wait_of_a_planned_step(cluster: ProxiedCluster) -> None:
+    primary = cluster.other_primary(FIRST_SLOT_KEY)
+    stall = f"{primary.name} has stopped building its search indexes at 0 %"
+    with index_stalled_on(cluster, primary):
+        wait_until(
+            lambda: bool(query_backfills(cluster.cli.directory, lambda each: each.is_fault)), "the stall"
+        )
+        with pytest.raises(SupervisorError, match=stall):
+            wait_for_backfills(cluster.cli.directory, lambda each: each.node_id == primary.node_id, print)
+        wait_until(lambda: stall in cluster.cli.run("status").stdout, "the stall in `status`")
 
 
 def test_search_waits_while_a_slot_is_migrated_key_by_key(cluster: ProxiedCluster) -> None:

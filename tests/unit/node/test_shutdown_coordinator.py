@@ -26,6 +26,8 @@ from pycluster.shared_state.final_positions import FINAL_POSITIONS_DIRECTORY_NAM
 
 LOADING, NO_REPLICA = SwitchoverOutcome.LOADING.value, SwitchoverOutcome.NO_REPLICA.value
 INCARNATION = Incarnation(node_id="b" * 40, run_id="c" * 40)
+INDEXING: str = SwitchoverOutcome.INDEXING.value
+STALLED: str = SwitchoverOutcome.INDEXING_STALLED.value
 
 
 @attrs.define
@@ -43,6 +45,8 @@ class FakeShard(EngineStandIn):
     outage: str = ""
     """The error of every request in the first `outage_s` seconds."""
     outage_s: float = 0
+    indexed_at_s: float = 0
+    stalls_at_s: float = inf
     demoted_at_s: float = inf
     is_settled: bool = True
     states: list[str] = attrs.field(factory=list)
@@ -71,13 +75,16 @@ class FakeShard(EngineStandIn):
     def set_failover_state(self, state: str) -> None:
         self.states.append(state)
 
-    async def switch_over(self, *, promote_self: bool) -> str:
+    async def switch_over(self, *, promote_self: bool, needs_indexes: bool) -> str:
         assert not promote_self
         assert self.now_s < self.demoted_at_s
         if self.now_s < self.outage_s:
             return self.outage
         if self.now_s < self.load_s:
             return LOADING
+        if needs_indexes and self.now_s < self.indexed_at_s:
+            is_stalled = self.now_s >= self.stalls_at_s
+            return STALLED if is_stalled else INDEXING
         return "" if self.catches_up and self.now_s >= self.load_s + self.sync_s else NO_REPLICA
 
     async def leave(self, exit_notice: CleanShutdown) -> None:
@@ -95,6 +102,27 @@ async def test_shutdown_waits_for_a_replica_that_loads_and_syncs(
     assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == ""
     assert 25 <= shard.now_s < 26
     assert shard.states == ["waiting-for-sync", "no-failover"]
+
+
+@pytest.mark.parametrize(
+    ("shard", "wait_for_sync", "expected_wait_s"),
+    [
+        ({"indexed_at_s": 20}, True, 20),
+        ({"indexed_at_s": inf}, True, REPLICA_SYNC_TIMEOUT_S),
+        ({"indexed_at_s": inf, "stalls_at_s": 7}, True, 7),
+        ({"indexed_at_s": inf}, False, 0),
+    ],
+)
+async def test_shutdown_waits_for_search_indexes_for_a_limited_time_and_then_switches_over(
+    shard: dict[str, Any],
+    wait_for_sync: bool,
+    expected_wait_s: float,
+    tmp_path: Path,
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    fake = FakeShard(**shard)
+    assert await coordinator_for(fake, tmp_path).switch_over(wait_for_sync=wait_for_sync) == ""
+    assert expected_wait_s <= fake.now_s < expected_wait_s + 1
 
 
 async def test_shutdown_retries_until_the_coordinator_knows_of_an_up_to_date_replica(
@@ -149,7 +177,7 @@ async def test_shutdown_skips_the_replica_wait_if_unrequested_or_cluster_wide(
 async def test_switchover_fails_quickly_without_a_bus_or_a_replica(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
-    async def disconnected(*, promote_self: bool) -> str:
+    async def disconnected(*, promote_self: bool, needs_indexes: bool) -> str:
         return BUS_DISCONNECTED_ERROR
 
     shard = FakeShard()
