@@ -7,7 +7,11 @@ from pycluster.client import Cluster, ResponseError
 from pycluster.transfer.databases import database_client
 from pycluster.transfer.errors import SourceError
 
-UNSUPPORTED_TYPES: Final = {"TSDB-TYPE": ("time series", "TS.ADD"), "array": ("arrays", "ARSET")}
+UNSUPPORTED_TYPES: Final = {
+    "TSDB-TYPE": ("time series", "TS.ADD"),
+    "array": ("arrays", "ARSET"),
+    "trietype0": ("suggestion dictionaries", "FT.SUGADD"),
+}
 """By the name that TYPE reports: a description, and a command that only servers with the type have."""
 NAMED_KEYS_MAX: Final = 10
 SCAN_COUNT: Final = 2_000

@@ -19,6 +19,8 @@ _FIELD_PROPERTIES = frozenset(
 _LAST_FLAGS = ("SORTABLE", "UNF", "NOINDEX")
 """FT.CREATE expects these flags in this order, after all other options of a field."""
 _VECTOR_FLAGS = frozenset({"INDEXMISSING", "INDEXEMPTY", *_LAST_FLAGS})
+_REQUESTED_COMPRESSIONS = {"GlobalSQ8": "LVQ8"}
+"""FT.CREATE rejects the name of the fallback that Redis reports if it lacks Intel's compressions."""
 
 
 def create_args(info_reply: Any) -> tuple[bytes, ...]:
@@ -93,7 +95,12 @@ def _split_list(field: Sequence[Any]) -> tuple[dict[str, Any], list[str]]:
 def _vector_args(properties: dict[str, Any]) -> list[Any]:
     algorithm = properties.pop("algorithm")
     args = ["TYPE", properties.pop("data_type")]
-    if decode(properties.get("compression", "")) == "NO_COMPRESSION":
-        del properties["compression"]
+    compression = decode(properties.pop("compression", "NO_COMPRESSION"))
+    if compression != "NO_COMPRESSION":
+        args += ["COMPRESSION", _REQUESTED_COMPRESSIONS.get(compression, compression)]
+    # Redis accepts REDUCE only with LeanVec, and reports 0 if it was not given.
+    reduced_dimensions = int(properties.pop("reduced_dim", 0))
+    if reduced_dimensions and compression.startswith("LeanVec"):
+        args += ["REDUCE", reduced_dimensions]
     args += [arg for name, value in properties.items() for arg in (name.upper(), value)]
     return [algorithm, len(args), *args]

@@ -24,7 +24,9 @@ _FLUSH_COMMANDS = frozenset((b"FLUSHALL", b"FLUSHDB"))
 _SLOT_FLUSH_COMMANDS = frozenset((b"SFLUSH", b"TRIMSLOTS"))
 # Commands that change the definitions of search indexes, which are read from the source instead. Redis
 # replicates some of them under internal names, such as `_FT.CREATE` and `FT._CREATEIFNX`.
-_is_definition_command = re.compile(rb"_?FT\._?(CREATE|ALTER|DROP|ALIAS|SYN|DICT|CONFIG|MERGECATALOG)").match
+_is_definition_command = re.compile(
+    rb"_?FT\._?(CREATE|ALTER|DROP|ALIAS|SYN|DICT|CONFIG|MERGECATALOG|RESTORE)"
+).match
 SERVER_COMMANDS = _IGNORED_COMMANDS | _SLOT_FLUSH_COMMANDS | {b"ECHO"}
 """The replicated commands that do not depend on the selected database."""
 
@@ -153,7 +155,7 @@ class Translator:
             return []
         if _is_definition_command(name):
             # The keys that are deleted together with an index may not be named in the stream.
-            self.changes.slot_flushes += b"DROP" in name and b"DD" in (arg.upper() for arg in args[2:])
+            self.changes.slot_flushes += _deletes_documents(name, args[2:])
             return []
         if name in _IGNORED_COMMANDS:
             return []
@@ -200,6 +202,14 @@ class Translator:
             return []
         self.changes.touch(keys)
         return [SendCommand(args, keys)]
+
+
+def _deletes_documents(name: bytes, options: Sequence[bytes]) -> bool:
+    """Return whether a command drops an index with its keys. That is the default of the older FT.DROP."""
+    upper = {option.upper() for option in options}
+    if b"DROPINDEX" in name:
+        return b"DD" in upper
+    return b"DROP" in name and not upper & {b"KEEPDOCS", b"_FORCEKEEPDOCS"}
 
 
 def _as_transaction(actions: list[Action]) -> list[Action]:

@@ -51,6 +51,20 @@ def test_unknown_options_are_passed_on_and_reported_defaults_are_not() -> None:
     assert list(create_args([*info, b"stopwords_list", []])) == words(expected)
 
 
+@pytest.mark.parametrize(
+    ("reported", "expected"),
+    [
+        ("compression NO_COMPRESSION", "4 TYPE FLOAT32 DIM 8"),
+        ("compression GlobalSQ8 reduced_dim 4", "6 TYPE FLOAT32 COMPRESSION LVQ8 DIM 8"),
+        ("compression LeanVec4x8 reduced_dim 0", "6 TYPE FLOAT32 COMPRESSION LeanVec4x8 DIM 8"),
+        ("compression LeanVec4x8 reduced_dim 4", "8 TYPE FLOAT32 COMPRESSION LeanVec4x8 REDUCE 4 DIM 8"),
+    ],
+)
+def test_vamana_compression_gets_the_names_of_ft_create(reported: str, expected: str) -> None:
+    field = f"identifier v attribute v type VECTOR algorithm SVS-VAMANA data_type FLOAT32 dim 8 {reported}"
+    assert b" ".join(create_args(resp2_info(words(field)))).endswith(f"SVS-VAMANA {expected}".encode())
+
+
 def test_vector_field_without_parameters_is_unreadable() -> None:
     with pytest.raises(ValueError, match="does not report its algorithm"):
         create_args(resp2_info(words("identifier v attribute v type VECTOR")))

@@ -266,6 +266,9 @@ def test_key_migrating_between_source_primaries_is_copied_again(
         ("FT._MERGECATALOG bytes", 0),
         ("FT.DROPINDEX DD", 0),
         ("FT._DROPINDEXIFX idx dd", 1),
+        ("_FT._DROPINDEXIFX idx _FORCEKEEPDOCS", 0),
+        ("FT._DROPIFX idx", 1),
+        ("_FT._RESTOREIFNX SCHEMA 25 bytes", 0),
     ],
 )
 def test_index_definitions_are_not_replayed(translator: Translator, text: str, gaps: int) -> None:
