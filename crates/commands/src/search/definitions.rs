@@ -3,7 +3,7 @@
 use pycluster_protocol::{Category, Flags};
 use pycluster_search::info_reply;
 
-use super::{local, route, row};
+use super::{local, redisearch, route, row};
 use crate::Command;
 use crate::call::{Call, CommandResult};
 
@@ -12,7 +12,8 @@ fn change(call: &mut Call<'_>) -> CommandResult {
     route(call, |call| {
         let name = call.spec.name.to_ascii_uppercase();
         let args: Vec<&[u8]> = std::iter::once(name.as_bytes()).chain(call.args.iter_from(1)).collect();
-        local::change_catalog(call, &args)?;
+        local::change_catalog(call, &args)
+            .or_else(|error| redisearch::skip_if_index_is_unknown(call, &args, error))?;
         call.reply.ok();
         Ok(())
     })

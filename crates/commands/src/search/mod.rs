@@ -3,6 +3,7 @@
 mod definitions;
 mod local;
 mod queries;
+mod redisearch;
 mod shard_part;
 mod sharded;
 
@@ -12,7 +13,8 @@ use super::call::{Call, CommandResult};
 use super::{Command, Handler};
 
 /// The command tables of all submodules.
-pub(super) const TABLES: &[&[Command]] = &[definitions::TABLE, queries::TABLE, shard_part::TABLE];
+pub(super) const TABLES: &[&[Command]] =
+    &[definitions::TABLE, queries::TABLE, redisearch::TABLE, shard_part::TABLE];
 
 const fn row(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> Command {
     Command::new(name, arity, Group::Module, handler).flags(flags).with_categories(Category::SEARCH)

@@ -375,6 +375,7 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
     let writes = || registry().all().filter(|spec| spec.flags.contains(Flags::WRITE));
     // Without a reactor, MIGRATE never reaches the point where it deletes the key. FUNCTION RESTORE needs a
     // payload from this exact build. FT._SHARD* need another node's login, and wrap FT commands that are tested.
+    // FT._REPLAY runs only on a replica.
     let mut ineffective: BTreeSet<&str> = writes().map(|spec| spec.name).collect();
     for (index, spec) in writes().enumerate().filter(|(_, spec)| spec.name != "migrate") {
         for (trial, port) in [Port::Cluster, Port::Plain].repeat(3).into_iter().enumerate() {
@@ -413,7 +414,7 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
     }
     assert_eq!(
         ineffective,
-        BTreeSet::from(["ft._shardchange", "ft._sharddelete", "function|restore", "migrate"])
+        BTreeSet::from(["ft._replay", "ft._shardchange", "ft._sharddelete", "function|restore", "migrate"])
     );
 }
 
