@@ -126,6 +126,21 @@ def update(
     return [results.get(at) for at in distinct]
 
 
+def assign(root: Any, locations: list[Location], value: Any) -> None:
+    """Store a copy of `value` at each outermost location."""
+    for at in outermost(locations):
+        value_at(root, at[:-1])[at[-1]] = copy.deepcopy(value)
+
+
+def merge_at(root: Any, locations: list[Location], patch: Any) -> None:
+    """Merge `patch` at each location, from the outside in, skipping those that an outer merge has removed."""
+    if not isinstance(patch, dict):
+        return assign(root, locations, patch)
+    for at in sorted(dict.fromkeys(locations), key=len):
+        if all(at[length] in _keys(value_at(root, at[:length])) for length in range(len(at))):
+            value_at(root, at[:-1])[at[-1]] = merged(value_at(root, at), patch)
+
+
 def merged(target: Any, patch: Any) -> Any:
     """Return the result of a JSON Merge Patch (RFC 7396)."""
     if not isinstance(patch, dict):

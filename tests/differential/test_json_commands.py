@@ -74,6 +74,76 @@ CASES = {
         JSON.MERGE none $.a 1 -> -ERR new objects
         JSON.MERGE new $ [1] -> +OK
     """,
+    "merge with nested matches": """
+        JSON.SET k $ {"child":{"n":1,"child":{"n":2,"child":3}}} -> +OK
+        JSON.MERGE k $..child {"n":null,"seen":true} -> +OK
+        JSON.GET k -> {"child":{"child":{"child":{"seen":true},"seen":true},"seen":true}}
+        JSON.MERGE k $..child {"child":null} -> +OK
+        JSON.GET k -> {"child":{"seen":true}}
+    """,
+    "mset reports the errors of a later path in the same key": """
+        JSON.MSET k n 1 k n 2 k $.a[3] 1 -> -ERR index out of bounds
+        JSON.MSET k n 1 k n 2 k $.o..x 1 -> -ERR wrong static path
+        JSON.MSET k n 1 k o 2 k $.o.n 1 -> -ERR Path '$.o.n' does not exist
+        JSON.MSET k n 1 k $.a[-1] 0 k $.a[?(@>$.n)] [] k $.a[1][0] 1 -> -ERR index out of bounds
+        JSON.MSET k n 1 k $.a[-1] 0 k $.a[?(@>$.n)] [] -> +OK
+        JSON.GET k a -> [1,[],0]
+    """,
+    "deleting the last child of the root deletes the key": """
+        JSON.DEL k $.* -> :5
+        EXISTS k -> :0
+        JSON.SET k $ [[1]] -> +OK
+        JSON.DEL k $[0][0] -> :1
+        JSON.GET k -> [[]]
+        JSON.FORGET k [-1] -> :1
+        EXISTS k -> :0
+        JSON.SET k $ [1] -> +OK
+        JSON.ARRPOP k -> 1
+        JSON.DEL k $.* -> :0
+        JSON.MERGE k $ {"a":1} -> +OK
+        JSON.MERGE k $ {"a":null} -> +OK
+        JSON.GET k -> {}
+    """,
+    "every command applies to all matches of a recursive path": """
+        JSON.SET k $ {"v":"oak","in":{"v":[4,"x"]},"on":{"v":true},"at":{"v":{"w":6}},"by":{"v":3}} -> +OK
+        JSON.TYPE k $..v -> (string array boolean object integer) -> ((string array boolean object integer))
+        JSON.STRAPPEND k $..v "en" -> (:5 nil nil nil nil)
+        JSON.STRLEN k $..v -> (:5 nil nil nil nil)
+        JSON.ARRAPPEND k $..v 5 6 -> (nil :4 nil nil nil)
+        JSON.ARRINSERT k $..v 1 "y" "z" -> (nil :6 nil nil nil)
+        JSON.ARRINDEX k $..v "x" -> (nil :3 nil nil nil)
+        JSON.ARRTRIM k $..v 2 4 -> (nil :3 nil nil nil)
+        JSON.ARRPOP k $..v 0 -> (nil "z" nil nil nil)
+        JSON.ARRLEN k $..v -> (nil :2 nil nil nil)
+        JSON.TOGGLE k $..v -> (nil nil :0 nil nil)
+        JSON.OBJLEN k $..v -> (nil nil nil :1 nil)
+        JSON.OBJKEYS k $..v -> (nil nil nil (w) nil)
+        JSON.NUMINCRBY k $..v 4 -> [null,null,null,null,7] -> (nil nil nil nil :7)
+        JSON.NUMMULTBY k $..v 2 -> [null,null,null,null,14] -> (nil nil nil nil :14)
+        JSON.RESP k $..v -> (oaken (+[ x :5) +false (+{ w :6) :14)
+        JSON.GET k ..w $..w -> {"..w":[6],"$..w":[6]}
+        JSON.CLEAR k $..v -> :3
+        JSON.MGET k none $..v -> (["oaken",[],false,{},0] nil)
+        JSON.SET k $..v 1 -> +OK
+        JSON.FORGET k $..v -> :5
+        JSON.GET k -> {"in":{},"on":{},"at":{},"by":{}}
+    """,
+    "paths select and update the items of a catalogue": """
+        JSON.SET k $ {"shop":{"teas":[{"id":"Assam","g":90,"re":"^A"},{"id":"shou","g":40,"tags":[]}]}} -> +OK
+        JSON.MERGE k $.shop {"pots":[{"id":"clay","g":700,"tags":["red"]}]} -> +OK
+        JSON.GET k $.shop["teas"][*].id -> ["Assam","shou"]
+        JSON.GET k $.shop.teas.[1].g -> [40]
+        JSON.GET k ['shop']["pots"][0].id -> "clay"
+        JSON.GET k $..teas[:1].id -> ["Assam"]
+        JSON.GET k $..teas[:].g -> [90,40]
+        JSON.GET k $..[?(@.g<100&&@.id!="Assam")].id -> ["shou"]
+        JSON.GET k $..[?(@.id=~"(?i)^[as]")].g -> [90,40]
+        JSON.GET k $.shop.teas[?(@.id=~@.re)].id -> ["Assam"]
+        JSON.NUMINCRBY k $..g -10 -> [80,30,690] -> (:80 :30 :690)
+        JSON.SET k $.shop.*[?(@.g<100)].g 50 -> +OK
+        JSON.ARRAPPEND k $.shop.*[?(@.g>=50)].tags "new" -> (:1 :2)
+        JSON.GET k $..[*].tags -> [["new"],["red","new"]]
+    """,
     "writes keep the TTL": """
         PEXPIREAT k 4102444800000 -> :1
         JSON.SET k $ {} -> +OK

@@ -12,10 +12,12 @@ import pytest
 import redis
 from differential.examples import example_settings
 from differential.json_model import (
+    NAMES,
     NUMBERS,
     Location,
+    assign,
     compact,
-    merged,
+    merge_at,
     outermost,
     random_path,
     random_value,
@@ -107,9 +109,7 @@ def _run_in_model(rng: random.Random, root: Any, found: list[Location]) -> tuple
 
     match name := rng.choice(COMMANDS):
         case "SET" | "MERGE" if found:
-            for at in outermost(found):
-                new = copy.deepcopy(value) if name == "SET" else merged(value_at(root, at), value)
-                value_at(root, at[:-1])[at[-1]] = new
+            (assign if name == "SET" else merge_at)(root, found, value)
             return [name, json.dumps(value)], b"OK"
         case "DEL":
             for at in outermost(found):
@@ -149,7 +149,7 @@ def test_commands_match_the_model(send: Callable[..., Any], padding_bytes: int) 
     rng = random.Random(padding_bytes)
     root: Any = None
     for step in range(STEPS):
-        if step % 8 == 0:
+        if step % 8 == 0 or root is None:
             items = [random_value(rng), "x" * padding_bytes, random_value(rng)]
             root = {"a": random_value(rng), "b": items, "c": random_value(rng)}
             send("JSON.SET", "doc", "$", json.dumps(root))
@@ -157,4 +157,65 @@ def test_commands_match_the_model(send: Callable[..., Any], padding_bytes: int) 
         (name, *args), expected = _run_in_model(rng, root, path.locate(root))
         context = (name, path.text, args, before.replace(b"x" * 1_000, b""))
         assert send(f"JSON.{name}", "doc", path.text, *args) == expected, context
-        assert send("JSON.GET", "doc") == compact(root), context
+        if name == "DEL" and expected and not root:
+            root = None
+        assert send("JSON.GET", "doc") == (None if root is None else compact(root)), context
+
+
+def test_merge_patches_nested_matches_from_the_outside_in(send: Callable[..., Any]) -> None:
+    rng = random.Random(0)
+    for _ in range(300):
+        root = {name: random_value(rng, 5) for name in NAMES}
+        patch = {name: random_value(rng, 2) for name in rng.sample(NAMES, rng.randrange(3))}
+        path, before = random_path(rng), compact(root)
+        if found := path.locate(root):
+            merge_at(root, found, patch)
+            send("JSON.SET", "doc", "$", before)
+            send("JSON.MERGE", "doc", path.text, json.dumps(patch))
+            assert send("JSON.GET", "doc") == compact(root), (before, path.text, patch)
+
+
+def _random_assignment(rng: random.Random, root: Any) -> tuple[str, list[Location]]:
+    """Return a path that JSON.SET accepts, and the locations that it assigns."""
+    at: Location = ()
+    while (value := value_at(root, at)) and isinstance(value, dict | list) and (not at or rng.random() < 0.6):
+        at += (rng.choice(list(value)) if isinstance(value, dict) else rng.randrange(len(value)),)
+    text, path = "$" + "".join(f"[{key!r}]" for key in at), random_path(rng)
+    if rng.random() < 0.3 and (found := path.locate(value)):
+        return text + path.text[1:], [at + inner for inner in found]
+    if isinstance(value, dict) and rng.random() < 0.7:
+        name = f"new{rng.randrange(3)}"
+        return f"{text}.{name}", [(*at, name)]
+    return text, [at]
+
+
+@pytest.mark.parametrize("member_count", [1, 400], ids=["small", "indexed"])
+def test_mset_equals_its_assignments_in_sequence(send: Callable[..., Any], member_count: int) -> None:
+    rng = random.Random(member_count)
+    for _ in range(30):
+        root = {
+            "a": {f"m{number}": random_value(rng, 2) for number in range(member_count)},
+            "b": {},
+            "c": [[]],
+        }
+        send("JSON.SET", "doc", "$", compact(root))
+        args = []
+        for _ in range(rng.choice((2, 5, 40))):
+            (path, targets), value = _random_assignment(rng, root), random_value(rng, 2)
+            assign(root, targets, value)
+            args += ["doc", path, json.dumps(value)]
+        send("JSON.MSET", *args)
+        assert send("JSON.GET", "doc") == compact(root), args
+
+
+def test_many_lookups_in_a_large_object_stay_within_the_work_limit(send: Callable[..., Any]) -> None:
+    members = {f"m{number}": number for number in range(20_000)}
+    send("JSON.SET", "doc", "$", json.dumps({"members": members, "limit": 3}))
+    names = [f"m{number}" for number in range(19_000, 21_000)]
+    matches = {f"$.members.{name}": [members[name]] if name in members else [] for name in names}
+    assert json.loads(send("JSON.GET", "doc", *matches)) == matches
+    assert send("JSON.GET", "doc", "$.members[?(@ < $.limit)]") == b"[0,1,2]"
+    assert send("JSON.DEL", "doc", f"$.members{names}") == 1_000
+
+    send("JSON.MSET", *(arg for name in names for arg in ("doc", f"$.members.{name}", "0")))
+    assert send("JSON.GET", "doc", "members") == compact(members | dict.fromkeys(names, 0))

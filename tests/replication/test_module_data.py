@@ -6,7 +6,13 @@ from pathlib import Path
 
 import pytest
 from replication.servers import Peer, StartPeer
-from support.module_dumps import REFUSED_VALUE, SKIPPED_INDEXES, dump_with_index, dump_with_time_series
+from support.module_dumps import (
+    REFUSED_VALUE,
+    SKIPPED_INDEXES,
+    dump_with_index,
+    dump_with_large_count,
+    dump_with_time_series,
+)
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.node._engine import RdbSplitter, check_rdb
@@ -62,3 +68,9 @@ def test_module_value_error_names_the_key_and_type(tmp_path: Path) -> None:
     splitter = RdbSplitter()
     with pytest.raises(ValueError, match=re.escape(REFUSED_VALUE)):
         [splitter.feed(bytes([byte])) for byte in dump_with_time_series()]
+
+
+def test_value_that_its_type_rejects_is_named_by_key(tmp_path: Path) -> None:
+    (tmp_path / "dump.rdb").write_bytes(dump_with_large_count())
+    expected = "key 'hits' can't be loaded: a count-min sketch has a count above 4294967295"
+    assert expected in str(check_rdb(tmp_path / "dump.rdb")["damage"])

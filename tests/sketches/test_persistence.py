@@ -41,9 +41,9 @@ INVALID_FIELDS: dict[str, dict[int, list[object]]] = {
         2: [1.5, math.inf],
         4: [1, 3, 2**63],
         5: [1],
-        7: [3.0, math.nan],
+        7: [1.0, 4.0, math.nan],
         9: [2.5, math.nan],
-        11: [0.0, -1.0, 1.5, 1e300, b"1"],
+        11: [-1.0, 1.5, 1e300, b"1"],
     },
 }
 
@@ -77,10 +77,10 @@ def test_recorded_commands_give_the_answers_of_redis(node, wire):
     assert_recorded_answers(node)
 
 
-def restore(wire, key, fields):
-    """Restore the fields as `restored`, with the type of the sketch at `key`."""
+def restore(wire, key, fields, version=0):
+    """Restore the fields as `restored`, with the type of the sketch at `key` and an encoding version."""
     dump = wire.call(b"DUMP", key.encode()).text
-    body = dump[:10] + b"".join(map(encode_field, fields)) + b"\0" + dump[-10:-8]
+    body = dump[:9] + bytes([version]) + b"".join(map(encode_field, fields)) + b"\0" + dump[-10:-8]
     checksum = 0
     for byte in body:
         checksum ^= byte
@@ -111,6 +111,41 @@ def test_t_digest_with_one_unmerged_observation_is_restored(wire):
     send(wire, CREATE["t"])
     assert restore(wire, "t", [100.0, 7.5, 7.5, 610, 0, 1, 0, 0.0, 1.0]) == "+OK"
     check(wire, "TDIGEST.BYRANK restored 0 1 => [7.5 inf]")
+
+
+@pytest.mark.parametrize(
+    ("extremes", "means", "weights", "ranked"),
+    [
+        ((12, 12), [0], [0], "12"),
+        ((12, 20), [0, 15, 20], [0, 1, 1], "12 15 20"),
+        ((-5, 12), [-5, 0, 3], [1, 0, 1], "-5 3 12"),
+        ((1, 9), [1, 9], [1, 1], "1 1 9"),
+        ((1, 9), [math.nan, 1 - 1e-15, 5], [0, 1, 1], "1 5 9"),
+    ],
+    ids=["alone", "minimum", "maximum", "absorbed", "rounded"],
+)
+def test_t_digest_keeps_the_observation_that_a_restart_of_redis_emptied(
+    wire, extremes, means, weights, ranked
+):
+    send(wire, CREATE["t"])
+    count = sum(weights) + 1
+    header = [100.0, *map(float, extremes), 610, len(means), 0, 1, float(count), 0.0]
+    assert restore(wire, "t", [*header, *map(float, means + weights)]) == "+OK"
+    check(wire, f"TDIGEST.BYRANK restored {' '.join(map(str, range(count + 1)))} => [{ranked} inf]")
+
+
+@pytest.mark.parametrize("size", [1, 2, 4, 8])
+def test_count_min_sketch_of_redis_8_12_is_restored_with_any_counter_size(wire, size):
+    send(wire, CREATE["c"])
+    count = 256 ** min(size, 4) - 2
+    assert restore(wire, "c", [1, 2, count, size, count.to_bytes(size, "little") * 2], version=1) == "+OK"
+    check(wire, f"CMS.QUERY restored item => [:{count}]")
+
+
+def test_count_min_sketch_of_redis_8_12_is_refused_if_its_counters_do_not_fit(wire):
+    send(wire, CREATE["c"])
+    for tail in ([bytes(4)], [0, b""], [3, bytes(3)], [2, bytes(4)], [8, (2**32).to_bytes(8, "little")]):
+        assert restore(wire, "c", [1, 1, 0, *tail], version=1) == "-ERR Bad data format", tail
 
 
 def create_sketches(wire):

@@ -24,6 +24,12 @@ def dump_with_time_series() -> bytes:
     return _dump(b"\x07\x06series" + _type_id("TSDB-TYPE") + b"\x02\x01\x00")
 
 
+def dump_with_large_count() -> bytes:
+    """The count-min sketch `hits` as Redis 8.12 saves it, with one 8-byte counter above 32 bits."""
+    fields = b"\x02\x01\x02\x01\x02\x00\x02\x08" + b"\x05\x08" + (2**32).to_bytes(8, "little")
+    return _dump(b"\x07\x04hits" + _type_id("CMSk-TYPE", version=1) + fields + b"\x00")
+
+
 def _dump(records: bytes) -> bytes:
     # A checksum of zero is not verified.
     return b"REDIS0011" + records + b"\xff" + bytes(8)

@@ -63,8 +63,8 @@ impl<'a> Decoder<'a> {
             (SIMPLE, 21) => self.out.extend_from_slice(b"true"),
             (SIMPLE, 22) => self.out.extend_from_slice(b"null"),
             // An encoder shortens a double only if that is lossless, so all of its digits are significant.
-            (SIMPLE, 25) => Number::Float(from_half(argument).into()).write_json(&mut self.out),
-            (SIMPLE, 26) => Number::Float(f32::from_bits(argument as u32).into()).write_json(&mut self.out),
+            (SIMPLE, 25) => self.write_exact(from_half(argument)),
+            (SIMPLE, 26) => self.write_exact(f32::from_bits(argument as u32)),
             (SIMPLE, 27) => Number::Float(f64::from_bits(argument)).write_json(&mut self.out),
             _ => return None,
         }
@@ -119,8 +119,8 @@ impl<'a> Decoder<'a> {
                     Number::Integer(((bits << unused_bits) as i64 >> unused_bits).into())
                         .write_json(&mut self.out);
                 }
-                (Element::BFloat16, _) => self.write_single(f32::from_bits((bits as u32) << 16)),
-                (Element::Float, 2) => self.write_single(from_half(bits)),
+                (Element::BFloat16, _) => self.write_exact(f32::from_bits((bits as u32) << 16)),
+                (Element::Float, 2) => self.write_exact(from_half(bits)),
                 (Element::Float, 4) => self.write_single(f32::from_bits(bits as u32)),
                 (Element::Float, _) => Number::Float(f64::from_bits(bits)).write_json(&mut self.out),
             }
@@ -146,8 +146,18 @@ impl<'a> Decoder<'a> {
         self.rest.split_off(..usize::try_from(length).ok()?)
     }
 
+    fn write_exact(&mut self, value: f32) {
+        Number::Float(value.into()).write_json(&mut self.out);
+    }
+
+    /// Writes a fraction with the digits that Redis prints, which keeps an embedding short. The same rounding
+    /// would change a large whole number.
     fn write_single(&mut self, value: f32) {
-        self.out.extend_from_slice(ryu::Buffer::new().format(value).as_bytes());
+        if value.fract() == 0.0 {
+            self.write_exact(value);
+        } else {
+            self.out.extend_from_slice(ryu::Buffer::new().format(value).as_bytes());
+        }
     }
 
     fn check_size(&self) -> Option<()> {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
-use crate::merge::merge_into;
+use crate::merge::merge_into_all;
 use crate::patch::{PatchBuilder, keep_outermost};
 use crate::{
     DEPTH_MAX, EditError, Kind, Match, Number, Patch, Path, PathBudget, PathError, ValueRef, output_bytes_max,
@@ -29,13 +29,23 @@ pub fn set(
     condition: Condition,
     budget: &mut PathBudget,
 ) -> Result<Patch, EditError> {
-    let mut matches = path.find(root, budget)?;
+    let matches = path.find(root, budget)?;
     match (matches.is_empty(), condition) {
-        (true, Condition::IfExists) | (false, Condition::IfMissing) => return Ok(Patch::default()),
-        (true, _) => return add_member(root, path, value, budget),
-        (false, _) => keep_outermost(&mut matches),
+        (true, Condition::IfExists) | (false, Condition::IfMissing) => Ok(Patch::default()),
+        (true, _) => add_member(root, path, value, budget),
+        (false, _) => replace_matches(PatchBuilder::new(root, value.text.len()), matches, value, 0),
     }
-    let (mut builder, depth) = (PatchBuilder::new(root, value.text.len()), value.depth());
+}
+
+/// Replaces the matches inside a value that is itself inside `outer_depth` containers.
+pub(crate) fn replace_matches<'a>(
+    mut builder: PatchBuilder<'a>,
+    mut matches: Vec<Match<'a>>,
+    value: ValueRef<'_>,
+    outer_depth: usize,
+) -> Result<Patch, EditError> {
+    keep_outermost(&mut matches);
+    let depth = outer_depth + value.depth();
     for found in matches {
         check_depth(found.depth() + depth)?;
         builder.replace(found.value, value.text)?;
@@ -43,25 +53,52 @@ pub fn set(
     builder.finish()
 }
 
+/// The treatment of a match inside another match by [`merge`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NestedMatches {
+    /// The value is merged into it after the outer match, unless that has removed it.
+    Merge,
+    Skip,
+}
+
+/// The result of [`merge`].
+#[derive(Debug)]
+pub struct Merged {
+    pub patch: Patch,
+    /// Whether the patch may differ from the one for [`NestedMatches::Skip`].
+    pub has_nested_matches: bool,
+}
+
 /// Merges `value` into the matched values, or adds the member that `path` names. Returns `None` if the
 /// member's parent is not an existing object.
-pub fn merge(root: ValueRef<'_>, path: &Path, value: ValueRef<'_>) -> Result<Option<Patch>, EditError> {
+pub fn merge(
+    root: ValueRef<'_>,
+    path: &Path,
+    value: ValueRef<'_>,
+    nested: NestedMatches,
+) -> Result<Option<Merged>, EditError> {
     let budget = &mut PathBudget::default();
     let mut matches = path.find(root, budget)?;
     if matches.is_empty() {
-        return Ok(Some(add_member(root, path, value, budget)?).filter(|patch| !patch.is_empty()));
+        let patch = add_member(root, path, value, budget)?;
+        return Ok((!patch.is_empty()).then_some(Merged { patch, has_nested_matches: false }));
     }
-    keep_outermost(&mut matches);
+    // A value that is not an object replaces the outer match with everything inside it.
+    if nested == NestedMatches::Skip || value.kind() != Kind::Object {
+        keep_outermost(&mut matches);
+    } else {
+        matches.sort_unstable_by_key(|found| found.value.text.as_ptr());
+        matches.dedup_by_key(|found| found.value.text.as_ptr());
+    }
     // The value is read once for each match, even if it adds nothing.
     if matches.len().saturating_mul(value.text.len()) > output_bytes_max(root.text.len() + value.text.len()) {
         return Err(EditError::TooLarge);
     }
-    let (mut builder, depth) = (PatchBuilder::new(root, value.text.len()), value.depth());
-    for found in matches {
-        check_depth(found.depth() + depth)?;
-        merge_into(&mut builder, found.value, value)?;
-    }
-    builder.finish().map(Some)
+    let depth = value.depth();
+    matches.iter().try_for_each(|found| check_depth(found.depth() + depth))?;
+    let mut builder = PatchBuilder::new(root, value.text.len());
+    let has_nested_matches = merge_into_all(&mut builder, &matches, value)?;
+    Ok(Some(Merged { patch: builder.finish()?, has_nested_matches }))
 }
 
 fn add_member(
@@ -242,6 +279,6 @@ fn separator(container: ValueRef<'_>) -> &'static [u8] {
     if container.is_empty_container() { b"" } else { b"," }
 }
 
-fn check_depth(depth: usize) -> Result<(), EditError> {
+pub(crate) fn check_depth(depth: usize) -> Result<(), EditError> {
     if depth > DEPTH_MAX { Err(EditError::TooDeep) } else { Ok(()) }
 }

@@ -7,9 +7,11 @@
 
 mod cbor;
 mod document;
+mod draft;
 pub mod edit;
 mod error;
 mod format;
+mod member_index;
 mod merge;
 mod normalize;
 mod number;
@@ -21,8 +23,10 @@ mod string;
 mod value;
 
 pub use document::Document;
+pub use draft::Draft;
 pub use error::{EditError, ParseError, PathError, TooLarge};
 pub use format::{Style, Writer};
+pub use member_index::MemberIndexes;
 pub use normalize::Normalizer;
 pub use number::Number;
 pub use patch::Patch;

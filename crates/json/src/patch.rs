@@ -30,8 +30,17 @@ impl Patch {
         self.new_len
     }
 
+    /// Returns whether the patch removes all children of the root, which is an array or an object.
+    pub fn empties_root(&self) -> bool {
+        matches!(&self.splices[..], [splice] if splice.range.start == 1 && self.new_len == 2)
+    }
+
     /// Returns a patched copy of the document for which this patch was planned.
     pub fn to_document(&self, root: ValueRef<'_>) -> Document {
+        Document::from_normalized(self.to_text(root))
+    }
+
+    pub(crate) fn to_text(&self, root: ValueRef<'_>) -> Vec<u8> {
         let (text, mut out, mut copied) = (root.text, Vec::with_capacity(self.new_len), 0);
         for (range, replacement) in self.splices() {
             out.extend_from_slice(&text[copied..range.start]);
@@ -39,7 +48,7 @@ impl Patch {
             copied = range.end;
         }
         out.extend_from_slice(&text[copied..]);
-        Document::from_normalized(out)
+        out
     }
 
     pub(crate) fn splices(

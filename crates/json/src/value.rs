@@ -166,6 +166,26 @@ impl<'a> ValueRef<'a> {
         self.children_if(if self.text[0] == b'{' { b'{' } else { b'[' })
     }
 
+    /// Returns the position of one of this container's children, at the start of its name if it has one.
+    pub(crate) fn offset_of(self, child: Child<'_>) -> usize {
+        let start = if child.name.is_empty() { child.value.text } else { child.name };
+        start.as_ptr().addr() - self.text.as_ptr().addr()
+    }
+
+    /// Returns the child at a position from [`Self::offset_of`].
+    pub(crate) fn child_at(self, offset: usize) -> Child<'a> {
+        let marks = self.children().marks;
+        let marks = &marks[marks.partition_point(|mark| (mark.offset as usize) < offset)..];
+        Children { text: self.text, offset, marks }.next().expect("a child starts at the offset")
+    }
+
+    /// Returns an element of an array. A negative index counts from the end.
+    pub(crate) fn element_at(self, index: i64) -> Option<Child<'a>> {
+        let index = if index < 0 { index + self.child_count() as i64 } else { index };
+        let value = self.elements_from(usize::try_from(index).ok()?).next()?;
+        Some(Child { name: &[], value })
+    }
+
     fn children_if(self, bracket: u8) -> Children<'a> {
         if self.text[0] != bracket {
             return Children { text: &[], offset: 0, marks: &[] };

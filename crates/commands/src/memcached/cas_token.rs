@@ -72,7 +72,7 @@ pub(super) fn replicate_item(call: &mut Call<'_>, key: &HashedKey<'_>, item: Ite
 pub(crate) fn apply_metadata_record(call: &mut Call<'_>, message: &[u8]) {
     let Some((item, key)) = Item::decode_record(message) else {
         if let Some(space) = message.iter().position(|byte| *byte == b' ') {
-            call.keys.keyspace.apply_memcached_state_field(&message[..space], &message[space + 1..]);
+            call.keys.keyspace.apply_state_field(&message[..space], &message[space + 1..]);
         }
         return;
     };

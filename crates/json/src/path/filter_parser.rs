@@ -90,6 +90,7 @@ impl Parser<'_> {
         if self.accept_token("@") {
             return self.segments(Vec::new()).map(Operand::Relative);
         } else if self.accept_token("$") {
+            self.refers_to_root = true;
             return self.segments(Vec::new()).map(Operand::Absolute);
         } else if let Some(content) = self.string()? {
             return Ok(Operand::Literal(quoted(&content)));

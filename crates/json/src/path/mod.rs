@@ -5,7 +5,7 @@ mod filter_parser;
 mod parser;
 mod select;
 
-use crate::{PathError, ValueRef};
+use crate::{MemberIndexes, PathError, ValueRef};
 use filter::Filter;
 use select::Evaluator;
 pub use select::PathBudget;
@@ -15,6 +15,16 @@ pub use select::PathBudget;
 pub struct Path {
     segments: Vec<Segment>,
     is_legacy: bool,
+    /// Whether a filter has an operand that starts with `$`.
+    refers_to_root: bool,
+}
+
+/// A segment that selects at most one child.
+#[derive(Clone, Copy)]
+pub(crate) enum Step<'a> {
+    /// A quoted member name.
+    Name(&'a [u8]),
+    Index(i64),
 }
 
 /// One step of a path, such as `.a`, `[1,2]` or `..*`.
@@ -67,8 +77,9 @@ impl Path {
     #[inline]
     pub fn parse(text: &str) -> Result<Self, PathError> {
         let is_legacy = !matches!(text.as_bytes(), [b'$'] | [b'$', b'.' | b'[', ..]);
-        let segments = if matches!(text, "$" | ".") { Vec::new() } else { parser::parse(text, is_legacy)? };
-        Ok(Self { segments, is_legacy })
+        let (segments, refers_to_root) =
+            if matches!(text, "$" | ".") { (Vec::new(), false) } else { parser::parse(text, is_legacy)? };
+        Ok(Self { segments, is_legacy, refers_to_root })
     }
 
     #[inline]
@@ -83,9 +94,23 @@ impl Path {
 
     /// Returns whether the path has only single names and indexes, and therefore matches at most one value.
     pub fn is_static(&self) -> bool {
-        self.segments.iter().all(|segment| {
-            !segment.is_recursive && matches!(segment.selectors[..], [Selector::Name(_) | Selector::Index(_)])
-        })
+        (0..self.segments.len()).all(|position| self.step(position).is_some())
+    }
+
+    pub(crate) fn segment_count(&self) -> usize {
+        self.segments.len()
+    }
+
+    /// Returns the segment at `position` if it is a single name or index. A path that refers to the root has no
+    /// steps, because it cannot be evaluated on a part of the document.
+    pub(crate) fn step(&self, position: usize) -> Option<Step<'_>> {
+        let segment = self.segments.get(position).filter(|segment| !segment.is_recursive)?;
+        match &segment.selectors[..] {
+            _ if self.refers_to_root => None,
+            [Selector::Name(name)] => Some(Step::Name(name)),
+            [Selector::Index(index)] => Some(Step::Index(*index)),
+            _ => None,
+        }
     }
 
     /// Returns all matching values, also for a legacy path.
@@ -98,7 +123,30 @@ impl Path {
 
     /// Like [`Self::select`], with a budget that all paths of one command share.
     pub fn find<'a>(&self, root: ValueRef<'a>, budget: &mut PathBudget) -> Result<Vec<Match<'a>>, PathError> {
-        Evaluator::new(root, budget).select(&self.segments, root)
+        self.find_indexed(root, budget, &mut MemberIndexes::default())
+    }
+
+    /// Like [`Self::find`], with indexes that all paths on this document share.
+    pub fn find_indexed<'a>(
+        &self,
+        root: ValueRef<'a>,
+        budget: &mut PathBudget,
+        indexes: &mut MemberIndexes<'a>,
+    ) -> Result<Vec<Match<'a>>, PathError> {
+        Evaluator::new(root, root.text.len(), budget, indexes).select(&self.segments, root)
+    }
+
+    /// Returns the matches inside `value`, to which the first `step_count` steps lead in a document of
+    /// `document_bytes`. Their depths are relative to `value`.
+    pub(crate) fn find_below<'a>(
+        &self,
+        step_count: usize,
+        value: ValueRef<'a>,
+        document_bytes: usize,
+        budget: &mut PathBudget,
+    ) -> Result<Vec<Match<'a>>, PathError> {
+        let indexes = &mut MemberIndexes::default();
+        Evaluator::new(value, document_bytes, budget, indexes).select(&self.segments[step_count..], value)
     }
 
     /// Returns the first value that the path matches without its last segment.
@@ -108,7 +156,8 @@ impl Path {
         budget: &mut PathBudget,
     ) -> Result<Option<Match<'a>>, PathError> {
         let Some((_, parent)) = self.segments.split_last() else { return Ok(None) };
-        Ok(Evaluator::new(root, budget).select(parent, root)?.first().copied())
+        let indexes = &mut MemberIndexes::default();
+        Ok(Evaluator::new(root, root.text.len(), budget, indexes).select(parent, root)?.first().copied())
     }
 
     /// Returns the quoted member name with which the path ends.

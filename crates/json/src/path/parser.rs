@@ -12,8 +12,10 @@ const OPERATOR_CHARACTERS: &[u8] = b"=!<>&|+/%";
 
 pub(super) type Parsed<T> = Result<T, PathError>;
 
-pub(super) fn parse(text: &str, is_legacy: bool) -> Parsed<Vec<Segment>> {
-    let mut parser = Parser { text, at: usize::from(!is_legacy), nesting: 0, regex_count: 0 };
+/// Returns the segments, and whether a filter refers to the root.
+pub(super) fn parse(text: &str, is_legacy: bool) -> Parsed<(Vec<Segment>, bool)> {
+    let mut parser =
+        Parser { text, at: usize::from(!is_legacy), nesting: 0, regex_count: 0, refers_to_root: false };
     if text.len() > PATH_BYTES_MAX {
         return parser.fail("the path is longer than 64 KiB");
     }
@@ -22,7 +24,11 @@ pub(super) fn parse(text: &str, is_legacy: bool) -> Parsed<Vec<Segment>> {
         segments.push(Segment { selectors: vec![parser.dotted_selector()?], is_recursive: false });
     }
     let segments = parser.segments(segments)?;
-    if parser.at < text.len() { parser.fail("unexpected character") } else { Ok(segments) }
+    if parser.at < text.len() {
+        parser.fail("unexpected character")
+    } else {
+        Ok((segments, parser.refers_to_root))
+    }
 }
 
 pub(super) struct Parser<'a> {
@@ -32,6 +38,7 @@ pub(super) struct Parser<'a> {
     /// The number of open filters, parentheses and negations.
     pub nesting: usize,
     pub regex_count: usize,
+    pub refers_to_root: bool,
 }
 
 impl<'a> Parser<'a> {

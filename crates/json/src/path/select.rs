@@ -3,7 +3,7 @@
 use super::{Match, Segment, Selector};
 use crate::outline::OUTLINED_BYTES_MIN;
 use crate::value::Child;
-use crate::{PathError, ValueRef};
+use crate::{MemberIndexes, PathError, ValueRef};
 
 /// The work that one command may spend regardless of the size of its documents.
 const BASE_WORK: usize = 32 << 20;
@@ -31,15 +31,21 @@ impl Default for PathBudget {
 pub(super) struct Evaluator<'a, 'b> {
     pub root: ValueRef<'a>,
     budget: &'b mut PathBudget,
+    indexes: &'b mut MemberIndexes<'a>,
     matches_max: usize,
 }
 
 type Outcome = Result<(), PathError>;
 
 impl<'a, 'b> Evaluator<'a, 'b> {
-    pub(super) fn new(root: ValueRef<'a>, budget: &'b mut PathBudget) -> Self {
-        budget.0 = budget.0.saturating_add(root.text.len().saturating_mul(WORK_PER_BYTE));
-        Self { root, budget, matches_max: MATCHES_MAX.min(BASE_MATCHES + root.text.len() / 2) }
+    pub(super) fn new(
+        root: ValueRef<'a>,
+        document_bytes: usize,
+        budget: &'b mut PathBudget,
+        indexes: &'b mut MemberIndexes<'a>,
+    ) -> Self {
+        budget.0 = budget.0.saturating_add(document_bytes.saturating_mul(WORK_PER_BYTE));
+        Self { root, budget, indexes, matches_max: MATCHES_MAX.min(BASE_MATCHES + document_bytes / 2) }
     }
 
     pub(super) fn select(
@@ -90,11 +96,8 @@ impl<'a, 'b> Evaluator<'a, 'b> {
     ) -> Outcome {
         match (selector, parent.value.text[0]) {
             (Selector::Name(name), b'{') => {
-                for child in parent.value.children() {
-                    let found = self.visit(parent, child)?;
-                    if child.name == name {
-                        return self.push(found, out);
-                    }
+                if let Some(found) = self.member(parent, name)? {
+                    self.push(found, out)?;
                 }
             }
             (Selector::Index(index), b'[') => {
@@ -120,6 +123,23 @@ impl<'a, 'b> Evaluator<'a, 'b> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Finds a member by its quoted name. Building an index is not charged, because the scans before it were.
+    fn member(&mut self, object: Match<'a>, name: &[u8]) -> Result<Option<Match<'a>>, PathError> {
+        if let Some(index) = self.indexes.get(object.value) {
+            let member = index.look_up(object.value, name);
+            return member.map(|member| self.visit(object, member)).transpose();
+        }
+        for member in object.value.children() {
+            let found = self.visit(object, member)?;
+            if member.name == name {
+                self.indexes.record_scan(object.value, Some(member));
+                return Ok(Some(found));
+            }
+        }
+        self.indexes.record_scan(object.value, None);
+        Ok(None)
     }
 
     /// Selects every `step`th of the `count` elements from index `first`.

@@ -4,7 +4,7 @@ use pycluster_json::Document;
 
 use crate::text_of;
 
-pub(crate) const EXAMPLES: [(&str, &str); 16] = [
+pub(crate) const EXAMPLES: [(&str, &str); 19] = [
     ("1bffffffffffffffff", "18446744073709551615"),
     ("3903e7", "-1000"),
     ("f93c00", "1.0"),
@@ -21,6 +21,9 @@ pub(crate) const EXAMPLES: [(&str, &str); 16] = [
     ("d85544cdcccc3d", "[0.1]"),
     ("d856489a9999999999b93f", "[0.1]"),
     ("da0001000044803f20c0", "[1.0,-2.5]"),
+    ("da0001000042804f", "[4294967296.0]"),
+    ("d854420114", "[0.0009775161743164062]"),
+    ("d855440100804f", "[4294967808.0]"),
 ];
 
 pub(crate) fn from_hex(hex: &str) -> Vec<u8> {

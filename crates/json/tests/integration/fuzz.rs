@@ -1,6 +1,6 @@
 //! Seeded fuzzing of the parsers of JSON, CBOR and paths.
 
-use pycluster_json::edit::{self, Condition};
+use pycluster_json::edit::{self, Condition, NestedMatches};
 use pycluster_json::{Document, Number, Path, PathBudget, ValueRef};
 
 use crate::cbor::{EXAMPLES, from_hex};
@@ -74,7 +74,8 @@ fn mutated_paths_are_rejected_or_leave_a_valid_document() {
         let Ok(path) = Path::parse(&String::from_utf8_lossy(&mutate(&mut rng, &seeds))) else { continue };
         let patch = match rng.below(5) {
             0 => edit::delete(root, &path).map(|(patch, _)| patch),
-            1 => edit::merge(root, &path, value.root()).map(Option::unwrap_or_default),
+            1 => edit::merge(root, &path, value.root(), NestedMatches::Merge)
+                .map(|merged| merged.map(|merged| merged.patch).unwrap_or_default()),
             2 => edit::trim_arrays(root, &path, 1, -2).map(|(patch, _)| patch),
             3 => edit::pop_element(root, &path, 0).map(|(patch, _)| patch),
             _ => edit::set(root, &path, value.root(), Condition::Always, &mut PathBudget::default()),

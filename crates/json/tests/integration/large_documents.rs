@@ -1,6 +1,6 @@
 //! A large document's outline stays consistent with its text through any sequence of edits.
 
-use pycluster_json::edit::{self, Condition};
+use pycluster_json::edit::{self, Condition, NestedMatches};
 use pycluster_json::{EditError, Kind, Patch, PathBudget, ValueRef};
 
 use crate::{Rng, document, path, text_of};
@@ -53,7 +53,7 @@ fn plan_edit(rng: &mut Rng, root: ValueRef<'_>) -> Result<Patch, EditError> {
         (Kind::Array, _) => Ok(edit::insert_elements(root, &here, Some(index), &[value.root()])?.0),
         (Kind::Object, 2..5) => {
             let patch = document(&format!(r#"{{"k0":null,"k2":null,"{name}":{}}}"#, text_of(&value)));
-            Ok(edit::merge(root, &here, patch.root())?.unwrap())
+            Ok(edit::merge(root, &here, patch.root(), NestedMatches::Merge)?.unwrap().patch)
         }
         (Kind::Object, _) => set(&format!("{target}.{name}")),
         _ => Ok(edit::append_string(root, &here, document(&format!("\"{}\"", "y".repeat(bytes))).root())?.0),

@@ -1,6 +1,6 @@
 //! Pathological documents, paths and edits fail in bounded time and memory.
 
-use pycluster_json::edit::{self, Condition};
+use pycluster_json::edit::{self, Condition, NestedMatches};
 use pycluster_json::{DEPTH_MAX, Document, EditError, Path, PathBudget, PathError, Style, TooLarge, Writer};
 
 use crate::{document, path};
@@ -18,7 +18,7 @@ fn nesting_is_limited_in_text_and_in_edits() {
     for (depth, expected) in [(DEPTH_MAX - 2, None), (DEPTH_MAX - 1, Some(EditError::TooDeep))] {
         let (root, value, budget) = (target.root(), document(&nested(depth)), &mut PathBudget::default());
         assert_eq!(edit::set(root, &path("a[0]"), value.root(), Condition::Always, budget).err(), expected);
-        assert_eq!(edit::merge(root, &path("a[0]"), value.root()).err(), expected);
+        assert_eq!(edit::merge(root, &path("a[0]"), value.root(), NestedMatches::Merge).err(), expected);
         assert_eq!(edit::insert_elements(root, &path("a"), None, &[value.root()]).err(), expected);
         let member = document(&nested(depth + 1));
         assert_eq!(edit::set(root, &path("b"), member.root(), Condition::Always, budget).err(), expected);

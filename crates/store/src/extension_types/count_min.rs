@@ -1,7 +1,11 @@
 //! The extension type of count-min sketches, and its RDB form: the width, the depth and the total count as
 //! integers, and the counters as one string. CMS.LOADCHUNK recreates a large sketch in parts.
+//!
+//! Encoding version 1, which Redis 8.12 writes, has the size of a counter as a fourth integer.
 
-use pycluster_sketch::count_min::CountMinSketch;
+use std::borrow::Cow;
+
+use pycluster_sketch::count_min::{COUNTER_BYTES, CountMinSketch};
 use pycluster_sketch::grid::Grid;
 
 use super::saving::{SAVE_STEP_BYTES, save_string_step};
@@ -15,8 +19,10 @@ const CHUNKED_BYTES_MIN: usize = 1 << 20;
 pub static TYPE: ExtensionType = ExtensionType {
     name: "CMSk-TYPE",
     saved_version: 0,
-    loaded_versions: 0..=0,
-    new_loader: |_| Box::new(Loader::default()),
+    loaded_versions: 0..=1,
+    new_loader: |version| {
+        Box::new(Loader { has_counter_size: version > 0, header: Vec::new(), sketch: None })
+    },
     unpack: None,
 };
 
@@ -59,8 +65,9 @@ impl ExtensionValue for CountMinSketch {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Loader {
+    has_counter_size: bool,
     header: Vec<u64>,
     sketch: Option<CountMinSketch>,
 }
@@ -69,10 +76,15 @@ impl ExtensionLoader for Loader {
     fn push(&mut self, field: ModuleField<'_>) -> Result<(), &'static str> {
         match (&self.header[..], field) {
             ([] | [_] | [_, _], ModuleField::Integer(number)) => self.header.push(number),
-            (&[width, depth, total], ModuleField::String(counters)) if self.sketch.is_none() => {
+            ([_, _, _], ModuleField::Integer(size)) if self.has_counter_size => self.header.push(size),
+            (&[width, depth, total, ref size @ ..], ModuleField::String(counters))
+                if self.sketch.is_none() && size.is_empty() != self.has_counter_size =>
+            {
+                let counters =
+                    resize_counters(counters, size.first().copied().unwrap_or(COUNTER_BYTES as u64))?;
                 let grid =
                     Grid::new(width, depth).map_err(|_| "a count-min sketch has invalid dimensions")?;
-                let sketch = CountMinSketch::from_parts(grid, total, counters);
+                let sketch = CountMinSketch::from_parts(grid, total, &counters);
                 self.sketch =
                     Some(sketch.ok_or("the counters of a count-min sketch do not match its dimensions")?);
             }
@@ -84,4 +96,21 @@ impl ExtensionLoader for Loader {
     fn finish(self: Box<Self>) -> Result<Box<dyn ExtensionValue>, &'static str> {
         Ok(Box::new(self.sketch.ok_or("a count-min sketch is incomplete")?))
     }
+}
+
+/// Converts little-endian counters of `size` bytes to [`COUNTER_BYTES`].
+fn resize_counters(counters: &[u8], size: u64) -> Result<Cow<'_, [u8]>, &'static str> {
+    if size == COUNTER_BYTES as u64 {
+        return Ok(Cow::Borrowed(counters));
+    }
+    if ![1, 2, 8].contains(&size) || !counters.len().is_multiple_of(size as usize) {
+        return Err("a count-min sketch has an invalid counter size");
+    }
+    let mut resized = Vec::with_capacity(counters.len() / size as usize * COUNTER_BYTES);
+    for counter in counters.chunks(size as usize) {
+        let count = counter.iter().rfold(0_u64, |count, byte| count << 8 | u64::from(*byte));
+        let count = u32::try_from(count).map_err(|_| "a count-min sketch has a count above 4294967295")?;
+        resized.extend(count.to_le_bytes());
+    }
+    Ok(Cow::Owned(resized))
 }

@@ -13,6 +13,8 @@ use crate::collections::extension::{ExtensionLoader, ExtensionType, ExtensionVal
 /// A double takes 8 bytes and a tag.
 const DOUBLES_PER_STEP: usize = SAVE_STEP_BYTES / 9;
 const HEADER_FIELD_COUNT: usize = 9;
+/// Relative to the largest magnitude of an observation.
+const ROUNDING_ERROR_MAX: f64 = 1e-9;
 const UNEXPECTED_FIELD: &str = "unexpected field in a t-digest";
 
 pub static TYPE: ExtensionType = ExtensionType {
@@ -84,8 +86,6 @@ struct Header {
     compression: Compression,
     range: (f64, f64),
     merged_count: usize,
-    /// Redis does not compress a single observation before saving it, so only `range` records its value.
-    is_single_observation: bool,
     compression_count: u64,
     weight: f64,
 }
@@ -110,16 +110,15 @@ impl Header {
         let compression = to_integer(compression)
             .and_then(Compression::new)
             .ok_or("a t-digest has an invalid compression")?;
-        let is_single_observation = (merged_count, unmerged_count) == (0, 1);
-        if merged_count > compression.capacity() as u64 || (unmerged_count > 0 && !is_single_observation) {
+        let weight = merged_weight + unmerged_weight;
+        // Redis compresses a digest before it saves it, unless the digest has at most one observation.
+        if merged_count > compression.capacity() as u64 || (unmerged_count > 0 && weight > 1.0) {
             return Err("a t-digest has an invalid number of centroids");
         }
-        let (merged_count, weight) = (merged_count as usize, merged_weight + unmerged_weight);
         Ok(Self {
             compression,
             range: (min, max),
-            merged_count,
-            is_single_observation,
+            merged_count: merged_count as usize,
             compression_count,
             weight,
         })
@@ -152,13 +151,41 @@ impl ExtensionLoader for Loader {
         let Self { header, mut centroids, weight_count, .. } = *self;
         let header =
             header.filter(|header| header.merged_count == weight_count).ok_or("a t-digest is incomplete")?;
-        if header.is_single_observation {
-            centroids.push(Centroid { mean: header.range.0, weight: 1 });
+        centroids.retain(|centroid| centroid.weight > 0);
+        correct_rounding(&mut centroids, header.range);
+        if centroids.iter().map(|centroid| centroid.weight as f64).sum::<f64>() + 1.0 == header.weight {
+            restore_observation(&mut centroids, header.range);
         }
         let digest =
             TDigest::from_parts(header.compression, centroids, header.range, header.compression_count)
                 .filter(|digest| digest.weight() as f64 == header.weight);
         Ok(Box::new(digest.ok_or("the centroids of a t-digest are out of order or do not match its header")?))
+    }
+}
+
+/// Moves each mean that Redis's rounding errors have put out of order or out of the range.
+fn correct_rounding(centroids: &mut [Centroid], (min, max): (f64, f64)) {
+    let (tolerance, mut previous) = (min.abs().max(max.abs()) * ROUNDING_ERROR_MAX, min);
+    for centroid in centroids {
+        let corrected = centroid.mean.max(previous).min(max);
+        if (corrected - centroid.mean).abs() <= tolerance {
+            centroid.mean = corrected;
+        }
+        previous = centroid.mean;
+    }
+}
+
+/// Adds the observation that only the header counts. Redis saves no centroid for a digest's only observation.
+/// After loading such a digest, Redis has an empty centroid in its place, and saves that from then on. The value
+/// is known if it is the minimum or the maximum. Otherwise, it is counted in the middle.
+fn restore_observation(centroids: &mut Vec<Centroid>, (min, max): (f64, f64)) {
+    if centroids.first().is_none_or(|first| first.mean > min) {
+        centroids.insert(0, Centroid { mean: min, weight: 1 });
+    } else if centroids.last().is_some_and(|last| last.mean < max) {
+        centroids.push(Centroid { mean: max, weight: 1 });
+    } else {
+        let middle = centroids.len() / 2;
+        centroids[middle].weight = centroids[middle].weight.saturating_add(1);
     }
 }
 

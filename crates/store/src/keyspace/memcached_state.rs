@@ -19,7 +19,7 @@ pub fn encode_flush_record(db: usize, at_ms: Option<i64>) -> Vec<u8> {
 
 impl Keyspace {
     /// Returns the keyspace-wide memcached state as field names and values.
-    pub fn memcached_state_fields(&self) -> Vec<(&'static str, String)> {
+    pub(super) fn memcached_state_fields(&self) -> Vec<(&'static str, String)> {
         let flushes =
             self.scheduled_flushes.0.iter().map(|(db, at_ms)| (FLUSH_FIELD, format!("{db} {at_ms}")));
         let invalid_up_to = self.cas_generator.highest_invalid_token();
@@ -28,7 +28,7 @@ impl Keyspace {
 
     /// Applies a field produced by [`Self::memcached_state_fields`]. Returns false if the field is unknown or
     /// malformed.
-    pub fn apply_memcached_state_field(&mut self, name: &[u8], text: &[u8]) -> bool {
+    pub(super) fn apply_memcached_state_field(&mut self, name: &[u8], text: &[u8]) -> bool {
         let is_flush = name == FLUSH_FIELD.as_bytes();
         if !is_flush && name != INVALID_CAS_FIELD.as_bytes() {
             return false;

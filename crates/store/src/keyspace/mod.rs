@@ -39,6 +39,7 @@ mod segment;
 mod snapshot;
 mod snapshot_walk;
 mod space;
+mod state_fields;
 mod store;
 pub mod table;
 mod value;

@@ -87,6 +87,8 @@ pub struct Keyspace {
     pub once: OnceTable,
     /// The search indexes over these keys, and their definitions.
     pub search: Search,
+    /// Whether the keys originate from a snapshot of Redis 8 or later, so that replayed commands may be Redis's.
+    pub descends_from_redis_8: bool,
     /// Lower bound on the next expiry time of any key or hash field.
     pub(super) earliest_expiry_ms: i64,
     /// The database and slot at which active expiry resumes.
@@ -119,6 +121,7 @@ impl Keyspace {
             scheduled_flushes: ScheduledFlushes::default(),
             once: OnceTable::default(),
             search: Search::default(),
+            descends_from_redis_8: false,
             earliest_expiry_ms: NEVER_MS,
             expiry_position: (0, 0),
             local_expiry_position: (0, None),
@@ -130,6 +133,7 @@ impl Keyspace {
     pub fn clear_for_reload(&mut self) {
         self.clear_all();
         self.once = OnceTable::default();
+        self.descends_from_redis_8 = false;
         self.search.take_catalog();
     }
 

@@ -73,9 +73,14 @@ pub(crate) fn describe_unsupported(
         Some(id) => format!("a value of a module (type {})", type_name(id)),
         None => describe_unsupported_type(type_code, valkey).unwrap_or("of an unknown type").to_owned(),
     };
+    format!("{} is {description}", describe_key(key))
+}
+
+/// Names a key in an error message: `key 'k'`.
+pub(crate) fn describe_key(key: &[u8]) -> String {
     let shown = &key[..key.len().min(SHOWN_KEY_BYTES_MAX)];
     let ellipsis = if shown.len() < key.len() { "..." } else { "" };
-    format!("key '{}{ellipsis}' is {description}", shown.escape_ascii())
+    format!("key '{}{ellipsis}'", shown.escape_ascii())
 }
 
 /// Returns the module type ID for a valid type name and an encoding version.

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use pycluster_json::{PathBudget, Style, TooLarge, ValueRef, Writer, output_bytes_max};
+use pycluster_json::{Match, MemberIndexes, PathBudget, Style, TooLarge, ValueRef, Writer, output_bytes_max};
 use pycluster_protocol::{CommandError, KeySpec};
 use pycluster_resp::{Args, Reply};
 
@@ -59,17 +59,19 @@ fn get_paths(call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     };
     let mut writer = Writer::new(style, output_bytes_max(root.as_json().len()));
-    let budget = &mut PathBudget::default();
+    let (budget, indexes) = (&mut PathBudget::default(), &mut MemberIndexes::default());
     if has_several {
         writer.begin_object()?;
         for text in texts {
             path = PathArg::parse(text)?;
             writer.name(path.text)?;
-            write_matches(&mut writer, root, &path, is_legacy, budget)?.ok_or_else(|| path.missing())?;
+            let matches = path.path.find_indexed(root, budget, indexes)?;
+            write_matches(&mut writer, matches, is_legacy)?.ok_or_else(|| path.missing())?;
         }
         writer.end_object()?;
     } else {
-        write_matches(&mut writer, root, &path, path.is_legacy(), budget)?.ok_or_else(|| path.missing())?;
+        write_matches(&mut writer, path.path.find(root, budget)?, path.is_legacy())?
+            .ok_or_else(|| path.missing())?;
     }
     call.reply.bulk(&writer.finish());
     Ok(())
@@ -101,12 +103,10 @@ fn parse_options(args: Args<'_>) -> Result<(Style<'_>, Vec<&[u8]>), CommandError
 /// Writes an array of all matches, or in the legacy form the first match. Returns `None` if that is missing.
 fn write_matches(
     writer: &mut Writer<'_>,
-    root: ValueRef<'_>,
-    path: &PathArg<'_>,
+    matches: Vec<Match<'_>>,
     is_legacy: bool,
-    budget: &mut PathBudget,
 ) -> Result<Option<()>, CommandError> {
-    let mut values = path.path.find(root, budget)?.into_iter().map(|found| found.value);
+    let mut values = matches.into_iter().map(|found| found.value);
     let written =
         if is_legacy { values.next().map(|value| writer.value(value)) } else { Some(writer.array(values)) };
     Ok(written.transpose()?)
@@ -140,7 +140,7 @@ fn write_documents(call: &mut Call<'_>, path: &PathArg<'_>) -> CommandResult {
             continue;
         }
         let mut writer = Writer::new(Style::default(), remaining_bytes);
-        if write_matches(&mut writer, root, path, path.is_legacy(), budget)?.is_some() {
+        if write_matches(&mut writer, path.path.find(root, budget)?, path.is_legacy())?.is_some() {
             let text = writer.finish();
             output_bytes += text.len();
             call.reply.bulk(&text);

@@ -8,23 +8,29 @@ use pycluster_resp::Reply;
 
 use super::arguments::{MISSING_KEY, PathArg, wrong_kind};
 use super::inspect::write_number;
-use super::{GROWS, storage, write_command};
+use super::{GROWS, replays_older_server, storage, write_command};
 use crate::Command;
 use crate::call::{Call, CommandResult};
 
-/// JSON.DEL key [path], and its alias JSON.FORGET
+/// JSON.DEL key [path], and its alias JSON.FORGET. Removing the root's last child deletes the key.
 fn delete(call: &mut Call<'_>) -> CommandResult {
     let (key, path) = (call.key(1), PathArg::optional(call.args, 2, call.spec.name)?);
-    if storage::read_for_write(&mut call.keys, &key)?.is_none() {
+    let keeps_empty_root = replays_older_server(call);
+    let Some(root) = storage::read_for_write(&mut call.keys, &key)? else {
         call.reply.integer(0);
-    } else if path.path.is_root() {
+        return Ok(());
+    };
+    let old_len = root.as_json().len();
+    let (patch, count) =
+        if path.path.is_root() { (Patch::default(), 1) } else { edit::delete(root, &path.path)? };
+    if path.path.is_root() || (patch.empties_root() && !keeps_empty_root) {
         call.keys.remove(&key);
         call.record_change(EventClass::MODULE, "json.del", &key);
-        call.reply.integer(1);
+        call.replicate(&[b"JSON.DEL", key.bytes]);
     } else {
-        let count = modify(call, "json.del", |root| Ok(edit::delete(root, &path.path)?))?;
-        write_count(call.reply, count);
+        storage::commit(call, &key, old_len, &patch, "json.del")?;
     }
+    write_count(call.reply, count);
     Ok(())
 }
 

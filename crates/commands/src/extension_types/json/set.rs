@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 
 use pycluster_config::EventClass;
-use pycluster_json::edit::{self, Condition};
-use pycluster_json::{Document, Patch, PathBudget, ValueRef};
+use pycluster_json::edit::{self, Condition, NestedMatches};
+use pycluster_json::{Document, Draft, Patch, PathBudget, ValueRef};
 use pycluster_protocol::{CommandError, KeySpec};
+use pycluster_store::keyspace::HashedKey;
 
 use super::arguments::{NOT_AT_ROOT, PathArg};
-use super::{GROWS, WRITE_KEY, storage, write_command};
+use super::{GROWS, WRITE_KEY, replays_older_server, storage, write_command};
 use crate::Command;
 use crate::call::{Call, CommandResult};
 
@@ -50,6 +51,7 @@ fn set(call: &mut Call<'_>) -> CommandResult {
 /// JSON.MERGE key path json
 fn merge(call: &mut Call<'_>) -> CommandResult {
     let (key, path, json) = (call.key(1), PathArg::parse(call.args.get(2))?.path, call.args.get(3));
+    let nested = if replays_older_server(call) { NestedMatches::Skip } else { NestedMatches::Merge };
     match storage::read_for_write(&mut call.keys, &key)? {
         None if path.is_root() => {
             storage::store_json(call, &key, json, false)?;
@@ -58,28 +60,42 @@ fn merge(call: &mut Call<'_>) -> CommandResult {
         None => return Err(NOT_AT_ROOT),
         Some(root) => {
             let old_len = root.as_json().len();
-            let Some(patch) = edit::merge(root, &path, Document::parse(json)?.root())? else {
+            let Some(merged) = edit::merge(root, &path, Document::parse(json)?.root(), nested)? else {
                 call.reply.null();
                 return Ok(());
             };
-            storage::commit(call, &key, old_len, &patch, "json.merge")?;
+            storage::commit(call, &key, old_len, &merged.patch, "json.merge")?;
+            if merged.has_nested_matches && !merged.patch.is_empty() {
+                replicate_document(call, &key)?;
+            }
         }
     }
     call.reply.ok();
     Ok(())
 }
 
+/// Replicates the entire document instead of the command.
+fn replicate_document(call: &mut Call<'_>, key: &HashedKey<'_>) -> CommandResult {
+    if call.is_replicated
+        && let Some(root) = storage::read_for_write(&mut call.keys, key)?
+    {
+        let text = root.as_json().to_vec();
+        call.replicate(&[b"JSON.SET", key.bytes, b"$", &text]);
+    }
+    Ok(())
+}
+
 /// The pending change of one key in a JSON.MSET.
 enum Staged {
     Patch(Patch),
-    Document(Document),
+    Draft(Draft),
 }
 
 impl Staged {
     fn len(&self) -> usize {
         match self {
             Self::Patch(patch) => patch.new_len(),
-            Self::Document(document) => document.root().as_json().len(),
+            Self::Draft(draft) => draft.text_bytes(),
         }
     }
 }
@@ -113,8 +129,8 @@ fn mset(call: &mut Call<'_>) -> CommandResult {
         let key = call.hash_key(name);
         match changes.remove(name) {
             Some((Staged::Patch(patch), _)) => storage::apply(&mut call.keys, &key, &patch)?,
-            Some((Staged::Document(document), exists)) => {
-                storage::store(&mut call.keys, &key, document, exists)
+            Some((Staged::Draft(draft), exists)) => {
+                storage::store(&mut call.keys, &key, draft.into_document(), exists)
             }
             None => continue,
         }
@@ -133,20 +149,18 @@ fn stage(
     budget: &mut PathBudget,
 ) -> Result<Staged, CommandError> {
     if path.path.is_root() {
-        return Ok(Staged::Document(value));
+        return Ok(Staged::Draft(Draft::new(value)));
     }
-    let mut plan = |root: ValueRef<'_>| {
-        let patch = edit::set(root, &path.path, value.root(), Condition::Always, budget)?;
-        if patch.is_empty() { Err(path.missing()) } else { Ok(patch) }
-    };
-    let mut copy = match (earlier, stored) {
-        (Some(Staged::Document(document)), _) => document,
+    let mut draft = match (earlier, stored) {
+        (Some(Staged::Draft(draft)), _) => draft,
         (_, None) => return Err(NOT_AT_ROOT),
-        (None, Some(root)) => return plan(root).map(Staged::Patch),
-        (Some(Staged::Patch(patch)), Some(root)) => patch.to_document(root),
+        (None, Some(root)) => {
+            let patch = edit::set(root, &path.path, value.root(), Condition::Always, budget)?;
+            return if patch.is_empty() { Err(path.missing()) } else { Ok(Staged::Patch(patch)) };
+        }
+        (Some(Staged::Patch(patch)), Some(root)) => Draft::new(patch.to_document(root)),
     };
-    copy.apply(&plan(copy.root())?);
-    Ok(Staged::Document(copy))
+    if draft.set(&path.path, &value, budget)? { Ok(Staged::Draft(draft)) } else { Err(path.missing()) }
 }
 
 pub(crate) const TABLE: &[Command] = &[

@@ -30,6 +30,8 @@ pub enum RdbErrorKind {
     Unsupported(&'static str),
     /// A key whose value has an unsupported type; the description names the key and the type.
     UnsupportedKey(Box<str>),
+    /// A key whose value its type rejects; the description names the key and the problem.
+    InvalidValue(Box<str>),
     /// The database index is out of range.
     Database { index: u64, count: usize },
     /// The key already exists.
@@ -60,6 +62,7 @@ impl fmt::Display for RdbErrorKind {
             Self::Type(code) => write!(f, "unknown type or opcode {code}"),
             Self::Unsupported(description) => write!(f, "{description} can't be loaded"),
             Self::UnsupportedKey(description) => write!(f, "{description} and can't be loaded"),
+            Self::InvalidValue(description) => f.write_str(description),
             Self::Database { index, count } => {
                 write!(f, "{}, but the data has keys in database {index}", describe_database_limit(*count))
             }

@@ -14,7 +14,7 @@ use crate::keyspace::{ITEM_AUX_FIELD, Item, Keyspace, NewValue};
 use crate::once::{self, OnceLimits};
 use crate::rdb::DISCONNECTED_AUX_FIELD;
 use crate::rdb::crc64::Crc64;
-use crate::rdb::modules::{SkippedModuleData, describe_unsupported, is_module_value};
+use crate::rdb::modules::{SkippedModuleData, describe_key, describe_unsupported, is_module_value};
 use crate::rdb::stream_extras::{self, STREAM_AUX_FIELD};
 use crate::rdb::{opcode, versions};
 use crate::search::{BackfillCause, CATALOG_AUX_FIELD};
@@ -196,7 +196,9 @@ impl Loader {
         let result = match self.state {
             State::Header => self.read_header(&mut cursor),
             State::Record => self.read_record(&mut cursor, target),
-            State::Value(type_code) => self.read_value(&mut cursor, type_code, target),
+            State::Value(type_code) => {
+                self.read_value(&mut cursor, type_code, target).map_err(|stop| self.name_key(stop, type_code))
+            }
             State::StreamExtras(type_code) => self.read_stream_extras(&mut cursor, type_code, target),
             State::TemplateNames { remaining } => {
                 let named =
@@ -309,7 +311,7 @@ impl Loader {
                 } else if name == CATALOG_AUX_FIELD.as_bytes() {
                     let merged = target.keyspace().search.merge_catalog(value, BackfillCause::ReplacedKeys);
                     merged.map_err(|_| RdbErrorKind::Malformed("invalid search index definitions"))?;
-                } else if !target.keyspace().apply_memcached_state_field(name, value)
+                } else if !target.keyspace().apply_state_field(name, value)
                     && self.aux.len() < AUX_COUNT_MAX
                     && name.len().max(value.len()) <= aux_bytes_max(name)
                 {
@@ -405,6 +407,18 @@ impl Loader {
             }
         }
         Ok(())
+    }
+
+    /// Adds the key to the error for a module's value, which may be intact and only exceed a limit of its type.
+    #[cold]
+    fn name_key(&self, stop: StopReason, type_code: u8) -> StopReason {
+        match stop {
+            StopReason::Invalid(RdbErrorKind::Malformed(problem)) if is_module_value(type_code) => {
+                let description = format!("{} can't be loaded: {problem}", describe_key(&self.key));
+                RdbErrorKind::InvalidValue(description.into()).into()
+            }
+            other => other,
+        }
     }
 
     /// Reads one auxiliary field that extends the preceding stream. If the next record is anything else,
