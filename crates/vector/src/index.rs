@@ -1,10 +1,11 @@
 //! The index: vectors by label, with KNN and range queries.
 
-use crate::hnsw::{Graph, LinkOrder};
+use crate::hnsw::Graph;
 use crate::query::Query;
 use crate::ranking::Ranked;
+use crate::saved::IndexGraph;
 use crate::storage::Store;
-use crate::{Algorithm, Interrupted, Vector, VectorParams};
+use crate::{Algorithm, Interrupted, InvalidGraph, Vector, VectorParams};
 
 /// Restricts the results of a query.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +32,7 @@ pub struct VectorIndex {
 
 struct Contents {
     store: Store,
-    graph: Option<Graph>,
+    graph: Option<IndexGraph>,
 }
 
 impl VectorIndex {
@@ -72,7 +73,7 @@ impl VectorIndex {
         let Contents { store, graph } = &mut self.contents;
         store.push(label, row);
         if let Some(graph) = graph {
-            graph.push(store);
+            graph.add_last(store);
         }
     }
 
@@ -80,10 +81,10 @@ impl VectorIndex {
     pub fn remove(&mut self, label: u32) {
         let Contents { store, graph } = &mut self.contents;
         let Some(position) = store.position(label) else { return };
-        if let Some(graph) = graph {
-            graph.swap_remove(store, position);
+        match graph {
+            Some(graph) => graph.remove(store, position),
+            None => store.swap_remove(position),
         }
-        store.swap_remove(position);
     }
 
     /// The distance from `query` to the vector of `label`, exactly as `knn` and `range` report it.
@@ -109,7 +110,7 @@ impl VectorIndex {
             return Ok(Vec::new());
         }
         let mut query = Query { store: &self.contents.store, row: self.row_of(query), filter, keep_going };
-        match (&self.contents.graph, self.params.algorithm) {
+        match (self.contents.complete_graph(), self.params.algorithm) {
             (Some(graph), Algorithm::Hnsw { ef_runtime, .. }) => {
                 query.knn(graph, k, ef.unwrap_or(ef_runtime))
             }
@@ -130,7 +131,7 @@ impl VectorIndex {
         keep_going: &mut dyn FnMut(usize) -> bool,
     ) -> Result<Vec<(u32, f64)>, Interrupted> {
         let mut query = Query { store: &self.contents.store, row: self.row_of(query), filter, keep_going };
-        match (&self.contents.graph, self.params.algorithm) {
+        match (self.contents.complete_graph(), self.params.algorithm) {
             (Some(graph), Algorithm::Hnsw { ef_runtime, epsilon: default_epsilon, .. }) => {
                 query.range(graph, radius, ef_runtime, epsilon.unwrap_or(default_epsilon))
             }
@@ -147,13 +148,60 @@ impl VectorIndex {
         });
         let len = discarded.store.len().saturating_sub(budget.max(1));
         discarded.store.truncate(len);
-        if let Some(graph) = &mut discarded.graph {
-            graph.discard_from(len);
-        }
-        if len == 0 {
+        let is_done = discarded.graph.as_mut().is_none_or(|graph| graph.free_step(budget.max(1))) && len == 0;
+        if is_done {
             self.discarded = None;
         }
-        len == 0
+        is_done
+    }
+
+    /// Start saving the graph as it is now. The index may change while `save_chunk` writes the graph.
+    pub fn begin_save(&mut self) {
+        self.contents.graph.iter_mut().for_each(IndexGraph::begin_save);
+    }
+
+    /// Append the next chunk of the graph, of less than 128 KiB, to `out`. Returns false if none remains.
+    pub fn save_chunk(&mut self, out: &mut Vec<u8>) -> bool {
+        let Contents { store, graph } = &mut self.contents;
+        graph.as_mut().is_some_and(|graph| graph.save_chunk(store, out))
+    }
+
+    /// Abort the save in progress, if there is one.
+    pub fn abort_save(&mut self) {
+        self.contents.graph.iter_mut().for_each(IndexGraph::end_save);
+    }
+
+    /// The memory that the save in progress uses in addition to `memory_bytes`.
+    pub fn save_bytes(&self) -> usize {
+        self.contents.graph.as_ref().map_or(0, IndexGraph::save_bytes)
+    }
+
+    /// Read the next chunk of a saved graph into an empty index. The caller then inserts all vectors, and
+    /// calls `restore`. Queries scan the vectors until that is done.
+    ///
+    /// # Errors
+    /// The chunk is invalid. The remaining chunks are then ignored, and the graph is built from the vectors.
+    pub fn load_chunk(&mut self, chunk: &[u8]) -> Result<(), InvalidGraph> {
+        let Contents { store, graph } = &mut self.contents;
+        graph.as_mut().map_or(Ok(()), |graph| graph.load_chunk(store, chunk))
+    }
+
+    /// Adapt a loaded graph to the inserted vectors, for at least one step and while `has_time` returns true.
+    /// Returns true if the graph is complete.
+    pub fn restore(&mut self, has_time: &dyn Fn() -> bool) -> bool {
+        let Contents { store, graph: Some(graph) } = &mut self.contents else { return true };
+        while graph.complete(store).is_none() {
+            graph.step(store);
+            if !has_time() {
+                break;
+            }
+        }
+        graph.complete(store).is_some()
+    }
+
+    /// The number of vectors whose links were taken from a saved graph.
+    pub fn restored_count(&self) -> usize {
+        self.contents.graph.as_ref().map_or(0, |graph| graph.restored_count)
     }
 
     fn row_of<'a>(&self, vector: &'a Vector) -> &'a [u8] {
@@ -164,23 +212,22 @@ impl VectorIndex {
     /// Check the graph's invariants, and return the number of unreachable nodes.
     #[cfg(test)]
     pub(crate) fn check_graph(&self) -> usize {
-        self.contents.graph.as_ref().map_or(0, |graph| graph.check(self.len()))
+        assert_eq!(self.contents.graph.is_some(), self.contents.complete_graph().is_some());
+        self.contents.complete_graph().map_or(0, |graph| graph.check(self.len()))
     }
 }
 
 impl Contents {
     fn new(params: &VectorParams) -> Self {
-        let graph = match params.algorithm {
-            Algorithm::Flat => None,
-            Algorithm::Hnsw { m, ef_construction, .. } => {
-                Some(Graph::new(m, ef_construction, LinkOrder::Arbitrary))
-            }
-        };
-        Self { store: Store::new(params), graph }
+        Self { store: Store::new(params), graph: IndexGraph::new(params) }
+    }
+
+    fn complete_graph(&self) -> Option<&Graph> {
+        self.graph.as_ref()?.complete(&self.store)
     }
 
     fn memory_bytes(&self) -> usize {
-        self.store.memory_bytes() + self.graph.as_ref().map_or(0, Graph::memory_bytes)
+        self.store.memory_bytes() + self.graph.as_ref().map_or(0, IndexGraph::memory_bytes)
     }
 }
 

@@ -13,6 +13,7 @@ mod kernels;
 mod params;
 mod query;
 mod ranking;
+mod saved;
 mod scan;
 pub mod set;
 mod storage;
@@ -26,4 +27,5 @@ pub use params::{
     Algorithm, DIMENSIONS_MAX, EF_CONSTRUCTION_MAX, EF_RUNTIME_MAX, ElementType, M_MAX, M_MIN, Metric,
     VectorParams,
 };
+pub use saved::InvalidGraph;
 pub use vector::Vector;

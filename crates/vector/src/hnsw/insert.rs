@@ -6,7 +6,7 @@ use super::layer::Layer;
 use super::{Distances, Graph, Search, Space};
 use crate::ranking::Ranked;
 
-const LEVEL_MAX: usize = 24;
+pub(crate) const LEVEL_MAX: usize = 24;
 /// The beam width in the layers above a new node. A greedy descent often misses the node's cluster, which then
 /// grows in separate parts with few links between them.
 const DESCENT_EF: usize = 16;
@@ -43,6 +43,7 @@ impl Graph {
     /// layer up. A link is dropped if it is invalid or if either end is full.
     pub(crate) fn push_linked(&mut self, store: &impl Space, links: &[Vec<u32>]) {
         let node = store.len() as u32 - 1;
+        self.insertion_count += 1;
         self.add_layers(links.len() - 1);
         for (layer, targets) in self.layers.iter_mut().zip(links) {
             layer.push(node);

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::frozen::Frozen;
 use crate::kernels::prefetch;
 use crate::storage::Rows;
 
 /// The approximate cost of an entry in a half-full B-tree, with the allocator's header for its row.
-const TREE_ENTRY_BYTES: usize = 56;
+pub(super) const TREE_ENTRY_BYTES: usize = 56;
 
 /// The order of each node's links, which influences later changes of the graph.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,6 +22,7 @@ pub(super) struct Layer {
     nodes: Nodes,
     degree_max: usize,
     link_order: LinkOrder,
+    pub frozen: Option<Frozen>,
 }
 
 /// Each node has a row with its degree, followed by space for `degree_max` links.
@@ -30,21 +32,38 @@ enum Nodes {
     Sparse(BTreeMap<u32, Box<[u32]>>),
 }
 
+impl Nodes {
+    fn links(&self, node: u32) -> Option<&[u32]> {
+        let row = match self {
+            Self::Dense(rows) => ((node as usize) < rows.len()).then(|| rows.get(node))?,
+            Self::Sparse(rows) => rows.get(&node)?,
+        };
+        Some(&row[1..=row[0] as usize])
+    }
+}
+
 impl Layer {
     /// A layer for all positions.
     pub(super) fn bottom(degree_max: usize, link_order: LinkOrder) -> Self {
-        Self { nodes: Nodes::Dense(Rows::new(1 + degree_max)), degree_max, link_order }
+        Self { nodes: Nodes::Dense(Rows::new(1 + degree_max)), degree_max, link_order, frozen: None }
     }
 
     /// A layer for a small share of the positions.
     pub(super) fn upper(degree_max: usize, link_order: LinkOrder) -> Self {
-        Self { nodes: Nodes::Sparse(BTreeMap::new()), degree_max, link_order }
+        Self { nodes: Nodes::Sparse(BTreeMap::new()), degree_max, link_order, frozen: None }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
         match &self.nodes {
             Nodes::Dense(rows) => rows.memory_bytes(),
             Nodes::Sparse(rows) => rows.len() * (TREE_ENTRY_BYTES + (1 + self.degree_max) * size_of::<u32>()),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        match &self.nodes {
+            Nodes::Dense(rows) => rows.len(),
+            Nodes::Sparse(rows) => rows.len(),
         }
     }
 
@@ -90,6 +109,7 @@ impl Layer {
 
     /// Add a node without links. It must have the highest position.
     pub(super) fn push(&mut self, node: u32) {
+        self.preserve(node);
         match &mut self.nodes {
             Nodes::Dense(rows) => _ = rows.push(),
             Nodes::Sparse(rows) => _ = rows.insert(node, vec![0; 1 + self.degree_max].into()),
@@ -118,6 +138,8 @@ impl Layer {
 
     /// Remove `node`, which has no links, and give its position to `last`. Either may be absent from this layer.
     pub(super) fn swap_remove(&mut self, node: u32, last: u32) {
+        self.preserve(node);
+        self.preserve(last);
         if self.contains(last) {
             for neighbour in self.links(last).to_vec() {
                 let index = self.index_in_row(neighbour, last);
@@ -144,6 +166,21 @@ impl Layer {
         }
     }
 
+    /// Call `visit` with the links that `node` had when the layer was frozen, if it was in the layer.
+    pub(super) fn read_frozen(&mut self, node: u32, visit: &mut impl FnMut(&[u32])) {
+        if let Some(frozen) = &mut self.frozen {
+            frozen.read_next(self.nodes.links(node), visit);
+        }
+    }
+
+    /// The copy-on-write hook, which runs before `node` is added, changed or removed.
+    #[inline]
+    fn preserve(&mut self, node: u32) {
+        if let Some(frozen) = &mut self.frozen {
+            frozen.preserve(node, self.nodes.links(node));
+        }
+    }
+
     #[inline]
     fn restore_order(&mut self, node: u32) {
         if self.link_order == LinkOrder::Ascending {
@@ -159,6 +196,7 @@ impl Layer {
     }
 
     fn row_mut(&mut self, node: u32) -> &mut [u32] {
+        self.preserve(node);
         match &mut self.nodes {
             Nodes::Dense(rows) => rows.get_mut(node),
             Nodes::Sparse(rows) => rows.get_mut(&node).expect("links stay within their layer"),

@@ -4,14 +4,17 @@
 //! Navigable Small World graphs" (2016). Unlike in the paper, every link is bidirectional. A node therefore
 //! knows all nodes that refer to it, and can be removed or moved without a tombstone or a sweep.
 
+mod frozen;
 mod insert;
 mod layer;
 mod remove;
 mod search;
 
+pub(crate) use insert::LEVEL_MAX;
 pub(crate) use layer::LinkOrder;
 pub(crate) use search::{Search, Stop};
 
+use self::frozen::Frozen;
 use self::layer::Layer;
 
 /// The vectors that a graph links, at the positions `0..len`.
@@ -38,6 +41,8 @@ pub(crate) trait Distances: Copy {
 pub(crate) struct Graph {
     /// The bottom layer, which has all nodes, and then the non-empty upper layers.
     layers: Vec<Layer>,
+    /// The views of the layers that were removed while the graph is frozen, from the top layer down.
+    removed_layers: Vec<Frozen>,
     m: usize,
     ef_construction: usize,
     link_order: LinkOrder,
@@ -48,11 +53,21 @@ impl Graph {
     pub(crate) fn new(m: usize, ef_construction: usize, link_order: LinkOrder) -> Self {
         Self {
             layers: vec![Layer::bottom(2 * m, link_order)],
+            removed_layers: Vec::new(),
             m,
             ef_construction,
             link_order,
             insertion_count: 0,
         }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.layers[0].len()
+    }
+
+    /// Remove all nodes at once.
+    pub(crate) fn clear(&mut self) {
+        *self = Self::new(self.m, self.ef_construction, self.link_order);
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -21,7 +21,7 @@ impl Graph {
             layer.swap_remove(node, store.len() as u32 - 1);
         }
         while self.layers.len() > 1 && self.entry_point().is_none() {
-            self.layers.pop();
+            self.removed_layers.extend(self.layers.pop().and_then(|layer| layer.frozen));
         }
     }
 }

@@ -8,11 +8,11 @@ mod positions;
 mod probe;
 mod rows;
 
+pub(crate) use positions::Positions;
 pub(crate) use probe::Probe;
 pub(crate) use rows::{Rows, shrink_if_sparse};
 
 use self::codes::Codes;
-use self::positions::Positions;
 use crate::VectorParams;
 use crate::distance::Distance;
 use crate::vector::TRAILER_BYTES;
@@ -90,6 +90,17 @@ impl Store {
         self.vectors.swap_remove(position);
         if let Some(codes) = &mut self.codes {
             codes.rows.swap_remove(position);
+        }
+    }
+
+    /// Exchange the vectors at two positions.
+    pub(crate) fn swap(&mut self, a: u32, b: u32) {
+        self.positions.set(self.label(a), b);
+        self.positions.set(self.label(b), a);
+        self.labels.swap(a, b);
+        self.vectors.swap(a, b);
+        if let Some(codes) = &mut self.codes {
+            codes.rows.swap(a, b);
         }
     }
 

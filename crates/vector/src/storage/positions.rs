@@ -7,7 +7,7 @@ const ABSENT: u32 = u32::MAX;
 
 /// A paged array indexed by label, which never rehashes. A page is freed with its last label.
 #[derive(Default)]
-pub(super) struct Positions {
+pub(crate) struct Positions {
     pages: Vec<Option<Box<Page>>>,
     page_count: usize,
 }
@@ -18,17 +18,17 @@ struct Page {
 }
 
 impl Positions {
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.page_count * size_of::<Page>() + self.pages.capacity() * size_of::<Option<Box<Page>>>()
     }
 
     #[inline]
-    pub(super) fn get(&self, label: u32) -> Option<u32> {
+    pub(crate) fn get(&self, label: u32) -> Option<u32> {
         let (page, offset) = locate(label);
         Some(self.pages.get(page)?.as_ref()?.positions[offset]).filter(|&position| position != ABSENT)
     }
 
-    pub(super) fn set(&mut self, label: u32, position: u32) {
+    pub(crate) fn set(&mut self, label: u32, position: u32) {
         let (page, offset) = locate(label);
         if page >= self.pages.len() {
             self.pages.resize_with(page + 1, || None);
@@ -42,7 +42,7 @@ impl Positions {
     }
 
     /// Remove `label`, which must be present.
-    pub(super) fn remove(&mut self, label: u32) {
+    pub(crate) fn remove(&mut self, label: u32) {
         let (index, offset) = locate(label);
         let page = self.pages[index].as_mut().expect("a present label has a page");
         page.positions[offset] = ABSENT;

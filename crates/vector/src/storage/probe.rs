@@ -76,13 +76,26 @@ impl Distances for Probe<'_> {
     }
 }
 
-impl Space for Store {
+/// The vectors at the first `len` positions of a store.
+struct Prefix<'a> {
+    store: &'a Store,
+    len: usize,
+}
+
+impl Store {
+    /// The vectors at the first `len` positions.
+    pub(crate) fn prefix(&self, len: usize) -> impl Space {
+        Prefix { store: self, len }
+    }
+}
+
+impl Space for Prefix<'_> {
     fn len(&self) -> usize {
-        Store::len(self)
+        self.len
     }
 
     #[inline]
     fn linking_probe(&self, position: u32) -> impl Distances {
-        Probe::for_linking(self, position)
+        Probe::for_linking(self.store, position)
     }
 }

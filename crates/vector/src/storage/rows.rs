@@ -89,6 +89,16 @@ impl<T: Copy + Default> Rows<T> {
         self.truncate(last);
     }
 
+    pub(crate) fn swap(&mut self, a: u32, b: u32) {
+        let ((low_chunk, low), (high_chunk, high)) = (self.locate(a.min(b)), self.locate(a.max(b)));
+        let (low_items, high_items) = match &mut self.chunks[low_chunk..=high_chunk] {
+            [first, .., last] => (&mut first[..], &mut last[high..]),
+            [only] if low < high => only.split_at_mut(high),
+            _ => return,
+        };
+        low_items[low..low + self.width].swap_with_slice(&mut high_items[..self.width]);
+    }
+
     /// Keep the first `len` rows, and free the memory of the rest.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.len = self.len.min(len);

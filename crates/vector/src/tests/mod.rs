@@ -5,6 +5,7 @@ mod kernels;
 mod model;
 mod recall;
 mod resources;
+mod saved;
 
 use crate::{Algorithm, ElementType, Filter, Metric, VectorIndex, VectorParams};
 

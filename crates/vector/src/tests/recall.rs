@@ -3,22 +3,22 @@
 use super::*;
 
 const COUNT: usize = 3_000;
-const DIMENSIONS: usize = 64;
+pub(super) const DIMENSIONS: usize = 64;
 const EF: usize = 32;
 
 /// Random vectors that vary in only 12 directions, as embeddings have fewer degrees of freedom than elements.
-struct Source {
+pub(super) struct Source {
     random: Random,
     basis: Vec<Vec<f64>>,
 }
 
 impl Source {
-    fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
         Self { basis: (0..DIMENSIONS).map(|_| random.numbers(12)).collect(), random }
     }
 
-    fn next(&mut self) -> Vec<f64> {
+    pub(super) fn next(&mut self) -> Vec<f64> {
         let weights = self.random.numbers(12);
         self.basis.iter().map(|row| row.iter().zip(&weights).map(|(x, y)| x * y).sum()).collect()
     }
@@ -41,7 +41,11 @@ fn assert_recall(index: &VectorIndex, labels: Option<&[u32]>, query: impl FnMut(
 }
 
 /// The share of the 10 nearest vectors that the graph finds. Panics unless that is cheaper than a scan.
-fn recall(index: &VectorIndex, labels: Option<&[u32]>, mut query: impl FnMut() -> Vec<f64>) -> f64 {
+pub(super) fn recall(
+    index: &VectorIndex,
+    labels: Option<&[u32]>,
+    mut query: impl FnMut() -> Vec<f64>,
+) -> f64 {
     let (mut found, mut graph_cost, mut scan_cost) = (0, 0, 0);
     for _ in 0..100 {
         let query = query();
