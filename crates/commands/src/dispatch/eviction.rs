@@ -4,16 +4,20 @@ use pycluster_protocol::{CommandError, Flags};
 use pycluster_resp::{Args, Parser, Reply, SHARED_BYTES_MIN};
 use pycluster_server::Core;
 use pycluster_server::clients::{Client, Session};
-use pycluster_server::limits::memory as memory_limit;
+use pycluster_server::limits::{memory as memory_limit, rebuild_reserve};
 use pycluster_store::evict::record_new_collection_size;
 
 /// Searching one client's replies for orphaned values costs about as much as evicting this many bytes.
 const SEARCH_COST_BYTES: usize = 16;
 
+const RESERVED_FOR_REBUILD: CommandError = CommandError::from_static(
+    "OOM the remaining memory is reserved for rebuilding search indexes; retry later or raise 'maxmemory'",
+);
+
 /// Evicts keys until usage is within `maxmemory`, before a command with these flags runs.
 ///
 /// # Errors
-/// Returns the OOM error if nothing can be evicted and the command may add data.
+/// Returns an OOM error if the command may add data, and nothing can be evicted or the free memory is reserved.
 #[inline(always)]
 pub(super) fn evict_if_needed(
     core: &mut Core,
@@ -29,6 +33,9 @@ pub(super) fn evict_if_needed(
             Parser::arg_index_bytes_max(args.len()),
         );
         evict(core, reply, flags)?;
+    }
+    if flags.contains(Flags::DENYOOM) && rebuild_reserve::rejects_writes(&core.keyspace, &core.server) {
+        return Err(RESERVED_FOR_REBUILD);
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 
 mod dictionary;
 mod extract;
+mod graphs;
 mod keys;
 mod record;
 mod slab;

@@ -55,12 +55,26 @@ impl Vectors {
             None => self.first.remove(doc),
         }
         let mut vectors = vectors.peekable();
-        if self.surplus.is_none() && vectors.peek().is_some() {
-            let index = VectorIndex::new(self.params);
-            self.surplus = Some(Box::new(Surplus { index, docs: Slab::default(), labels: BTreeMap::new() }));
+        if self.surplus.is_some() || vectors.peek().is_some() {
+            self.surplus_mut().set(doc, vectors);
         }
-        if let Some(surplus) = &mut self.surplus {
-            surplus.set(doc, vectors);
+    }
+
+    /// The index of the first vectors, and then that of the surplus vectors if there is one.
+    pub(super) fn graphs(&self) -> impl Iterator<Item = &VectorIndex> {
+        std::iter::once(&self.first).chain(self.surplus.as_ref().map(|surplus| &surplus.index))
+    }
+
+    pub(super) fn graphs_mut(&mut self) -> impl Iterator<Item = &mut VectorIndex> {
+        std::iter::once(&mut self.first).chain(self.surplus.as_mut().map(|surplus| &mut surplus.index))
+    }
+
+    /// The index that has this position in [`Self::graphs`]. It is created if necessary.
+    pub(super) fn graph_to_load(&mut self, position: u8) -> Option<&mut VectorIndex> {
+        match position {
+            0 => Some(&mut self.first),
+            1 => Some(&mut self.surplus_mut().index),
+            _ => None,
         }
     }
 
@@ -132,6 +146,13 @@ impl Vectors {
             && self.surplus.as_mut().is_none_or(|surplus| {
                 surplus.index.free_step(budget) && (0..budget).any(|_| surplus.labels.pop_last().is_none())
             })
+    }
+
+    fn surplus_mut(&mut self) -> &mut Surplus {
+        self.surplus.get_or_insert_with(|| {
+            let index = VectorIndex::new(self.params);
+            Box::new(Surplus { index, docs: Slab::default(), labels: BTreeMap::new() })
+        })
     }
 
     fn distance_cost(&self) -> usize {

@@ -2,3 +2,4 @@
 
 pub mod coordination;
 pub mod memory;
+pub mod rebuild_reserve;

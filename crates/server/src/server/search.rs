@@ -3,7 +3,7 @@
 use pycluster_store::keyspace::Keyspace;
 
 use super::{Core, Server};
-use crate::limits::memory as memory_limit;
+use crate::limits::{memory as memory_limit, rebuild_reserve};
 
 /// The length of a backfill slice in microseconds, under load and when idle.
 const BACKFILL_SLICE_US: u64 = 400;
@@ -30,7 +30,9 @@ impl Server {
     /// nothing can be evicted, they pause until memory is available.
     pub fn continue_backfills(&self, keyspace: &mut Keyspace, limit_us: u64) -> bool {
         if !keyspace.search.is_backfilling()
-            || self.memory.pressure.has_no_candidate && memory_limit::is_exceeded(keyspace, self)
+            || self.memory.pressure.has_no_candidate
+                && memory_limit::is_exceeded(keyspace, self)
+                && !rebuild_reserve::allows_overshoot(keyspace, self)
         {
             return false;
         }

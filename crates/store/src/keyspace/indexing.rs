@@ -53,24 +53,41 @@ impl Keyspace {
         }
     }
 
+    /// Estimates the memory that the indexes that are being rebuilt still need.
+    pub fn rebuild_reserve_bytes(&self) -> u64 {
+        let database = &self.databases[INDEXED_DB];
+        let reserves = self
+            .search
+            .indexes()
+            .iter()
+            .map(|live| live.reserve_bytes(database.len() + database.hidden_len()));
+        reserves.fold(0, u64::saturating_add)
+    }
+
     /// Continues the backfills for about `limit_us`. Keys that change meanwhile are indexed by their writes.
     pub fn backfill_indexes(&mut self, limit_us: u64) {
         let (database, start_us) = (&self.databases[INDEXED_DB], monotonic_us());
         let has_time = || monotonic_us() - start_us < limit_us;
         while let Some((live, retired)) = self.search.next_to_backfill() {
-            let mut cursor = live.begin_backfill_slice(start_us);
-            loop {
-                cursor = database.scan_including_hidden(cursor, 1, |entry| {
-                    let (index, key) = (&mut live.index, entry.key());
-                    if index.definition().matches_key(key) && !index.contains(key) {
-                        with_document(entry, BEFORE_ANY_EXPIRY_MS, |document| index.update(key, document));
+            if let Some(mut cursor) = live.begin_backfill_slice(start_us) {
+                let (mut key_count, bytes_before) = (0, live.index.memory_bytes());
+                loop {
+                    cursor = database.scan_including_hidden(cursor, 1, |entry| {
+                        key_count += 1;
+                        let (index, key) = (&mut live.index, entry.key());
+                        if index.definition().matches_key(key) && !index.contains(key) {
+                            with_document(entry, BEFORE_ANY_EXPIRY_MS, |document| {
+                                index.update(key, document)
+                            });
+                        }
+                    });
+                    if cursor == 0 || !has_time() {
+                        break;
                     }
-                });
-                if cursor == 0 || !has_time() {
-                    break;
                 }
+                live.record_scan(cursor, key_count, live.index.memory_bytes().saturating_sub(bytes_before));
             }
-            live.end_backfill_slice(cursor, retired);
+            live.end_backfill_slice(&has_time, retired);
             if !has_time() {
                 return;
             }

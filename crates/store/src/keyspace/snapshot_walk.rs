@@ -20,6 +20,8 @@ use crate::rdb::{Encoder, Piece};
 const BATCH_ENTRIES: usize = 16;
 /// Budget charged for visiting an entry, in addition to the bytes that it writes.
 const ENTRY_COST_BYTES: usize = 32;
+/// Writing a chunk of a vector graph takes about as long as visiting this many entries.
+const GRAPH_CHUNK_COST_ENTRIES: usize = 512;
 
 /// The result of one snapshot step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +35,7 @@ pub struct SnapshotProgress {
 impl Keyspace {
     /// Starts a snapshot of the current state. Its records are appended to `encoder`, with idle times or
     /// frequencies if `policy` uses them. No other snapshot may be in progress.
-    pub fn begin_snapshot_walk(&mut self, encoder: Encoder, policy: Policy) {
+    pub fn begin_snapshot_walk(&mut self, mut encoder: Encoder, policy: Policy) {
         debug_assert!(self.store.snapshot.is_none());
         // An epoch can be reused only when no entry has it, which a completed snapshot guarantees. If
         // consecutive aborted snapshots have used up all epochs, reset every entry. This takes tens of
@@ -52,6 +54,7 @@ impl Keyspace {
                 counts.push(DatabaseCounts { db, keys, volatile: database.volatile_len() });
             }
         }
+        self.search.begin_save(&mut encoder);
         let access_metadata = AccessMetadata { policy, clock: self.access_clock.snapshot() };
         self.store.snapshot = Some(Box::new(Snapshot::new(encoder, counts, access_metadata)));
     }
@@ -80,7 +83,7 @@ impl Keyspace {
         // The sizes of the flushed keys are unknown, so use the average key size.
         let flushed = snapshot.flushed_key_count() as u64;
         let flushed_bytes = flushed * (self.slab_bytes() / (self.total_len() + flushed).max(1));
-        (snapshot.pending_bytes() + snapshot.orphans_bytes) as u64 + flushed_bytes
+        (snapshot.pending_bytes() + snapshot.orphans_bytes + self.search.save_bytes()) as u64 + flushed_bytes
     }
 
     /// Takes the snapshot output that is ready to send.
@@ -141,6 +144,9 @@ impl Keyspace {
                 unsafe { snapshot.begin_large_value(db, entry.into_pointer(), true) };
             } else if let Some((db, key)) = snapshot.large_queue.pop_front() {
                 self.begin_large_value(&mut snapshot, db, &key);
+            } else if self.search.save_step(snapshot.encoder()) {
+                // The graphs precede the keys, so that they need copy-on-write only briefly.
+                visited += GRAPH_CHUNK_COST_ENTRIES;
             } else if self.write_flushed_entry(&mut snapshot) {
                 visited += 1;
             } else if snapshot.position.0 < snapshot.counts.len() {
@@ -171,6 +177,7 @@ impl Keyspace {
 
     fn end_snapshot(&mut self) -> Vec<Piece> {
         let Some(mut snapshot) = self.store.snapshot.take() else { return Vec::new() };
+        self.search.abort_save();
         let owned_partial = snapshot.partial.take().filter(|partial| partial.owned);
         if let Some(PartialValue { pointer, .. }) = owned_partial {
             // SAFETY: `owned` is set, so the entry is live and no table refers to it. `partial` held the only

@@ -6,6 +6,8 @@ use pycluster_memory::disable_deferred_coalescing;
 use pycluster_resp::slot::SLOT_COUNT;
 use pycluster_search::{Definition, Document, Index, IndexStats};
 
+use super::size_estimate::SizeEstimate;
+
 /// Queries wait for a backfill until it has run for this long, so that small indexes are always complete.
 const BACKFILL_WAIT_US: u64 = 1_000_000;
 
@@ -20,8 +22,11 @@ pub enum BackfillCause {
 
 struct Backfill {
     cause: BackfillCause,
-    /// The SCAN cursor of the next key.
+    /// The SCAN cursor of the next key, or of the last key once `is_scanned` is set.
     cursor: u64,
+    /// Whether all keys have been scanned. Saved vector graphs are restored afterwards.
+    is_scanned: bool,
+    size: SizeEstimate,
     /// The time of the first slice, on the monotonic clock.
     started_us: Option<u64>,
     slices: u64,
@@ -123,26 +128,60 @@ impl LiveIndex {
         self.backfill.as_ref().map_or(0, |backfill| backfill.slices)
     }
 
-    /// Starts a slice of the backfill. Returns the SCAN cursor at which it continues.
-    pub(crate) fn begin_backfill_slice(&mut self, now_us: u64) -> u64 {
-        self.backfill.as_mut().map_or(0, |backfill| {
-            backfill.started_us.get_or_insert(now_us);
-            backfill.slices += 1;
-            backfill.cursor
-        })
+    /// Starts a slice of the backfill. Returns the SCAN cursor at which it continues, unless the scan is complete.
+    pub(crate) fn begin_backfill_slice(&mut self, now_us: u64) -> Option<u64> {
+        let backfill = self.backfill.as_mut()?;
+        backfill.started_us.get_or_insert(now_us);
+        backfill.slices += 1;
+        (!backfill.is_scanned).then_some(backfill.cursor)
     }
 
-    /// Ends a slice at `cursor`. The cursor 0 completes the backfill.
-    pub(crate) fn end_backfill_slice(&mut self, cursor: u64, retired: &mut Vec<Index>) {
-        match &mut self.backfill {
-            Some(backfill) if cursor != 0 => backfill.cursor = cursor,
-            backfill => retired.extend(backfill.take().and_then(|backfill| backfill.previous)),
+    /// Records that the scan has reached `cursor`, after `keys` more keys that added `bytes` to the index. The
+    /// cursor 0 completes the scan.
+    pub(crate) fn record_scan(&mut self, cursor: u64, keys: u64, bytes: usize) {
+        let Some(backfill) = &mut self.backfill else { return };
+        backfill.size.scanned_keys += keys;
+        backfill.size.scanned_bytes += bytes as u64;
+        if cursor == 0 { backfill.is_scanned = true } else { backfill.cursor = cursor }
+    }
+
+    /// Ends a slice. After the scan, it restores saved graphs while `has_time`, and then completes the backfill.
+    pub(crate) fn end_backfill_slice(&mut self, has_time: &dyn Fn() -> bool, retired: &mut Vec<Index>) {
+        let completed =
+            self.backfill.take_if(|backfill| backfill.is_scanned && self.index.restore_graphs(has_time));
+        retired.extend(completed.and_then(|backfill| backfill.previous));
+    }
+
+    /// Returns the memory of the complete index, if it is known.
+    pub(super) fn complete_bytes(&self) -> Option<u64> {
+        self.backfill
+            .as_ref()
+            .map_or(Some(self.index.memory_bytes() as u64), |backfill| backfill.size.saved_bytes)
+    }
+
+    pub(super) fn set_saved_bytes(&mut self, bytes: u64) {
+        if let Some(backfill) = &mut self.backfill {
+            backfill.size.saved_bytes = Some(bytes);
         }
+    }
+
+    /// Returns the memory to reserve if the index is being rebuilt from `key_count` keys, and otherwise 0.
+    pub(crate) fn reserve_bytes(&self, key_count: u64) -> u64 {
+        let rebuild = self.backfill.as_ref().filter(|backfill| backfill.cause == BackfillCause::ReplacedKeys);
+        rebuild.map_or(0, |backfill| backfill.size.remaining_bytes(self.index.memory_bytes(), key_count))
     }
 }
 
 impl Backfill {
     fn new(cause: BackfillCause, previous: Option<Index>) -> Box<Self> {
-        Box::new(Self { cause, cursor: 0, started_us: None, slices: 0, previous })
+        Box::new(Self {
+            cause,
+            cursor: 0,
+            is_scanned: false,
+            size: SizeEstimate::default(),
+            started_us: None,
+            slices: 0,
+            previous,
+        })
     }
 }

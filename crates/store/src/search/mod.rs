@@ -5,10 +5,13 @@
 
 mod documents;
 mod live_index;
+mod saved;
+mod size_estimate;
 
 pub use documents::VisibleDocuments;
 pub(crate) use documents::with_document;
 pub use live_index::{BackfillCause, LiveIndex};
+pub use saved::SAVED_INDEX_AUX_FIELD;
 
 use std::sync::Arc;
 
@@ -29,6 +32,8 @@ pub struct Search {
     indexes: Vec<LiveIndex>,
     /// Dropped and replaced indexes, which are freed incrementally.
     retired: Vec<Index>,
+    /// The indexes whose graphs the snapshot in progress has yet to write.
+    unsaved_names: Vec<Vec<u8>>,
     pub cursors: Cursors,
     /// Whether a query may be waiting for a backfill.
     pub has_waiters: bool,

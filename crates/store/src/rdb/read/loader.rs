@@ -17,7 +17,7 @@ use crate::rdb::crc64::Crc64;
 use crate::rdb::modules::{SkippedModuleData, describe_key, describe_unsupported, is_module_value};
 use crate::rdb::stream_extras::{self, STREAM_AUX_FIELD};
 use crate::rdb::{opcode, versions};
-use crate::search::{BackfillCause, CATALOG_AUX_FIELD};
+use crate::search::{BackfillCause, CATALOG_AUX_FIELD, SAVED_INDEX_AUX_FIELD};
 use compressed::Envelope;
 
 /// The first RDB version that has a checksum.
@@ -84,6 +84,8 @@ pub struct Loader {
     /// The source code of the function libraries.
     libraries: Vec<Vec<u8>>,
     skipped: SkippedModuleData,
+    /// Whether an unusable part of a saved search index has been logged.
+    has_logged_saved_index: bool,
     envelope: Option<Box<Envelope>>,
 }
 
@@ -108,6 +110,7 @@ impl Loader {
             aux: Vec::new(),
             libraries: Vec::new(),
             skipped: SkippedModuleData::default(),
+            has_logged_saved_index: false,
             envelope: None,
         }
     }
@@ -311,6 +314,15 @@ impl Loader {
                 } else if name == CATALOG_AUX_FIELD.as_bytes() {
                     let merged = target.keyspace().search.merge_catalog(value, BackfillCause::ReplacedKeys);
                     merged.map_err(|_| RdbErrorKind::Malformed("invalid search index definitions"))?;
+                } else if name == SAVED_INDEX_AUX_FIELD.as_bytes() {
+                    if let Err(reason) = target.on_saved_index(value)
+                        && !std::mem::replace(&mut self.has_logged_saved_index, true)
+                    {
+                        let line = format!(
+                            "a saved search index is ignored because {reason}; it is rebuilt from the keys"
+                        );
+                        pycluster_system::log_lines::add(&line);
+                    }
                 } else if !target.keyspace().apply_state_field(name, value)
                     && self.aux.len() < AUX_COUNT_MAX
                     && name.len().max(value.len()) <= aux_bytes_max(name)

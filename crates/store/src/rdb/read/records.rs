@@ -29,11 +29,23 @@ pub trait LoadTarget {
 
     /// Called after each key is stored.
     fn on_key_loaded(&mut self, _key: &LoadedKey<'_>) {}
+
+    /// Called with each saved part of a search index.
+    ///
+    /// # Errors
+    /// Returns the reason why the part cannot be used. Loading continues.
+    fn on_saved_index(&mut self, _field: &[u8]) -> Result<(), &'static str> {
+        Ok(())
+    }
 }
 
 impl LoadTarget for Keyspace {
     fn keyspace(&mut self) -> &mut Keyspace {
         self
+    }
+
+    fn on_saved_index(&mut self, field: &[u8]) -> Result<(), &'static str> {
+        self.search.load_saved(field)
     }
 }
 

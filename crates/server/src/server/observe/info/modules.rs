@@ -18,6 +18,11 @@ pub(super) fn write(context: &InfoContext<'_>, fields: &mut Fields) {
     let built = indexes.iter().flat_map(|live| live.previous().into_iter().chain([&live.index]));
     fields.add("search_number_of_indexes", indexes.len());
     fields.add("search_indexes_backfilling", indexes.iter().filter(|live| live.is_backfilling()).count());
+    fields.add(
+        "search_restored_vectors",
+        indexes.iter().map(|live| live.index.restored_vector_count()).sum::<usize>(),
+    );
+    fields.add("search_reserved_memory", context.keyspace.rebuild_reserve_bytes());
     fields.add("search_used_memory_indexes", built.map(Index::memory_bytes).sum::<usize>());
     // The checksum identifies an index across nodes. Its name could be long and binary.
     for (number, live) in indexes.iter().filter(|live| live.is_backfilling()).enumerate() {
