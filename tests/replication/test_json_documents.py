@@ -79,7 +79,7 @@ def test_commands_of_redis_8_keep_their_meaning_on_chained_replicas_and_in_the_a
     for args in AMBIGUOUS_WRITES:
         primary.command("DEBUG", "REPLICATE", *args)
     primary.command("SET", "last", "x")
-    wait_until(lambda: chained.client.exists("last"), "the last write")
+    wait_until(lambda: chained.client.exists("last") == 1, "the last write")
     assert results(replica) == results(chained) == RESULTS
 
     replica.promote()

@@ -28,7 +28,7 @@ class Pair:
             self.primary.command("DEBUG", "REPLICATE", *command.split())
         marker = f"marker:{next(MARKERS)}"
         self.primary.client.set(marker, "x")
-        wait_until(lambda: self.replica.client.exists(marker), "the marker")
+        wait_until(lambda: self.replica.client.exists(marker) == 1, "the marker")
         wait_until_indexed(self.replica)
         assert self.primary.client.info("stats")["sync_full"] == 1
 
