@@ -192,6 +192,23 @@ def test_altered_index_stays_complete_and_gains_the_field(node):
     assert found(node, "@n:[7 8]") == ["doc:7", "doc:8"]
 
 
+def test_query_on_an_added_field_gets_an_error_instead_of_a_partial_result(node):
+    fill(node, 20_000)
+    run(node, "FT.CREATE idx SCHEMA tag TAG")
+    wait_until_indexed(node)
+    wait_until(lambda: node.client.info("memory")["lazyfree_pending_objects"] == 0, "lazy freeing")
+    limit_bytes = node.client.info("memory")["used_memory"] + 200_000
+    node.client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "noeviction")
+    run(node, "FT.ALTER idx SCHEMA ADD n NUMERIC n AS word TEXT")
+    for query in ("@n:[7 8]", "@tag:{3} -@n:[3 3]", "7"):
+        with pytest.raises(redis.BusyLoadingError, match="being built"):
+            found(node, query)
+    assert run(node, "FT.SEARCH idx @tag:{3} LIMIT 0 0") == [2_000]
+    node.client.config_set("maxmemory", 0)
+    wait_until_indexed(node)
+    assert found(node, "@n:[7 8]") == ["doc:7", "doc:8"]
+
+
 def test_skipinitialscan_indexes_only_later_writes(node):
     run(node, "HSET old tag x")
     run(node, "FT.CREATE idx SKIPINITIALSCAN SCHEMA tag TAG")

@@ -91,7 +91,8 @@ pub(super) fn run_request(
 ) -> Result<Partial, CommandError> {
     let mut budget = budget(call, request.timeout());
     let documents = VisibleDocuments::new(call.keys.keyspace, call.now.unix_ms());
-    let partial = read_index(call, name, |index| request.run(index, &documents, protocol, &mut budget))?;
+    let partial =
+        read_index(call, name, Some(request), |index| request.run(index, &documents, protocol, &mut budget))?;
     for key in documents.into_accessed_keys() {
         let key = call.keys.hash_key(&key);
         call.keys.touch(&key);
@@ -101,7 +102,7 @@ pub(super) fn run_request(
 
 pub(super) fn tag_values(call: &Call<'_>, name: &[u8], field: &[u8]) -> Result<Vec<Vec<u8>>, CommandError> {
     let mut budget = budget(call, None);
-    read_index(call, name, |index| index.tag_values(field, &mut budget))
+    read_index(call, name, None, |index| index.tag_values(field, &mut budget))
 }
 
 /// Calls `read` with a complete index. While an altered index is being built, its previous version answers
@@ -109,11 +110,18 @@ pub(super) fn tag_values(call: &Call<'_>, name: &[u8], field: &[u8]) -> Result<V
 fn read_index<T>(
     call: &Call<'_>,
     name: &[u8],
+    request: Option<&Request>,
     mut read: impl FnMut(&Index) -> search::Result<T>,
 ) -> Result<T, CommandError> {
     let live = call.keys.keyspace.search.index(name)?;
     let Some(cause) = live.backfill_cause() else { return Ok(read(&live.index)?) };
-    match live.previous().map(&mut read) {
+    let mut previous = live.previous();
+    if let Some((older, request)) = previous.zip(request)
+        && request.searches_added_field(&live.index, older)?
+    {
+        previous = None;
+    }
+    match previous.map(&mut read) {
         None => {}
         // Other arguments may name a new field. If not, the request gets its own error.
         Some(Err(Error::Invalid(_))) => drop(read(&live.index)?),

@@ -3,6 +3,7 @@
 //! Evaluation reads the posting lists of the most selective clause of an intersection, and tests the other
 //! clauses against the records of those candidates, or against further posting lists where that is cheaper.
 
+mod added_fields;
 mod candidates;
 mod evaluate;
 mod explain;

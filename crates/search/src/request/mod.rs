@@ -81,6 +81,11 @@ impl Request {
         }
     }
 
+    /// Returns whether the query searches a field that `index` has in addition to those of `older`.
+    pub fn searches_added_field(&self, index: &Index, older: &Index) -> Result<bool> {
+        index.definition().searches_added_field(older.definition(), &self.query.text, &self.query.options)
+    }
+
     /// Returns the text of `FT.EXPLAIN`.
     pub fn explain(&self, index: &Index) -> Result<String> {
         index.explain(&self.query.text, &self.query.options)

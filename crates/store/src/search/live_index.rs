@@ -10,6 +10,8 @@ use super::size_estimate::SizeEstimate;
 
 /// Queries wait for a backfill until it has run for this long, so that small indexes are always complete.
 const BACKFILL_WAIT_US: u64 = 1_000_000;
+/// They also wait for this many slices, because a busy or suspended node may do little in that time.
+const BACKFILL_WAIT_SLICES: u64 = 250;
 
 /// The reason why existing keys must be indexed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +122,9 @@ impl LiveIndex {
     /// Returns whether a query should wait for the backfill.
     pub fn delays_queries(&self, now_us: u64) -> bool {
         let is_recent = |started_us| now_us < started_us + BACKFILL_WAIT_US;
-        self.backfill.as_ref().is_some_and(|backfill| backfill.started_us.is_none_or(is_recent))
+        self.backfill.as_ref().is_some_and(|backfill| {
+            backfill.slices < BACKFILL_WAIT_SLICES || backfill.started_us.is_none_or(is_recent)
+        })
     }
 
     /// Returns how many slices the backfill has run, which shows whether it advances.
