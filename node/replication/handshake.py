@@ -267,7 +267,8 @@ def _build_command_batches(replica_info: ReplicaInfo, version: str) -> list[list
         commands.append(("REPLCONF", "listening-port", str(replica_info.listening_port)))
     if replica_info.announced_host:
         commands.append(("REPLCONF", "ip-address", replica_info.announced_host))
-    commands.append(("REPLCONF", "capa", "eof", "capa", "psync2", "capa", "xidmprecord"))
+    capabilities = ("eof", "psync2", "xidmprecord", "pycluster-catalog-2")
+    commands.append(("REPLCONF", *(arg for name in capabilities for arg in ("capa", name))))
     if replica_info.is_snapshot_only:
         commands.append(("REPLCONF", "rdb-only", "1"))
     if replica_info.run_id:

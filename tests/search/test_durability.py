@@ -2,6 +2,7 @@
 
 import pytest
 import redis
+from differential.wire import Wire, encode
 from replication.servers import start, wait_in_sync
 from search.standalone import fill, found, run, running_node, wait_until_indexed
 from support.waiting import wait_until
@@ -16,14 +17,17 @@ def create_indexes(node):
     run(node, "FT.ALTER idx SCHEMA ADD n NUMERIC")
     run(node, "FT.CREATE json ON JSON SCHEMA $.name AS name TEXT")
     run(node, "FT.ALIASADD people json")
+    run(node, "FT.SYNUPDATE people names ann annie")
+    run(node, "FT.CREATE low PREFIX 1 doc: FILTER @n<2 SCHEMA tag TAG")
     run(node, "FT.CREATE dropped PREFIX 1 doc:4 SCHEMA tag TAG")
     run(node, "FT.DROPINDEX dropped DD")
 
 
 def assert_indexes(node):
-    assert run(node, "FT._LIST") == [b"idx", b"json"]
+    assert run(node, "FT._LIST") == [b"idx", b"json", b"low"]
     assert found(node, "@tag:{3} @n:[20 +inf]") == ["doc:23", "doc:33"]
-    assert found(node, "ann", "people") == ["j"]
+    assert found(node, "annie", "people") == ["j"]
+    assert found(node, "*", "low") == ["doc:0", "doc:1"]
 
 
 @pytest.mark.parametrize("stored_as", ["snapshot", "commands", "rewritten snapshot", "rewritten commands"])
@@ -61,6 +65,20 @@ def test_promoted_replica_answers_queries(tmp_path, received_in):
         assert_indexes(replica)
         run(replica, "HSET doc:new tag new")
         assert found(replica, "@tag:{new}") == ["doc:new"]
+
+
+def test_extended_definitions_are_refused_while_a_replica_of_release_0_4_0_is_connected(tmp_path):
+    with running_node(tmp_path) as node:
+        run(node, "FT.CREATE idx SCHEMA t TEXT")
+        with Wire(node.port) as replica:
+            replica.send_raw(encode((b"REPLCONF", b"capa", b"xidmprecord")))
+            assert [frame.raw for frame in replica.frames(1)] == [b"+OK\r\n"]
+            replica.send_raw(encode((b"PSYNC", b"?", b"-1")))
+            wait_until(lambda: node.client.info("replication")["connected_slaves"] == 1, "the replica")
+            for command in ("FT.SYNUPDATE idx group a b", "FT.CREATE other FILTER @n>1 SCHEMA t TEXT"):
+                with pytest.raises(redis.ResponseError, match="finish the upgrade"):
+                    run(node, command)
+            assert run(node, "FT.CREATE other SCHEMA t TEXT") == b"OK"
 
 
 def test_query_gets_an_error_instead_of_a_partial_result_until_a_loaded_index_is_rebuilt(tmp_path):

@@ -205,8 +205,15 @@ def test_replies_have_the_shapes_of_redis_on_the_wire(node: Peer) -> None:
 
 
 def test_unsupported_option_is_an_error(client: Any) -> None:
-    with pytest.raises(redis.ResponseError, match="HIGHLIGHT is not supported"):
-        client.ft("shop").search(Query("shoes").highlight())
+    with pytest.raises(redis.ResponseError, match="WITHPAYLOADS is not supported"):
+        client.ft("shop").search(Query("shoes").with_payloads())
+
+
+def test_profile_returns_the_result_and_the_timings(client: Any) -> None:
+    result, profile = client.ft("shop").profile(Query("red -dress").verbatim().no_content())
+    assert (ids(result), sorted(profile.info)) == (["p:0"], ["Coordinator", "Shards"])
+    result, _ = client.ft("shop").profile(AggregateRequest("dress").load("@color"))
+    assert rows(result) == [{"color": "red"}]
 
 
 def test_endless_aggregation_stops_at_its_timeout(node: Peer) -> None:

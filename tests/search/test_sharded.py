@@ -36,6 +36,10 @@ QUERIES: list[tuple[object, ...]] = [
     ("FT.SEARCH idx", "@v:[VECTOR_RANGE 30 $q]", "SORTBY", "n", "NOCONTENT", *NEAR),
     ("FT.AGGREGATE idx * GROUPBY 1 @tag REDUCE AVG 1 @n AS mean REDUCE COUNT 0 AS size SORTBY 2 @tag ASC",),
     ("FT.AGGREGATE idx * LOAD 1 @n APPLY @n*2 AS twice FILTER @twice>100 SORTBY 2 @n ASC LIMIT 5 5",),
+    ("FT.SEARCH idx * SORTBY n DESC LIMIT 150 5",),
+    ("FT.SEARCH idx", "*=>[KNN 60 @v $q AS d]", "LIMIT", 50, 3, *NEAR),
+    ("FT.AGGREGATE idx * LOAD * SORTBY 1 @n LIMIT 150 5",),
+    ("FT.SEARCH idx foxes SORTBY n LIMIT 40 2 RETURN 1 text HIGHLIGHT SUMMARIZE",),
     ("FT.EXPLAIN idx @tag:{t3}",),
     ("FT._LIST",),
     ("FT.SEARCH missing *",),
@@ -109,6 +113,30 @@ def test_results_equal_those_of_a_single_shard(
         b"percent_indexed",
     ):
         assert info[field] == expected_info[field]
+
+
+def test_synonyms_and_filters_apply_on_all_shards(
+    cluster: ProxiedCluster, client: Any, primaries: list[int]
+) -> None:
+    single = raw_client(cluster.single_shard_port)
+    load_documents(single)
+    for writer, reader in ((client, raw_client(primaries[-1])), (single, single)):
+        run(writer, "FT.CREATE low PREFIX 1 doc: FILTER @n<30 SCHEMA text TEXT")
+        run(writer, "FT.SYNUPDATE low canines dog hound")
+        assert run(reader, "FT.SYNDUMP low") == [b"dog", [b"canines"], b"hound", [b"canines"]]
+        assert run(reader, "FT.SEARCH low hound LIMIT 0 0") == [10]
+        run(writer, "FT.DROPINDEX low DD")
+        assert writer.dbsize() == DOCUMENT_COUNT - 30
+
+
+def test_profile_lists_each_shard(client: Any, primaries: list[int]) -> None:
+    query = "dog SORTBY n LIMIT 0 3"
+    reply = run(raw_client(primaries[-1], 3), f"FT.PROFILE idx SEARCH QUERY {query}")
+    counts = [
+        shard[b"Iterators profile"][b"Estimated number of matches"] for shard in reply[b"Profile"][b"Shards"]
+    ]
+    assert (len(counts), sum(counts)) == (len(primaries), reply[b"Results"][b"total_results"])
+    assert run(client, f"FT.PROFILE idx SEARCH QUERY {query}")[0] == run(client, f"FT.SEARCH idx {query}")
 
 
 def test_change_reaches_all_primaries_before_its_reply(client: Any, primaries: list[int]) -> None:
@@ -226,6 +254,9 @@ def test_shards_apply_the_permissions_of_the_client(client: Any, primaries: list
             "INFO private",
             "TAGVALS private n",
             "EXPLAIN private *",
+            "PROFILE private SEARCH QUERY *",
+            "SYNDUMP private",
+            "SYNUPDATE private group word",
         ),
         *("CREATE all SCHEMA n NUMERIC", "ALIASADD mine private", "DROPINDEX private", "DROPINDEX idx DD"),
     ):

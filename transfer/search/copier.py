@@ -1,5 +1,6 @@
 """Creates search indexes in a target, and records those that cannot be created."""
 
+import itertools
 import time
 from collections.abc import Callable
 
@@ -7,7 +8,7 @@ import attrs
 
 from pycluster.client import Cluster, ResponseError
 from pycluster.transfer.replies import decode, reply_to_dict
-from pycluster.transfer.search.definitions import Definitions, read_definitions
+from pycluster.transfer.search.definitions import Definitions, Synonyms, read_definitions
 from pycluster.transfer.search.steps import CommandSteps, run_blocking
 from pycluster.transfer.wording import join_counted
 
@@ -68,16 +69,21 @@ class IndexCopier:
             self._record_failure(name, reason, exists=name in target.indexes)
         for name, args in source.indexes.items():
             try:
-                yield from self._copy_index(name, args, target)
+                yield from self._copy_index(name, args, source.synonyms.get(name, set()), target)
             except ResponseError as exc:
                 self._record_failure(name, f"the target rejected it: {exc}", exists=name in target.indexes)
         yield from self._copy_aliases(source, target)
 
-    def _copy_index(self, name: bytes, args: tuple[bytes, ...], target: Definitions) -> CommandSteps[None]:
-        existing = target.indexes.get(name)
+    def _copy_index(
+        self, name: bytes, args: tuple[bytes, ...], synonyms: Synonyms, target: Definitions
+    ) -> CommandSteps[None]:
+        existing, existing_synonyms = target.indexes.get(name), target.synonyms.get(name, set())
+        # Only dropping the index removes a synonym.
+        has_other_synonyms = not existing_synonyms <= synonyms
         if existing is None:
             yield ("FT.CREATE", name, *args)
-        elif args in (existing, self.copied.get(name)):
+        elif args in (existing, self.copied.get(name)) and not has_other_synonyms:
+            yield from _add_synonyms(name, synonyms - existing_synonyms)
             return
         elif not self.replace and name not in self.copied:
             self._warn_once(
@@ -90,8 +96,10 @@ class IndexCopier:
                 yield from _recreate(name, args, target)
             except ResponseError:
                 yield from _recreate(name, existing, target)
+                yield from _add_synonyms(name, existing_synonyms)
                 raise
         self.copied[name] = args
+        yield from _add_synonyms(name, synonyms)
 
     def _copy_aliases(self, source: Definitions, target: Definitions) -> CommandSteps[None]:
         for alias, name in source.aliases.items():
@@ -142,6 +150,11 @@ def _recreate(name: bytes, args: tuple[bytes, ...], target: Definitions) -> Comm
     for alias, index in target.aliases.items():
         if index == name:
             yield ("FT.ALIASUPDATE", alias, name)
+
+
+def _add_synonyms(name: bytes, synonyms: Synonyms) -> CommandSteps[None]:
+    for group, pairs in itertools.groupby(sorted(synonyms), key=lambda pair: pair[0]):
+        yield ("FT.SYNUPDATE", name, group, *(word for _, word in pairs))
 
 
 def _describe_missing(name: bytes, reason: str) -> str:

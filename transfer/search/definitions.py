@@ -1,15 +1,18 @@
 """Reads the definitions of search indexes from a server, or from the catalog of an RDB file. No I/O."""
 
 from collections.abc import Iterable
-from typing import Self
+from typing import Self, TypeAlias
 
 import attrs
 
 from pycluster.client import ResponseError
 from pycluster.node._engine import search_catalog_commands
-from pycluster.transfer.replies import decode
+from pycluster.transfer.replies import reply_to_dict
 from pycluster.transfer.search.info import create_args
 from pycluster.transfer.search.steps import CommandSteps
+
+Synonyms: TypeAlias = set[tuple[bytes, bytes]]
+"""The synonyms of one index, as pairs of a group and a word."""
 
 
 @attrs.define
@@ -18,6 +21,7 @@ class Definitions:
 
     Attributes:
         indexes: The arguments of FT.CREATE that follow the name, by index name.
+        synonyms: The synonyms, by index name.
         aliases: The index of each alias.
         unreadable: The reason for each index whose definition cannot be read.
         warnings: Messages about what else cannot be copied.
@@ -25,6 +29,7 @@ class Definitions:
     """
 
     indexes: dict[bytes, tuple[bytes, ...]] = attrs.field(factory=dict)
+    synonyms: dict[bytes, Synonyms] = attrs.field(factory=dict)
     aliases: dict[bytes, bytes] = attrs.field(factory=dict)
     unreadable: dict[bytes, str] = attrs.field(factory=dict)
     warnings: list[str] = attrs.field(factory=list)
@@ -38,6 +43,9 @@ class Definitions:
             for command, name, *args in search_catalog_commands(catalog):
                 if command.upper() == b"FT.CREATE":
                     definitions.indexes[name] = tuple(args)
+                    definitions.synonyms[name] = set()
+                elif command.upper() == b"FT.SYNUPDATE":
+                    definitions.synonyms[name] |= {(args[0], word) for word in args[1:]}
                 else:
                     definitions.aliases[name] = args[0]
         return definitions
@@ -73,8 +81,13 @@ def _read_each(names: Iterable[bytes]) -> CommandSteps[Definitions]:
             definitions.aliases |= dict.fromkeys((yield ("FT.ALIASLIST", name)), name)
         except ResponseError:
             lacks_aliases = True
-        if (yield from _has_synonyms(name)):
-            definitions.warnings.append(f"the synonyms of search index {decode(name)!r} are not copied")
+        try:
+            dump = reply_to_dict((yield ("FT.SYNDUMP", name)))
+            definitions.synonyms[name] = {(group, word) for word, groups in dump.items() for group in groups}
+        except ResponseError as exc:
+            # A server without the command has no synonyms.
+            if "unknown command" not in exc.message.lower():
+                definitions.warnings.append(f"synonyms, if any, are not copied: FT.SYNDUMP failed: {exc}")
     if definitions.indexes:
         definitions.warnings.append(
             "search indexes are defined from FT.INFO, so options that it omits, such as PHONETIC, TEMPORARY "
@@ -85,10 +98,3 @@ def _read_each(names: Iterable[bytes]) -> CommandSteps[Definitions]:
             "the source cannot list the aliases of search indexes: if you use any, add them with FT.ALIASADD"
         )
     return definitions
-
-
-def _has_synonyms(name: bytes) -> CommandSteps[bool]:
-    try:
-        return bool((yield ("FT.SYNDUMP", name)))
-    except ResponseError:
-        return False

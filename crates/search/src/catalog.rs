@@ -1,4 +1,4 @@
-//! The index definitions and aliases of a node.
+//! The index definitions, synonyms and aliases of a node.
 //!
 //! The catalog is a last-writer-wins map. Each change gives its names a version above all earlier ones, and a
 //! deleted name leaves a tombstone. Shards that [merge](Catalog::merge) each other's catalogs therefore
@@ -12,12 +12,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::error::excerpt;
-use crate::{Arguments, Definition, Error, Result};
+use crate::{Arguments, Definition, Error, Result, Synonyms};
 
 /// The maximum number of indexes and aliases. Every write compares its key with the prefixes of all indexes.
 const NAMES_MAX: usize = 1_024;
 /// The number of tombstones that are retained.
 const TOMBSTONES_MAX: usize = 1_024;
+/// The maximum length of the name of an index, an alias or a synonym group.
 const NAME_BYTES_MAX: usize = 1_024;
 /// The maximum size of the encoded catalog, which is in the header of every snapshot.
 const ENCODED_BYTES_MAX: usize = 8 << 20;
@@ -39,7 +40,7 @@ struct Entry {
 #[derive(Clone, Debug)]
 enum Item {
     Tombstone,
-    Index(Arc<Definition>),
+    Index(Arc<Definition>, Arc<Synonyms>),
     /// The name of the index that an alias refers to.
     Alias(Vec<u8>),
 }
@@ -82,7 +83,25 @@ impl Catalog {
         self.index(self.alias_target(name).unwrap_or(name)).ok_or_else(|| Error::no_such_index(name))
     }
 
-    /// Returns the commands that create the indexes and aliases on another server.
+    /// Returns the synonyms of the index that has this name or alias. An unknown index has none.
+    pub fn synonyms(&self, name: &[u8]) -> Arc<Synonyms> {
+        match self.entries.get(self.alias_target(name).unwrap_or(name)) {
+            Some(Entry { item: Item::Index(_, synonyms), .. }) => Arc::clone(synonyms),
+            _ => Arc::default(),
+        }
+    }
+
+    /// Returns true for a command whose result release 0.4.0 cannot decode. `args` starts with its name.
+    pub fn is_extended_change(args: &[&[u8]]) -> bool {
+        let [command, _, rest @ ..] = args else { return false };
+        match command.to_ascii_lowercase().as_slice() {
+            b"ft.synupdate" => true,
+            b"ft.create" => Definition::parse(rest).is_ok_and(|definition| definition.is_extended()),
+            _ => false,
+        }
+    }
+
+    /// Returns the commands that create the indexes, synonyms and aliases on another server.
     pub fn to_commands(&self) -> Vec<Vec<Vec<u8>>> {
         let indexes = self.indexes().map(|(name, definition)| {
             [b"FT.CREATE".to_vec(), name.to_vec()].into_iter().chain(definition.to_args()).collect()
@@ -91,11 +110,16 @@ impl Catalog {
             let (target, _) = self.index(self.alias_target(alias)?)?;
             Some(vec![b"FT.ALIASUPDATE".to_vec(), alias.clone(), target.to_vec()])
         });
-        indexes.chain(aliases).collect()
+        let mut commands: Vec<Vec<Vec<u8>>> = indexes.chain(aliases).collect();
+        for name in self.names() {
+            let command = |group| [vec![b"FT.SYNUPDATE".to_vec(), name.to_vec()], group].concat();
+            commands.extend(self.synonyms(name).groups().map(command));
+        }
+        commands
     }
 
-    /// Runs `FT.CREATE`, `FT.ALTER`, `FT.DROPINDEX` or an alias command. `args` starts with the command's
-    /// name.
+    /// Runs `FT.CREATE`, `FT.ALTER`, `FT.SYNUPDATE`, `FT.DROPINDEX` or an alias command. `args` starts with
+    /// the command's name.
     ///
     /// # Errors
     /// Fails if the command is invalid or exceeds a limit. The catalog is then unchanged.
@@ -107,6 +131,7 @@ impl Catalog {
         let items = match command.as_slice() {
             b"ft.create" => self.create(name, args, &mut change)?,
             b"ft.alter" => self.alter(name, args, &mut change)?,
+            b"ft.synupdate" => self.add_synonyms(name, args, &mut change)?,
             b"ft.dropindex" => self.drop_index(name, args, &mut change)?,
             b"ft.aliasadd" if self.alias_target(name).is_some() => {
                 return Err(Error::invalid("Alias already exists"));
@@ -155,14 +180,30 @@ impl Catalog {
         }
         let definition = Arc::new(Definition::parse(args.rest())?);
         change.definitions.push(Arc::clone(&definition));
-        Ok(vec![(name.to_vec(), Item::Index(definition))])
+        Ok(vec![(name.to_vec(), Item::Index(definition, Arc::default()))])
     }
 
     fn alter(&self, name: &[u8], args: Arguments<'_>, change: &mut Change) -> Result<Items> {
         let (name, definition) = self.resolve(name)?;
         let definition = Arc::new(definition.altered(args.rest())?);
         change.definitions.push(Arc::clone(&definition));
-        Ok(vec![(name.to_vec(), Item::Index(definition))])
+        Ok(vec![(name.to_vec(), Item::Index(definition, self.synonyms(name)))])
+    }
+
+    fn add_synonyms(&self, name: &[u8], mut args: Arguments<'_>, change: &mut Change) -> Result<Items> {
+        let (name, definition) = self.resolve(name)?;
+        change.definitions.push(Arc::clone(definition));
+        let group = args.bytes("the synonym group")?;
+        if group.len() > NAME_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "The ID of a synonym group can have at most {NAME_BYTES_MAX} bytes"
+            )));
+        }
+        // There is no scan to skip: synonyms apply to all documents at once.
+        args.eat("SKIPINITIALSCAN");
+        let mut synonyms = Arc::unwrap_or_clone(self.synonyms(name));
+        synonyms.add(group, args.rest())?;
+        Ok(vec![(name.to_vec(), Item::Index(Arc::clone(definition), Arc::new(synonyms)))])
     }
 
     fn drop_index(&self, name: &[u8], mut args: Arguments<'_>, change: &mut Change) -> Result<Items> {
@@ -197,7 +238,7 @@ impl Catalog {
 
     fn index(&self, name: &[u8]) -> Option<(&[u8], &Arc<Definition>)> {
         match self.entries.get_key_value(name)? {
-            (name, Entry { item: Item::Index(definition), .. }) => Some((name, definition)),
+            (name, Entry { item: Item::Index(definition, _), .. }) => Some((name, definition)),
             _ => None,
         }
     }

@@ -62,6 +62,7 @@ fn index_definition(definition: &Definition) -> Reply {
         ("key_type", Reply::Simple(definition.key_type.name())),
         ("prefixes", strings(&definition.prefixes)),
     ];
+    pairs.extend(definition.filter.iter().map(|filter| ("filter", Reply::bulk(&filter.text))));
     if definition.language != Language::default() {
         pairs.push(("default_language", Reply::Simple(definition.language.name())));
     }
@@ -71,7 +72,10 @@ fn index_definition(definition: &Definition) -> Reply {
     pairs.push(("default_score", Reply::Double(definition.default_score)));
     pairs
         .extend(definition.score_field.iter().map(|source| ("score_field", Reply::bulk(&source.identifier))));
-    pairs.push(("indexes_all", Reply::Simple("false")));
+    pairs.push((
+        "indexes_all",
+        Reply::Simple(if definition.indexes_all == Some(true) { "true" } else { "false" }),
+    ));
     map(pairs)
 }
 

@@ -1,22 +1,33 @@
 //! The commands that create, change and describe indexes.
 
 use pycluster_protocol::{Category, Flags};
-use pycluster_search::info_reply;
+use pycluster_search::{Catalog, info_reply};
+use pycluster_server::cluster::search_coordinator::NOT_UPGRADED_ERROR;
 
 use super::{local, redisearch, route, row};
 use crate::Command;
 use crate::call::{Call, CommandResult};
 
-/// FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.ALIASADD, FT.ALIASUPDATE and FT.ALIASDEL
+/// FT.CREATE, FT.ALTER, FT.SYNUPDATE, FT.DROPINDEX, FT.ALIASADD, FT.ALIASUPDATE and FT.ALIASDEL
 fn change(call: &mut Call<'_>) -> CommandResult {
     route(call, |call| {
         let name = call.spec.name.to_ascii_uppercase();
         let args: Vec<&[u8]> = std::iter::once(name.as_bytes()).chain(call.args.iter_from(1)).collect();
+        if Catalog::is_extended_change(&args) && !call.keys.is_replaying() {
+            check_replicas(call)?;
+        }
         local::change_catalog(call, &args)
             .or_else(|error| redisearch::skip_if_index_is_unknown(call, &args, error))?;
         call.reply.ok();
         Ok(())
     })
+}
+
+/// Fails if a replica runs release 0.4.0, which can neither apply nor load an extended catalog.
+pub(super) fn check_replicas(call: &Call<'_>) -> CommandResult {
+    let mut replicas = call.server.replication.replicas(&call.server.clients);
+    let has_old_replica = replicas.any(|(_, link)| link.supports_records && !link.supports_extended_catalog);
+    if has_old_replica { Err(NOT_UPGRADED_ERROR) } else { Ok(()) }
 }
 
 /// FT.INFO index
@@ -40,7 +51,7 @@ fn list(call: &mut Call<'_>) -> CommandResult {
     })
 }
 
-/// FT._CATALOG
+/// FT._CATALOG [EXTENDED]. The option only has a meaning within FT._SHARDREAD.
 fn catalog(call: &mut Call<'_>) -> CommandResult {
     call.reply.bulk(&call.keys.keyspace.search.catalog().encode());
     Ok(())
@@ -62,6 +73,9 @@ pub(super) const TABLE: &[Command] = &[
     row("ft.alter", -6, ADDS_DATA, change)
         .usage("index [SKIPINITIALSCAN] SCHEMA ADD field type [option [option ...]]")
         .with_docs("8.0.0", "Add fields to a search index."),
+    row("ft.synupdate", -4, ADDS_DATA, change)
+        .usage("index group [SKIPINITIALSCAN] term [term ...]")
+        .with_docs("8.0.0", "Add words to a synonym group of a search index."),
     row("ft.dropindex", -2, Flags::WRITE, change)
         .with_categories(Category::SEARCH.union(Category::DANGEROUS))
         .usage("index [DD]")
@@ -79,7 +93,8 @@ pub(super) const TABLE: &[Command] = &[
         .usage("index")
         .with_docs("8.0.0", "Return the definition and the statistics of a search index."),
     row("ft._list", 1, Flags::READONLY, list).with_docs("8.0.0", "List the search indexes."),
-    row("ft._catalog", 1, Flags::READONLY.union(Flags::ADMIN), catalog)
+    row("ft._catalog", -1, Flags::READONLY.union(Flags::ADMIN), catalog)
+        .usage("[EXTENDED]")
         .with_categories(Category::empty())
         .with_docs("8.0.0", "Internal: return this shard's index definitions."),
     row("ft._mergecatalog", 2, Flags::WRITE.union(Flags::ADMIN), merge_catalog)

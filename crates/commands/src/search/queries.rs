@@ -7,17 +7,40 @@ use super::{local, route, row};
 use crate::Command;
 use crate::call::{Call, CommandResult};
 
-/// FT.SEARCH, FT.AGGREGATE and FT.HYBRID
+/// FT.SEARCH, FT.AGGREGATE, FT.HYBRID and FT.PROFILE
 fn query(call: &mut Call<'_>, command: search::Command) -> CommandResult {
     let (name, protocol) = (call.args.get(1), local::protocol(call));
     check_index_access(call)?;
-    let request = Request::parse(command, &call.args.iter_from(2).collect::<Vec<_>>())?;
+    let request = parse_request(call, command, &[])?;
     if local::must_wait(call, name)? {
         return Ok(());
     }
     let mut budget = local::budget(call, request.timeout());
-    let partial = local::run_request(call, name, &request, protocol)?;
-    local::write_output(call, name, request.merge(vec![partial], protocol, &mut budget)?)
+    let partials = request.collect(&mut budget, |options| -> Result<_, CommandError> {
+        let extended = if options.is_empty() { None } else { Some(parse_request(call, command, options)?) };
+        Ok(vec![local::run_request(call, name, extended.as_ref().unwrap_or(&request), protocol)?])
+    })?;
+    local::write_output(call, name, request.merge(partials, protocol, &mut budget)?)
+}
+
+/// Parses the running command with further `options`, and gives it the synonyms of its index.
+pub(super) fn parse_request(
+    call: &Call<'_>,
+    command: search::Command,
+    options: &[Vec<u8>],
+) -> Result<Request, CommandError> {
+    let mut args: Vec<&[u8]> = call.args.iter_from(2).collect();
+    args.extend(options.iter().map(Vec::as_slice));
+    let synonyms = call.keys.keyspace.search.catalog().synonyms(call.args.get(1));
+    Ok(Request::parse(command, &args)?.with_synonyms(synonyms))
+}
+
+/// FT.SYNDUMP index
+fn synonyms(call: &mut Call<'_>) -> CommandResult {
+    check_index_access(call)?;
+    let reply = call.keys.keyspace.search.catalog().synonyms(call.args.get(1)).to_reply();
+    local::write_reply(call, &reply);
+    Ok(())
 }
 
 /// FT.TAGVALS index field
@@ -35,7 +58,7 @@ fn tag_values(call: &mut Call<'_>) -> CommandResult {
 /// FT.EXPLAIN and FT.EXPLAINCLI index query [PARAMS ...] [DIALECT dialect]
 fn explain(call: &mut Call<'_>) -> CommandResult {
     check_index_access(call)?;
-    let request = Request::parse(search::Command::Search, &call.args.iter_from(2).collect::<Vec<_>>())?;
+    let request = parse_request(call, search::Command::Search, &[])?;
     let plan = request.explain(&call.keys.keyspace.search.index(call.args.get(1))?.index)?;
     if call.spec.name == "ft.explain" {
         call.reply.bulk(plan.as_bytes());
@@ -100,6 +123,12 @@ pub(super) const TABLE: &[Command] = &[
     row("ft.hybrid", -7, Flags::READONLY, |call| route(call, |call| query(call, search::Command::Hybrid)))
         .usage("index SEARCH query VSIM field vector [option [option ...]]")
         .with_docs("8.4.0", "Combine the rankings of a text query and a vector query."),
+    row("ft.profile", -5, Flags::READONLY, |call| route(call, |call| query(call, search::Command::Profile)))
+        .usage("index <SEARCH | AGGREGATE | HYBRID> [LIMITED] QUERY query [option [option ...]]")
+        .with_docs("8.0.0", "Run a query, and also return the time that each shard has spent on it."),
+    row("ft.syndump", 2, Flags::READONLY, |call| route(call, synonyms))
+        .usage("index")
+        .with_docs("8.0.0", "Return the synonyms of a search index, each with its groups."),
     row("ft.tagvals", 3, Flags::READONLY, |call| route(call, tag_values))
         .usage("index field")
         .with_docs("8.0.0", "Return the distinct values of a tag field."),

@@ -2,19 +2,22 @@
 //!
 //! Each takes the protocol version and the ACL rules of the coordinator's client, followed by its command.
 //!
-//! FT._SHARDREAD is a read without keys, so in acknowledged mode it waits as KEYS does. The empty key of
+//! FT._SHARDREAD is a read without keys, so in acknowledged mode it waits as KEYS does. The key of
 //! FT._SHARDCHANGE is in slot 0, so the usual redirects and pauses apply.
 
 use std::sync::Arc;
 
 use pycluster_protocol::{Category, CommandError, Entry, Flags, KeyFlags, KeySpec};
 use pycluster_resp::Protocol;
+use pycluster_search::Catalog;
 use pycluster_server::acl::{RuleContext, User};
 use pycluster_server::clients::{SessionFlags, WaitReason};
-use pycluster_server::cluster::search_coordinator::{ShardReply, join_list};
+use pycluster_server::cluster::search_coordinator::{
+    NOT_UPGRADED_ERROR, ShardReply, UPGRADED_KEY, join_list,
+};
 
 use super::sharded::parse_query;
-use super::{local, queries, row};
+use super::{definitions, local, queries, row};
 use crate::call::{Call, CommandResult};
 use crate::{Command, handler};
 
@@ -29,8 +32,9 @@ type Payload = Result<Vec<u8>, CommandError>;
 fn read(call: &mut Call<'_>) -> CommandResult {
     reply_with_state(call, Flags::READONLY, |call, entry| {
         match call.spec.name {
+            "ft._catalog" if call.args.len() > 1 => definitions::check_replicas(call).map(|()| Vec::new()),
             "ft._catalog" => Ok(call.keys.keyspace.search.catalog().encode()),
-            "ft._list" | "ft.explain" | "ft.explaincli" => run_handler(call, entry),
+            "ft._list" | "ft.explain" | "ft.explaincli" | "ft.syndump" => run_handler(call, entry),
             // The coordinator has the cursor, and needs only the permission check.
             "ft.cursor" => queries::check_cursor_access(call).map(|()| Vec::new()),
             _ => read_index(call),
@@ -64,8 +68,14 @@ fn delete(call: &mut Call<'_>) -> CommandResult {
     })
 }
 
-/// FT._SHARDCHANGE key protocol rules command [arg ...]: changes the catalog. The key only selects the slot.
+/// FT._SHARDCHANGE key protocol rules command [arg ...]: changes the catalog. The key selects the slot.
 fn change(call: &mut Call<'_>) -> CommandResult {
+    check_internal(call)?;
+    // A coordinator of release 0.4.0 forwards any option, but cannot distribute the result.
+    let args: Vec<&[u8]> = call.args.iter_from(4).collect();
+    if call.args.get(1) != UPGRADED_KEY && Catalog::is_extended_change(&args) {
+        return Err(NOT_UPGRADED_ERROR);
+    }
     run_for_client(call, 2, Flags::WRITE, run_handler)??;
     call.reply.ok();
     Ok(())

@@ -64,9 +64,10 @@ pub(super) fn parse_query(call: &Call<'_>) -> Result<Option<Request>, CommandErr
         "ft.search" => search::Command::Search,
         "ft.aggregate" => search::Command::Aggregate,
         "ft.hybrid" => search::Command::Hybrid,
+        "ft.profile" => search::Command::Profile,
         _ => return Ok(None),
     };
-    Ok(Some(Request::parse(command, &call.args.iter_from(2).collect::<Vec<_>>())?))
+    queries::parse_request(call, command, &[]).map(Some)
 }
 
 fn first_task(call: &Call<'_>) -> Result<Task, CommandError> {

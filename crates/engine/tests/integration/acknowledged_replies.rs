@@ -104,6 +104,8 @@ const EXAMPLE_COMMANDS: &[&str] = &[
     "FT.DROPINDEX index",
     "FT.INFO index",
     "FT.SEARCH index * NOCONTENT",
+    "FT.SYNDUMP index",
+    "FT.SYNUPDATE index group x y",
     "FT.TAGVALS index x",
     "FUNCTION DELETE x",
     "FUNCTION LOAD #!lua\tname=y\nredis.register_function('y',function()end)",

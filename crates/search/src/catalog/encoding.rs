@@ -3,16 +3,20 @@
 //! A format byte is followed by the entries. An entry is a name, a 64-bit version and an item. An item is a
 //! kind byte followed by strings: none for a tombstone, the target of an alias, or the `FT.CREATE` arguments of
 //! an index. Names, items and strings have a 32-bit length prefix, and all integers are little-endian.
+//!
+//! An index with synonyms has its own kind, and one more string before its arguments. That string is a list of
+//! groups, and each group is a list of its ID and its words.
 
 use std::sync::Arc;
 
 use super::{Catalog, Entry, Item};
-use crate::{Definition, Error, Result};
+use crate::{Definition, Error, Result, Synonyms};
 
 const FORMAT: u8 = 1;
 const INDEX: u8 = 0;
 const ALIAS: u8 = 1;
 const TOMBSTONE: u8 = 2;
+const INDEX_WITH_SYNONYMS: u8 = 3;
 
 const MALFORMED: Error = Error::Invalid(std::borrow::Cow::Borrowed("The search catalog is malformed"));
 
@@ -51,23 +55,30 @@ impl Catalog {
 impl Item {
     pub(super) fn encode(&self) -> Vec<u8> {
         let (kind, strings) = match self {
-            Self::Index(definition) => (INDEX, definition.to_args()),
+            Self::Index(definition, synonyms) if synonyms.is_empty() => (INDEX, definition.to_args()),
+            Self::Index(definition, synonyms) => {
+                let groups: Vec<_> = synonyms.groups().map(|group| join_strings(&group)).collect();
+                (INDEX_WITH_SYNONYMS, [vec![join_strings(&groups)], definition.to_args()].concat())
+            }
             Self::Alias(target) => (ALIAS, vec![target.clone()]),
             Self::Tombstone => (TOMBSTONE, Vec::new()),
         };
-        let mut out = vec![kind];
-        strings.iter().for_each(|string| write_string(string, &mut out));
-        out
+        [vec![kind], join_strings(&strings)].concat()
     }
 
     fn decode(mut bytes: &[u8]) -> Result<Self> {
         let [kind] = read_array(&mut bytes)?;
-        let mut strings = Vec::new();
-        while !bytes.is_empty() {
-            strings.push(read_string(&mut bytes)?);
-        }
-        match (kind, strings.as_slice()) {
-            (INDEX, args) => Ok(Self::Index(Arc::new(Definition::parse(args)?))),
+        match (kind, split_strings(bytes)?.as_slice()) {
+            (INDEX, args) => Ok(Self::Index(Arc::new(Definition::parse(args)?), Arc::default())),
+            (INDEX_WITH_SYNONYMS, [groups, args @ ..]) => {
+                let mut synonyms = Synonyms::default();
+                for group in split_strings(groups)? {
+                    let group = split_strings(group)?;
+                    let (id, words) = group.split_first().ok_or(MALFORMED)?;
+                    synonyms.add(id, words)?;
+                }
+                Ok(Self::Index(Arc::new(Definition::parse(args)?), Arc::new(synonyms)))
+            }
             (ALIAS, [target]) => Ok(Self::Alias(target.to_vec())),
             (TOMBSTONE, []) => Ok(Self::Tombstone),
             _ => Err(MALFORMED),
@@ -80,6 +91,20 @@ pub(super) fn fnv1a(bytes: &[u8]) -> u64 {
     bytes
         .iter()
         .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+}
+
+fn join_strings(strings: &[Vec<u8>]) -> Vec<u8> {
+    let mut out = Vec::new();
+    strings.iter().for_each(|string| write_string(string, &mut out));
+    out
+}
+
+fn split_strings(mut bytes: &[u8]) -> Result<Vec<&[u8]>> {
+    let mut strings = Vec::new();
+    while !bytes.is_empty() {
+        strings.push(read_string(&mut bytes)?);
+    }
+    Ok(strings)
 }
 
 fn write_string(string: &[u8], out: &mut Vec<u8>) {

@@ -13,11 +13,13 @@ fn catalog_after(commands: &[&str]) -> Catalog {
 }
 
 fn commands() -> impl Strategy<Value = Vec<String>> {
-    let command = (0..6, 0..3, 0..3).prop_map(|(kind, a, b)| match kind {
+    let command = (0..8, 0..3, 0..3).prop_map(|(kind, a, b)| match kind {
         0 | 1 => format!("FT.CREATE i{a} SCHEMA f{b} TAG"),
         2 => format!("FT.ALTER i{a} SCHEMA ADD g{b} NUMERIC"),
         3 => format!("FT.DROPINDEX i{a}"),
         4 => format!("FT.ALIASUPDATE a{b} i{a}"),
+        5 => format!("FT.SYNUPDATE i{a} g{b} w{a} W{b} x"),
+        6 => format!("FT.CREATE i{a} FILTER @n>{b} SCHEMA f{b} TAG"),
         _ => format!("FT.ALIASDEL a{b}"),
     });
     prop::collection::vec(command, 0..12)
@@ -41,6 +43,14 @@ fn dropping_an_index_through_an_alias_drops_its_aliases() {
     assert_eq!(apply(&mut catalog, "FT.DROPINDEX a dd").unwrap().documents_of, Some(b"i".to_vec()));
     apply(&mut catalog, "FT.CREATE i SCHEMA f TAG").unwrap();
     assert!(catalog.resolve(b"b").is_err());
+}
+
+/// Shards of different releases compare their digests.
+#[test]
+fn catalog_without_extensions_has_the_digest_of_release_0_4_0() {
+    let commands =
+        ["FT.CREATE i ON JSON SCHEMA $t AS t TEXT SORTABLE $.n AS n NUMERIC SORTABLE", "FT.ALIASADD a i"];
+    assert_eq!(catalog_after(&commands).digest(), 0x4b95_2858_1dea_e05b);
 }
 
 #[test]

@@ -56,8 +56,10 @@ pub struct Field {
     pub source: Source,
     pub kind: FieldKind,
     pub is_sortable: bool,
-    /// `UNF`: the sort value keeps its case.
+    /// The sort value keeps its case: the field is `UNF`, or in a JSON index.
     pub is_unnormalized: bool,
+    /// The flag `UNF`, which the encoding of the catalog contains.
+    has_unf_flag: bool,
     /// False for `NOINDEX`.
     pub is_indexed: bool,
     pub indexes_missing: bool,
@@ -76,6 +78,7 @@ impl Field {
             kind: FieldKind::parse(args, name, key_type)?,
             is_sortable: false,
             is_unnormalized: false,
+            has_unf_flag: false,
             is_indexed: true,
             indexes_missing: false,
             indexes_empty: false,
@@ -92,7 +95,8 @@ impl Field {
         // As in Redis, values that are never normalized are reported as `UNF`.
         let keeps_case =
             matches!(field.kind, FieldKind::Numeric | FieldKind::Tag { is_case_sensitive: true, .. });
-        field.is_unnormalized = field.is_sortable && (field.is_unnormalized || keeps_case);
+        field.has_unf_flag = field.is_sortable && (field.has_unf_flag || keeps_case);
+        field.is_unnormalized = field.has_unf_flag || (field.is_sortable && key_type == KeyType::Json);
         Ok(field)
     }
 
@@ -101,7 +105,7 @@ impl Field {
         let flags = [
             ("CASESENSITIVE", matches!(self.kind, FieldKind::Tag { is_case_sensitive: true, .. })),
             ("SORTABLE", self.is_sortable),
-            ("UNF", self.is_unnormalized),
+            ("UNF", self.has_unf_flag),
             ("NOSTEM", matches!(self.kind, FieldKind::Text { is_stemmed: false, .. })),
             ("NOINDEX", !self.is_indexed),
             ("WITHSUFFIXTRIE", self.has_suffix_trie),
@@ -164,7 +168,7 @@ impl Field {
         if eat_option(args, "SORTABLE") {
             self.is_sortable = true;
         } else if eat_option(args, "UNF") {
-            self.is_unnormalized = true;
+            self.has_unf_flag = true;
         } else if eat_option(args, "NOINDEX") {
             self.is_indexed = false;
         } else if eat_option(args, "INDEXMISSING") {

@@ -1,6 +1,7 @@
 //! Index definitions: the arguments of `FT.CREATE` and `FT.ALTER`.
 
 mod field;
+mod filter;
 mod source;
 mod vector_field;
 
@@ -10,7 +11,8 @@ pub use vector_field::{VamanaOptions, VectorField};
 
 use crate::error::excerpt;
 use crate::text::{DEFAULT_STOPWORDS, Language, lowercase};
-use crate::{Arguments, Error, Result};
+use crate::{Arguments, Document, Error, Result};
+use filter::Filter;
 
 const FIELDS_MAX: usize = 1_024;
 /// A word occurrence stores the ordinal of its TEXT field in seven bits.
@@ -19,9 +21,9 @@ const PREFIXES_MAX: usize = 1_024;
 const STOPWORDS_MAX: usize = 1_024;
 const DEFINITION_BYTES_MAX: usize = 1 << 20;
 
-/// Options that only save memory in Redis. They are recorded and reported, and have no effect.
+/// Options that only save memory in Redis. They are recorded and reported, and only affect highlighting.
 const STORAGE_HINTS: [&str; 5] = ["NOFREQS", "NOFIELDS", "NOOFFSETS", "NOHL", "MAXTEXTFIELDS"];
-const UNSUPPORTED_OPTIONS: [&str; 3] = ["FILTER", "TEMPORARY", "PAYLOAD_FIELD"];
+const UNSUPPORTED_OPTIONS: [&str; 2] = ["TEMPORARY", "PAYLOAD_FIELD"];
 
 /// The type of the keys that an index covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +49,9 @@ pub struct Definition {
     pub prefixes: Vec<Vec<u8>>,
     pub skips_initial_scan: bool,
     pub fields: Vec<Field>,
+    pub(crate) filter: Option<Filter>,
+    /// `INDEXALL ENABLE`. It is only reported, because every index can list its documents.
+    pub(crate) indexes_all: Option<bool>,
     pub(crate) default_score: f64,
     pub(crate) score_field: Option<Source>,
     pub(crate) language: Language,
@@ -85,6 +90,12 @@ impl Definition {
                 args.extend(list.iter().cloned());
             }
         }
+        if let Some(filter) = &self.filter {
+            args.extend(["FILTER".into(), filter.text.clone()]);
+        }
+        if let Some(is_enabled) = self.indexes_all {
+            args.extend(["INDEXALL".into(), if is_enabled { "ENABLE" } else { "DISABLE" }.into()]);
+        }
         args.extend(["SCORE".into(), self.default_score.to_string().into()]);
         args.extend(["LANGUAGE".into(), self.language.name().into()]);
         for (keyword, source) in
@@ -103,6 +114,19 @@ impl Definition {
 
     pub fn matches_key(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// True if a document has the type of the index and passes its filter. The caller checks the key's prefix.
+    pub fn accepts(&self, key: &[u8], document: Document<'_>) -> bool {
+        matches!(
+            (document, self.key_type),
+            (Document::Hash(_), KeyType::Hash) | (Document::Json(_), KeyType::Json)
+        ) && self.filter.as_ref().is_none_or(|filter| filter.passes(self, key, document))
+    }
+
+    /// True if the definition has an option that release 0.4.0 rejects.
+    pub(crate) fn is_extended(&self) -> bool {
+        self.filter.is_some() || self.indexes_all.is_some()
     }
 
     /// Finds a field and its position in the schema by the name that queries use.
@@ -130,6 +154,7 @@ impl Definition {
         let mut args = Arguments::new(args);
         let mut definition = Self::parse_options(&mut args)?;
         definition.add_fields(&mut args)?;
+        definition.filter.iter().try_for_each(|filter| filter.check(&definition))?;
         Ok(definition)
     }
 
@@ -153,6 +178,8 @@ impl Definition {
             prefixes: Vec::new(),
             skips_initial_scan: false,
             fields: Vec::new(),
+            filter: None,
+            indexes_all: None,
             default_score: 1.0,
             score_field: None,
             language: Language::default(),
@@ -188,6 +215,14 @@ impl Definition {
             self.key_type = key_type.ok_or(Error::invalid("Invalid index type: use ON HASH or ON JSON"))?;
         } else if args.eat("PREFIX") {
             self.prefixes = bounded_list(args, "PREFIX", PREFIXES_MAX)?.iter().map(|p| p.to_vec()).collect();
+        } else if args.eat("FILTER") {
+            self.filter = Some(Filter::parse(args.bytes("FILTER")?)?);
+        } else if args.eat("INDEXALL") {
+            let is_enabled = args.eat("ENABLE");
+            if !is_enabled && !args.eat("DISABLE") {
+                return Err(Error::invalid("INDEXALL must be followed by ENABLE or DISABLE"));
+            }
+            self.indexes_all = Some(is_enabled);
         } else if args.eat("STOPWORDS") {
             let words = bounded_list(args, "STOPWORDS", STOPWORDS_MAX)?;
             let mut words: Vec<_> = words.iter().map(|word| lowercase(word).into_owned()).collect();

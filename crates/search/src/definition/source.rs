@@ -20,13 +20,20 @@ impl Source {
     pub fn new(identifier: &[u8], key_type: KeyType) -> Result<Self> {
         let path = match key_type {
             KeyType::Hash => None,
-            KeyType::Json => {
-                let path = str::from_utf8(identifier).ok().and_then(|text| Path::parse(text).ok());
-                let invalid = || Error::invalid(format!("Invalid JSONPath `{}`", excerpt(identifier)));
-                Some(Arc::new(path.ok_or_else(invalid)?))
-            }
+            KeyType::Json => Some(Arc::new(Self::parse_path(identifier)?)),
         };
         Ok(Self { identifier: identifier.to_vec(), path })
+    }
+
+    /// Parses a path as search commands do. Unlike in the JSON commands, `$name` means `$.name`.
+    pub(crate) fn parse_path(identifier: &[u8]) -> Result<Path> {
+        let path = str::from_utf8(identifier).ok().and_then(|text| match text.strip_prefix('$') {
+            Some(rest) if !rest.is_empty() && !rest.starts_with(['.', '[']) => {
+                Path::parse(&format!("$.{rest}")).ok()
+            }
+            _ => Path::parse(text).ok(),
+        });
+        path.ok_or_else(|| Error::invalid(format!("Invalid JSONPath `{}`", excerpt(identifier))))
     }
 
     /// The parsed identifier, in an index of JSON documents.

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use chrono::{Datelike, NaiveDateTime};
 
-use super::{Expression, strings, time};
+use super::{Expression, describe, strings, time, to_number};
 use crate::error::excerpt;
 use crate::pipeline::value::parse_number;
 use crate::pipeline::{Meter, Value};
@@ -19,11 +19,38 @@ pub(crate) enum Function {
     Case,
     Format,
     Split,
+    ToNumber,
     Numeric(fn(f64) -> f64),
     /// A function of a Unix timestamp, in UTC.
     Calendar(fn(NaiveDateTime) -> i64),
-    /// Returns `None` for operands of the wrong type.
+    /// Returns `None` for operands that it cannot use.
     General(fn(&Operands) -> Option<Value>),
+    /// Like `General`, but an operand that is present must have the type that is listed for it.
+    Typed(fn(&Operands) -> Option<Value>, &'static [Type]),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Type {
+    Any,
+    Number,
+    Text,
+}
+
+impl Type {
+    pub(super) fn check(self, operand: &Value) -> Result<()> {
+        let expected = match (self, operand.operand()) {
+            (Self::Any, _)
+            | (_, Value::Missing | Value::Null)
+            | (Self::Number, Value::Number(_))
+            | (Self::Text, Value::Text(_)) => return Ok(()),
+            (Self::Number, _) => "a number (see to_number)",
+            (Self::Text, _) => "a string (see to_str)",
+        };
+        let found = describe(operand);
+        Err(Error::invalid(format!(
+            "Invalid type for a function's argument: expected {expected}, got {found}"
+        )))
+    }
 }
 
 impl Function {
@@ -41,11 +68,12 @@ impl Function {
     }
 
     fn lookup(name: &[u8]) -> Option<(Self, RangeInclusive<usize>)> {
-        use Function::{Calendar, General, Numeric};
+        use Function::{Calendar, General, Numeric, Typed};
+        use Type::{Any, Number, Text};
         Some(match name {
             b"case" => (Self::Case, 3..=3),
             b"exists" => (General(|args| Some(Value::boolean(!args[0].is_absent()))), 1..=1),
-            b"to_number" => (General(|args| args[0].as_number().map(Value::number)), 1..=1),
+            b"to_number" => (Self::ToNumber, 1..=1),
             b"to_str" => (General(|args| Some(Value::Text(args[0].as_text()?.into_owned()))), 1..=1),
             b"abs" => (Numeric(f64::abs), 1..=1),
             b"ceil" => (Numeric(f64::ceil), 1..=1),
@@ -54,16 +82,16 @@ impl Function {
             b"log" => (Numeric(f64::ln), 1..=1),
             b"log2" => (Numeric(f64::log2), 1..=1),
             b"sqrt" => (Numeric(f64::sqrt), 1..=1),
-            b"contains" => (General(strings::contains), 2..=2),
+            b"contains" => (Typed(strings::contains, &[Text, Text]), 2..=2),
             b"format" => (Self::Format, 1..=usize::MAX),
             b"lower" => (General(strings::lower), 1..=1),
             b"split" => (Self::Split, 1..=3),
-            b"startswith" => (General(strings::starts_with), 2..=2),
-            b"strlen" => (General(|args| Some(Value::count(args[0].as_text()?.len()))), 1..=1),
-            b"substr" => (General(strings::substring), 3..=3),
+            b"startswith" => (Typed(strings::starts_with, &[Text, Text]), 2..=2),
+            b"strlen" => (Typed(|args| Some(Value::count(args[0].as_text()?.len())), &[Text]), 1..=1),
+            b"substr" => (Typed(strings::substring, &[Text, Number, Number]), 3..=3),
             b"upper" => (General(strings::upper), 1..=1),
-            b"timefmt" => (General(time::format), 1..=2),
-            b"parsetime" => (General(time::parse), 1..=2),
+            b"timefmt" => (Typed(time::format, &[Any, Text]), 1..=2),
+            b"parsetime" => (Typed(time::parse, &[Text, Text]), 1..=2),
             b"minute" => (Calendar(|at| time::round_down(at, 60)), 1..=1),
             b"hour" => (Calendar(|at| time::round_down(at, 3_600)), 1..=1),
             b"day" => (Calendar(|at| time::round_down(at, time::DAY_SECONDS)), 1..=1),
@@ -90,14 +118,17 @@ impl Function {
                 return args[branch].evaluate(row, meter);
             }
             Self::Format => strings::format(args, row, meter)?,
-            Self::Split => with_operands(args, row, meter, strings::split)??,
+            Self::Split => with_operands(args, &[Type::Text; 3], row, meter, strings::split)??,
+            Self::ToNumber => to_number(&*args[0].evaluate(row, meter)?)?.map(Value::number),
             Self::Numeric(function) => {
-                args[0].evaluate(row, meter)?.as_number().map(function).map(Value::number)
+                let operand = args[0].evaluate(row, meter)?;
+                (!operand.is_absent()).then(|| Value::number(operand.as_number().map_or(f64::NAN, function)))
             }
             Self::Calendar(function) => {
                 time::date_time(&*args[0].evaluate(row, meter)?).map(|at| Value::number(function(at) as f64))
             }
-            Self::General(function) => with_operands(args, row, meter, function)?,
+            Self::General(function) => with_operands(args, &[], row, meter, function)?,
+            Self::Typed(function, types) => with_operands(args, types, row, meter, function)?,
         };
         Ok(Cow::Owned(result.unwrap_or(Value::Null)))
     }
@@ -106,6 +137,7 @@ impl Function {
 /// Evaluates `args`, whose results count toward the memory limit until `function` has returned.
 fn with_operands<T>(
     args: &[Expression],
+    types: &[Type],
     row: &[Value],
     meter: &mut Meter,
     function: fn(&Operands) -> T,
@@ -120,6 +152,7 @@ fn with_operands<T>(
         operands.push(operand);
     }
     meter.release(held_bytes);
+    types.iter().zip(&operands).try_for_each(|(expected, operand)| expected.check(operand))?;
     Ok(function(&operands))
 }
 

@@ -10,8 +10,9 @@ mod time;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use crate::Result;
+use crate::error::excerpt;
 use crate::pipeline::{Meter, Value};
+use crate::{Error, Result};
 use functions::Function;
 
 #[derive(Debug)]
@@ -31,6 +32,9 @@ pub(crate) enum Operator {
     And,
     Equal,
     NotEqual,
+    /// `==` and `!=` in the filter of an index, where both are false for a missing field.
+    PresentAndEqual,
+    PresentAndNotEqual,
     Less,
     LessOrEqual,
     Greater,
@@ -46,17 +50,28 @@ pub(crate) enum Operator {
 impl Expression {
     /// Parses an expression. `resolve` returns the column of a property.
     pub(crate) fn parse(text: &[u8], resolve: &mut dyn FnMut(&[u8]) -> Result<usize>) -> Result<Self> {
-        parser::parse(text, resolve)
+        parser::parse(text, resolve, false)
     }
 
-    /// Evaluates the expression for a row. An operand of the wrong type makes the result null.
+    /// Like [`Self::parse`], for the `FILTER` of `FT.CREATE`.
+    pub(crate) fn parse_index_filter(
+        text: &[u8],
+        resolve: &mut dyn FnMut(&[u8]) -> Result<usize>,
+    ) -> Result<Self> {
+        parser::parse(text, resolve, true)
+    }
+
+    /// Evaluates the expression for a row. An absent operand makes the result null, and a comparison false.
+    ///
+    /// # Errors
+    /// Fails for an operand of the wrong type, wherever Redis does.
     pub(crate) fn evaluate<'a>(&'a self, row: &'a [Value], meter: &mut Meter) -> Result<Cow<'a, Value>> {
         let value = match self {
             Self::Literal(value) => Cow::Borrowed(value),
             Self::Column(column) => Cow::Borrowed(&row[*column]),
             Self::Not(operand) => Cow::Owned(Value::boolean(!operand.evaluate(row, meter)?.is_true())),
             Self::Negate(operand) => {
-                let number = operand.evaluate(row, meter)?.as_number();
+                let number = to_number(&*operand.evaluate(row, meter)?)?;
                 Cow::Owned(number.map_or(Value::Null, |number| Value::number(-number)))
             }
             Self::Chain(first, rest) => {
@@ -65,7 +80,7 @@ impl Expression {
                     left = Cow::Owned(match operator {
                         Operator::Or if left.is_true() => return Ok(Cow::Owned(Value::boolean(true))),
                         Operator::And if !left.is_true() => return Ok(Cow::Owned(Value::boolean(false))),
-                        _ => operator.apply(&left, &*right.evaluate(row, meter)?),
+                        _ => operator.apply(&left, &*right.evaluate(row, meter)?)?,
                     });
                 }
                 left
@@ -78,17 +93,27 @@ impl Expression {
 }
 
 impl Operator {
-    fn apply(self, left: &Value, right: &Value) -> Value {
-        let test = |holds: fn(Ordering) -> bool| Value::boolean(compare(left, right).is_some_and(holds));
-        let compute = |operation: fn(f64, f64) -> f64| match (left.as_number(), right.as_number()) {
-            (Some(left), Some(right)) => Value::number(operation(left, right)),
-            _ => Value::Null,
+    fn apply(self, left: &Value, right: &Value) -> Result<Value> {
+        let is_equal = || compare(left, right) == Some(Ordering::Equal);
+        let are_present = || !matches!(left, Value::Missing) && !matches!(right, Value::Missing);
+        let test = |holds: fn(Ordering) -> bool| match compare(left, right) {
+            None if !left.is_absent() && !right.is_absent() => {
+                // Only NaN gets past these conversions.
+                to_number(left).and(to_number(right)).map(|_| Value::boolean(false))
+            }
+            order => Ok(Value::boolean(order.is_some_and(holds))),
+        };
+        let compute = |operation: fn(f64, f64) -> f64| -> Result<Value> {
+            let operands = to_number(left)?.zip(to_number(right)?);
+            Ok(operands.map_or(Value::Null, |(left, right)| Value::number(operation(left, right))))
         };
         match self {
-            Self::Or => Value::boolean(left.is_true() || right.is_true()),
-            Self::And => Value::boolean(left.is_true() && right.is_true()),
-            Self::Equal => test(Ordering::is_eq),
-            Self::NotEqual => Value::boolean(compare(left, right) != Some(Ordering::Equal)),
+            Self::Or => Ok(Value::boolean(left.is_true() || right.is_true())),
+            Self::And => Ok(Value::boolean(left.is_true() && right.is_true())),
+            Self::Equal => Ok(Value::boolean(is_equal())),
+            Self::NotEqual => Ok(Value::boolean(!is_equal())),
+            Self::PresentAndEqual => Ok(Value::boolean(are_present() && is_equal())),
+            Self::PresentAndNotEqual => Ok(Value::boolean(are_present() && !is_equal())),
             Self::Less => test(Ordering::is_lt),
             Self::LessOrEqual => test(Ordering::is_le),
             Self::Greater => test(Ordering::is_gt),
@@ -101,6 +126,22 @@ impl Operator {
             Self::Power => compute(f64::powf),
         }
     }
+}
+
+/// Converts an operand to a number, or to `None` if it is absent.
+fn to_number(value: &Value) -> Result<Option<f64>> {
+    match value.as_number() {
+        None if !value.is_absent() => {
+            Err(Error::invalid(format!("Could not convert {} to a number", describe(value))))
+        }
+        number => Ok(number),
+    }
+}
+
+/// Names the type and the content of a value that is not absent, for an error message.
+fn describe(value: &Value) -> String {
+    let kind = if matches!(value.operand(), Value::Number(_)) { "number" } else { "string" };
+    value.as_text().map_or_else(|| "a list".to_owned(), |text| format!("the {kind} `{}`", excerpt(&text)))
 }
 
 /// Compares operands, as numbers if either is a number. Returns `None` if they are not comparable.

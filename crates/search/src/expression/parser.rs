@@ -26,8 +26,12 @@ const LEVELS: [&[(&str, Operator)]; 5] = [
     &[("*", Operator::Multiply), ("/", Operator::Divide), ("%", Operator::Remainder)],
 ];
 
-pub(super) fn parse(text: &[u8], resolve: &mut dyn FnMut(&[u8]) -> Result<usize>) -> Result<Expression> {
-    let mut parser = Parser { text, rest: text, depth: 0, resolve };
+pub(super) fn parse(
+    text: &[u8],
+    resolve: &mut dyn FnMut(&[u8]) -> Result<usize>,
+    is_index_filter: bool,
+) -> Result<Expression> {
+    let mut parser = Parser { text, rest: text, depth: 0, resolve, is_index_filter };
     let expression = parser.binary(0)?;
     if !parser.rest.trim_ascii_start().is_empty() {
         return Err(parser.expected("an operator"));
@@ -40,6 +44,7 @@ struct Parser<'a> {
     rest: &'a [u8],
     depth: usize,
     resolve: &'a mut dyn FnMut(&[u8]) -> Result<usize>,
+    is_index_filter: bool,
 }
 
 impl<'a> Parser<'a> {
@@ -48,6 +53,11 @@ impl<'a> Parser<'a> {
         let first = self.binary(level + 1)?;
         let mut rest = Vec::new();
         while let Some(&(_, operator)) = operators.iter().find(|(symbol, _)| self.eat(symbol)) {
+            let operator = match operator {
+                Operator::Equal if self.is_index_filter => Operator::PresentAndEqual,
+                Operator::NotEqual if self.is_index_filter => Operator::PresentAndNotEqual,
+                other => other,
+            };
             rest.push((operator, self.binary(level + 1)?));
         }
         Ok(if rest.is_empty() { first } else { Expression::Chain(Box::new(first), rest) })

@@ -1,7 +1,7 @@
 //! String functions. Offsets and lengths count bytes.
 
 use super::Expression;
-use super::functions::Operands;
+use super::functions::{Operands, Type};
 use crate::pipeline::{Meter, Value};
 use crate::{Error, Result};
 
@@ -11,33 +11,46 @@ const STRING_BYTES_MAX: usize = 1 << 20;
 const LIST_LENGTH_MAX: usize = 65_536;
 
 pub(super) fn upper(args: &Operands) -> Option<Value> {
-    Some(convert_case(&args[0].as_text()?, str::to_uppercase, <[u8]>::to_ascii_uppercase))
+    convert_case(&args[0], str::to_uppercase, <[u8]>::to_ascii_uppercase)
 }
 
 pub(super) fn lower(args: &Operands) -> Option<Value> {
-    Some(convert_case(&args[0].as_text()?, str::to_lowercase, <[u8]>::to_ascii_lowercase))
+    convert_case(&args[0], str::to_lowercase, <[u8]>::to_ascii_lowercase)
 }
 
-fn convert_case(text: &[u8], unicode: fn(&str) -> String, ascii: fn(&[u8]) -> Vec<u8>) -> Value {
-    Value::Text(str::from_utf8(text).map_or_else(|_| ascii(text), |text| unicode(text).into_bytes()))
+fn convert_case(value: &Value, unicode: fn(&str) -> String, ascii: fn(&[u8]) -> Vec<u8>) -> Option<Value> {
+    let Value::Text(text) = value.operand() else { return None };
+    Some(Value::Text(str::from_utf8(text).map_or_else(|_| ascii(text), |text| unicode(text).into_bytes())))
 }
 
 pub(super) fn starts_with(args: &Operands) -> Option<Value> {
     Some(Value::boolean(args[0].as_text()?.starts_with(&args[1].as_text()?)))
 }
 
-/// Counts the occurrences that do not overlap.
+/// Counts the occurrences, including those that overlap.
 pub(super) fn contains(args: &Operands) -> Option<Value> {
-    Some(Value::count(memchr::memmem::find_iter(&args[0].as_text()?, &args[1].as_text()?).count()))
+    let (text, part) = (args[0].as_text()?, args[1].as_text()?);
+    let finder = memchr::memmem::Finder::new(&*part);
+    let Some(mut at) = finder.find(&text) else { return Some(Value::count(0)) };
+    let mut count = 1;
+    while let Some(skipped) = text.get(at + 1..).and_then(|rest| finder.find(rest)) {
+        let period = skipped + 1;
+        (at, count) = (at + period, count + 1);
+        // A run of overlapping occurrences has a fixed period. Comparing only the new bytes keeps the time linear.
+        while period <= part.len() && text[at + part.len()..].starts_with(&part[part.len() - period..]) {
+            (at, count) = (at + period, count + 1);
+        }
+    }
+    Some(Value::count(count))
 }
 
-/// A negative offset counts from the end. A count of -1 extends to the end, -2 to the byte before it, and so on.
+/// A negative offset counts from the end. A negative count omits that many bytes at the end.
 pub(super) fn substring(args: &Operands) -> Option<Value> {
     let (text, offset, count) =
         (args[0].as_text()?, args[1].as_number()? as isize, args[2].as_number()? as isize);
     let start = usize::try_from(offset).unwrap_or_else(|_| text.len().saturating_add_signed(offset));
     let rest = text.get(start..).unwrap_or_default();
-    let length = usize::try_from(count).unwrap_or_else(|_| rest.len().saturating_add_signed(count + 1));
+    let length = usize::try_from(count).unwrap_or_else(|_| rest.len().saturating_add_signed(count));
     Some(Value::Text(rest[..length.min(rest.len())].to_vec()))
 }
 
@@ -69,6 +82,7 @@ pub(super) fn split(args: &Operands) -> Result<Option<Value>> {
 
 pub(super) fn format(args: &[Expression], row: &[Value], meter: &mut Meter) -> Result<Option<Value>> {
     let template = args[0].evaluate(row, meter)?;
+    Type::Text.check(&template)?;
     let Some(template) = template.as_text() else { return Ok(None) };
     let too_long =
         || Error::invalid(format!("The result of format() may have at most {} MiB", STRING_BYTES_MAX >> 20));

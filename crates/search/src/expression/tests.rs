@@ -45,9 +45,9 @@ fn operators_have_the_usual_precedence() {
 }
 
 #[test]
-fn mismatched_types_give_null_or_false() {
+fn absent_operands_give_null_or_false() {
     check(&[
-        ("@s * 2", "null"),
+        ("strlen(@gone)", "null"),
         ("@gone + 1", "null"),
         (r"@a\-b + 1", "16"),
         (r"@a\-b > 9", "1"),
@@ -55,8 +55,35 @@ fn mismatched_types_give_null_or_false() {
         ("@gone < 1 || @gone >= 1", "0"),
         ("@gone != 1 && @gone == NULL", "1"),
         ("case(exists(@gone), format('%d'), 'no')", "no"),
-        ("sqrt(@s)", "null"),
+        ("sqrt(@gone)", "null"),
     ]);
+}
+
+#[test]
+fn operands_of_the_wrong_type_are_errors_where_they_are_in_redis() {
+    check(&[
+        ("sqrt(@s)", "nan"),
+        ("upper(@n)", "null"),
+        ("day(@s)", "null"),
+        ("@s == 1", "0"),
+        ("0/0 < 1", "0"),
+    ]);
+    for text in ["@s * 2", "-@s", "@s < 1", "1 >= @s", "to_number(@s)", "split(@s) + 1"] {
+        assert!(evaluate(text).unwrap_err().to_string().starts_with("Could not convert"), "{text}");
+    }
+    for text in [
+        "strlen(@n)",
+        "substr(@n, 0, 1)",
+        "substr(@s, '0', 1)",
+        "contains(@s, 1)",
+        "startswith(1, @s)",
+        "split(@n)",
+        "format(@n)",
+        "timefmt(0, 1)",
+        "parsetime(@n)",
+    ] {
+        assert!(evaluate(text).unwrap_err().to_string().starts_with("Invalid type"), "{text}");
+    }
 }
 
 #[test]
@@ -67,7 +94,8 @@ fn functions_compute_their_documented_results() {
         ("lower(@s)", "hello"),
         ("startswith(@s, 'He') + contains(@s, 'l') + contains(@s, '') + strlen(@s)", "14"),
         ("substr(@s, 1, 3)", "ell"),
-        ("substr(@s, -2, -1)", "lo"),
+        ("substr(@s, -2, -1)", "l"),
+        ("substr('notes.txt', 0, -4)", "notes"),
         ("substr(@s, 1e30, -1e30)", ""),
         ("format('%s: %s%% %s', @s, @n, @gone)", "Hello: 7% (null)"),
         ("split('a, b,,c ')", "a|b|c"),
@@ -175,6 +203,12 @@ proptest! {
     #[test]
     fn arithmetic_matches_direct_computation((text, expected) in arithmetic()) {
         prop_assert_eq!(evaluate(&text).unwrap(), Value::number(expected));
+    }
+
+    #[test]
+    fn contains_counts_every_position(text in "[ab]{0,16}", part in "[ab]{0,4}") {
+        let expected = (0..=text.len()).filter(|&at| text[at..].starts_with(&part)).count();
+        prop_assert_eq!(evaluate(&format!("contains('{text}', '{part}')")).unwrap(), Value::count(expected));
     }
 
     #[test]

@@ -6,21 +6,15 @@ use super::extract::{Extracted, Failure, extract};
 use super::{
     DocId, Entry, FieldIndex, Index, Occurrence, OrderedEntry, Record, TermId, Totals, allocation_bytes,
 };
-use crate::definition::KeyType;
 use crate::document::Document;
 
 impl Index {
     /// Makes the index reflect the current value of `key`. The caller checks the key's prefix.
     ///
-    /// `None` or a document of the wrong type removes the key. So does a document with an invalid value,
+    /// `None` or a document that the definition does not accept removes the key. So does an invalid value,
     /// which also counts as an indexing failure. Only the values that changed are reindexed.
     pub fn update(&mut self, key: &[u8], document: Option<Document<'_>>) {
-        let document = document.filter(|document| {
-            matches!(
-                (document, self.definition.key_type),
-                (Document::Hash(_), KeyType::Hash) | (Document::Json(_), KeyType::Json)
-            )
-        });
+        let document = document.filter(|document| self.definition.accepts(key, *document));
         let extracted = match document.map(|document| extract(&self.definition, document)) {
             Some(Ok(extracted)) => Some(extracted),
             Some(Err(Failure { field, message })) => {

@@ -78,7 +78,15 @@ impl Builder {
         self.push(Step::Sort { keys: Vec::new(), start: offset, end: limit_end })
     }
 
-    pub(crate) fn finish(self) -> Pipeline {
+    pub(crate) fn finish(mut self) -> Pipeline {
+        // In `SORTBY ... APPLY ... LIMIT`, the limit runs first, so that the dropped rows need no content.
+        if let Some(first) = self.steps.iter().position(|step| !step.is_row_wise()) {
+            let rest = &mut self.steps[first + 1..];
+            let applied = rest.iter().take_while(|step| matches!(step, Step::Apply { .. })).count();
+            if rest.get(applied).is_some_and(Step::is_limit) {
+                rest[..=applied].rotate_right(1);
+            }
+        }
         let names = || self.columns.iter().map(|column| column.name.clone()).collect();
         let output_names = self.group_names.unwrap_or_else(names);
         Pipeline { columns: self.columns, loads_all: self.loads_all, steps: self.steps, output_names }
@@ -112,7 +120,7 @@ impl Builder {
 
     fn sort(&mut self, args: &mut Arguments) -> Result<()> {
         // As in Redis, a LIMIT directly before SORTBY applies to the sorted rows.
-        let limit = self.steps.pop_if(|step| matches!(step, Step::Sort { keys, .. } if keys.is_empty()));
+        let limit = self.steps.pop_if(|step| step.is_limit());
         self.is_past_shard_steps = !self.steps.iter().all(Step::is_row_wise);
         let mut properties = Arguments::new(args.counted("SORTBY")?);
         let mut keys: Vec<SortKey> = Vec::new();

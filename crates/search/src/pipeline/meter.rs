@@ -1,5 +1,7 @@
 //! The time and memory limits of one request.
 
+use std::time::Duration;
+
 use super::Value;
 use crate::{Budget, Error, Result};
 
@@ -12,11 +14,14 @@ const BYTES_PER_UNIT: usize = 128;
 pub(crate) struct Meter<'a> {
     pub budget: &'a mut Budget,
     used_bytes: usize,
+    /// For `FT.PROFILE`: the time to find and score the matches, and their number.
+    pub index_time: Duration,
+    pub match_count: usize,
 }
 
 impl<'a> Meter<'a> {
     pub(crate) fn new(budget: &'a mut Budget) -> Self {
-        Self { budget, used_bytes: 0 }
+        Self { budget, used_bytes: 0, index_time: Duration::ZERO, match_count: 0 }
     }
 
     /// Accounts for `bytes` of memory, and for the time that it takes to fill them.

@@ -87,6 +87,10 @@ impl Pipeline {
 }
 
 impl Step {
+    pub(crate) fn is_limit(&self) -> bool {
+        matches!(self, Self::Sort { keys, .. } if keys.is_empty())
+    }
+
     fn is_row_wise(&self) -> bool {
         matches!(self, Self::Apply { .. } | Self::Filter(_))
     }

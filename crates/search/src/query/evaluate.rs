@@ -89,7 +89,7 @@ impl Index {
 
 impl Evaluator<'_> {
     /// Looks up the terms that the patterns select.
-    fn bind(&mut self, node: &mut Node, expansions: &mut usize) -> Result<()> {
+    pub(super) fn bind(&mut self, node: &mut Node, expansions: &mut usize) -> Result<()> {
         let index = self.index;
         match node {
             Node::Text { terms, .. } => self.expand(terms, &index.words, is_stem, expansions),

@@ -30,6 +30,11 @@ impl Index {
     }
 }
 
+/// Describes a node without its children.
+pub(super) fn describe(definition: &Definition, node: &Node) -> String {
+    Writer { definition, text: String::new() }.heading(node)
+}
+
 struct Writer<'a> {
     definition: &'a Definition,
     text: String,

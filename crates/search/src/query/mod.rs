@@ -7,6 +7,7 @@ mod added_fields;
 mod candidates;
 mod evaluate;
 mod explain;
+mod inspect;
 mod matching;
 mod options;
 mod parser;
@@ -14,5 +15,6 @@ mod scoring;
 mod tree;
 
 pub use evaluate::{Hit, Knn, Matches};
+pub(crate) use inspect::{BoundQuery, ClauseProfile};
 pub use options::QueryOptions;
 pub use scoring::Scorer;

@@ -1,9 +1,10 @@
 //! The options of a command that affect which documents match and how they are scored.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use super::Scorer;
-use crate::text::Language;
+use crate::text::{Language, Synonyms};
 
 #[derive(Clone, Debug)]
 pub struct QueryOptions {
@@ -13,8 +14,9 @@ pub struct QueryOptions {
     pub scorer: Scorer,
     /// If false, all scores are 0.
     pub needs_scores: bool,
-    /// Disables stemming.
+    /// Disables stemming and synonyms.
     pub verbatim: bool,
+    pub synonyms: Arc<Synonyms>,
     pub no_stopwords: bool,
     /// The default is the language of the index.
     pub language: Option<Language>,
@@ -35,6 +37,7 @@ impl Default for QueryOptions {
             scorer: Scorer::default(),
             needs_scores: false,
             verbatim: false,
+            synonyms: Arc::default(),
             no_stopwords: false,
             language: None,
             slop: None,

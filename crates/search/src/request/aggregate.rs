@@ -27,7 +27,10 @@ impl Aggregate {
                 cursor = Some(CursorOptions::parse(args)?);
             } else if args.eat("ADDSCORES") {
                 builder.define(b"__score", Source::Score)?;
-            } else if !builder.eat_step(args)? && !query.eat_option(args)? {
+            } else if !builder.eat_step(args)?
+                && !query.eat_option(args)?
+                && !query.eat_paging_option(args)?
+            {
                 return Err(args.unknown());
             }
         }
@@ -46,6 +49,9 @@ impl Aggregate {
         let is_early = |(column, _): &mut (usize, _)| self.pipeline.columns[*column].is_needed_early;
         let early =
             Selection { columns: late.columns.extract_if(.., is_early).collect(), ..Selection::default() };
+        if query.omits_content {
+            late = Selection::default();
+        }
         let defers_steps = self.needs_merged_scores || loader.nearest().is_some();
         let (steps, rest) = if defers_steps { Default::default() } else { self.pipeline.split() };
         let scan = Scan { loader: &loader, early, steps, width: self.pipeline.columns.len() };
@@ -72,8 +78,7 @@ impl Aggregate {
         protocol: Protocol,
         meter: &mut Meter,
     ) -> Result<Output> {
-        let defers_steps =
-            self.needs_merged_scores || partials.iter().any(|partial| partial.nearest.is_some());
+        let defers_steps = self.defers_steps(&partials);
         let steps = if defers_steps { &self.pipeline.steps } else { self.pipeline.split().1 };
         let (mut table, steps) = match steps {
             [Step::Group(grouping), rest @ ..] if !defers_steps => {
@@ -99,6 +104,51 @@ impl Aggregate {
         }
         replies::allocate_names(names, table.rows.len(), meter)?;
         Ok(Output::Reply(replies::aggregate(table.total, names, table.rows, protocol)))
+    }
+
+    /// Returns the offset and the count of the rows that reach the first step which can read their content.
+    pub(super) fn page(&self) -> Option<(usize, usize)> {
+        let steps = self.paging_steps();
+        let page = steps.iter().fold((0, usize::MAX), |(offset, count): (usize, usize), step| match *step {
+            Step::Sort { start, end, .. } => {
+                (offset.saturating_add(start), count.min(end).saturating_sub(start))
+            }
+            _ => (offset, count),
+        });
+        (!steps.is_empty()).then_some(page)
+    }
+
+    /// Runs the steps that determine the rows of [`Self::page`].
+    pub(super) fn select_page(
+        &self,
+        partials: Vec<Partial>,
+        score_divisor: f64,
+        meter: &mut Meter,
+    ) -> Result<Table> {
+        let shard_step_count = self.pipeline.split().0.len();
+        let first = if self.defers_steps(&partials) { 0 } else { shard_step_count };
+        let mut table = Partial::combine(partials, self.pipeline.columns.len(), meter)?;
+        self.divide_scores(&mut table.rows, score_divisor);
+        table.process(&self.pipeline.steps[first..shard_step_count + self.paging_steps().len()], meter)?;
+        Ok(table)
+    }
+
+    pub(super) fn is_content(&self, column: usize) -> bool {
+        self.pipeline.columns.get(column).is_some_and(|column| !column.is_needed_early)
+    }
+
+    /// Returns the sort or limit that follows the row-wise steps, and the limits directly after it.
+    fn paging_steps(&self) -> &[Step] {
+        match self.pipeline.split().1 {
+            steps @ [Step::Sort { .. }, rest @ ..] => {
+                &steps[..=rest.iter().take_while(|step| step.is_limit()).count()]
+            }
+            _ => &[],
+        }
+    }
+
+    fn defers_steps(&self, partials: &[Partial]) -> bool {
+        self.needs_merged_scores || partials.iter().any(|partial| partial.nearest.is_some())
     }
 
     fn divide_scores(&self, rows: &mut [Row], divisor: f64) {

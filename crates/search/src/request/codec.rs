@@ -32,7 +32,7 @@ pub(crate) fn write_count(out: &mut Vec<u8>, mut count: usize) {
     out.push(count as u8);
 }
 
-fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(super) fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     write_count(out, bytes.len());
     out.extend_from_slice(bytes);
 }
@@ -134,7 +134,7 @@ impl Reader<'_, '_> {
         Ok(items)
     }
 
-    fn bytes(&mut self) -> Result<Vec<u8>> {
+    pub(super) fn bytes(&mut self) -> Result<Vec<u8>> {
         let length = self.count()?;
         let bytes = self.rest.split_off(..length).ok_or_else(malformed)?;
         self.meter.allocate(length + ALLOCATION_BYTES)?;

@@ -91,7 +91,18 @@ pub(super) fn parse(args: &mut Arguments, query: &mut Query) -> Result<Hybrid> {
     })
 }
 
-pub(super) fn expect(args: &mut Arguments, keyword: &str) -> Result<()> {
+/// Consumes `SEARCH`, and the optional number of clauses before it.
+pub(super) fn expect_search(args: &mut Arguments) -> Result<()> {
+    let mut after_count = *args;
+    match after_count.parse::<usize>("the number of subqueries") {
+        Ok(2) => *args = after_count,
+        Ok(_) => return Err(Error::invalid("FT.HYBRID supports only two subqueries: SEARCH and VSIM")),
+        Err(_) => {}
+    }
+    expect(args, "SEARCH")
+}
+
+fn expect(args: &mut Arguments, keyword: &str) -> Result<()> {
     match args.eat(keyword) {
         true => Ok(()),
         false if args.is_empty() => Err(Error::invalid(format!("FT.HYBRID needs a {keyword} clause"))),

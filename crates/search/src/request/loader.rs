@@ -1,6 +1,7 @@
 //! Turns the matches of a query on one shard into rows.
 
 use std::borrow::Cow;
+use std::time::Instant;
 
 use pycluster_json::Path;
 use pycluster_vector::Metric;
@@ -10,7 +11,7 @@ use super::stored::{Location, Stored, first_json_value, json_value};
 use crate::error::excerpt;
 use crate::pipeline::{Column, Meter, Pipeline, Position, Row, Source, Value, property_bytes};
 use crate::{
-    Document, Documents, Error, FieldKind, Index, KeyType, Matches, QueryOptions, Result, SortValue,
+    DocId, Document, Documents, Error, FieldKind, Index, KeyType, Matches, QueryOptions, Result, SortValue,
 };
 
 #[derive(Clone, Copy)]
@@ -73,7 +74,10 @@ impl<'a> Loader<'a> {
         options: &QueryOptions,
         meter: &mut Meter,
     ) -> Result<Self> {
+        let started_at = Instant::now();
         let matches = shard.index.evaluate(query, options, shard.documents, meter.budget)?;
+        meter.index_time += started_at.elapsed();
+        meter.match_count += matches.hits.len();
         Ok(Self { shard, matches, returns_arrays: options.dialect >= 3 })
     }
 
@@ -90,6 +94,10 @@ impl<'a> Loader<'a> {
         self.shard.index.key(self.matches.hits[hit].doc)
     }
 
+    pub(super) fn doc(&self, hit: usize) -> DocId {
+        self.matches.hits[hit].doc
+    }
+
     pub(super) fn score(&self, hit: usize) -> f64 {
         self.matches.hits[hit].score
     }
@@ -97,7 +105,7 @@ impl<'a> Loader<'a> {
     /// Returns a result without rows that describes all matches.
     pub(super) fn partial(&self) -> Partial {
         let score_max = self.matches.hits.iter().map(|hit| hit.score).fold(0.0, f64::max);
-        Partial { total: self.hit_count(), nearest: self.nearest(), score_max, rows: Vec::new() }
+        Partial { total: self.hit_count(), nearest: self.nearest(), score_max, ..Partial::default() }
     }
 
     /// Returns NaN if the hit has no such distance.
@@ -127,25 +135,27 @@ impl<'a> Loader<'a> {
             .map(|(column, name)| (&name[..], Field::Distance(column)))
     }
 
-    /// Resolves a distance or an attribute. `is_sort_key` permits the index's lower-case copy of a text.
+    /// Resolves a distance or an attribute that is used without `LOAD`. As in Redis, a `SORTABLE` field of a hash
+    /// then has the value that the index holds, which is in lower case unless the field is `UNF`.
     pub(super) fn property(&self, name: &[u8], is_sort_key: bool) -> Result<Field<'a>> {
+        let field = self.shard.index.definition().field(name);
+        let is_sort_key = is_sort_key || field.is_some_and(|(_, field)| field.source.path().is_none());
         self.find_property(name, true, is_sort_key)
             .ok_or_else(|| Error::invalid(format!("Property `{}` not loaded nor in schema", excerpt(name))))
     }
 
-    /// Resolves a distance, an attribute, a hash field or a JSON path.
+    /// Resolves a distance, an attribute, `__key`, a hash field or a JSON path.
     pub(super) fn field(&self, name: &'a [u8], parses_numbers: bool, meter: &mut Meter) -> Result<Field<'a>> {
         if let Some(field) = self.find_property(name, parses_numbers, false) {
             return Ok(field);
         }
         Ok(Field::Stored(match self.shard.index.definition().key_type {
-            KeyType::Hash => Stored { location: Location::Hash(name), parses_numbers: false },
+            _ if name == b"__key" => return Ok(Field::Key),
+            KeyType::Hash => Stored::hash_field(name),
             KeyType::Json if name.starts_with(b"$") => {
                 // Parsing a path compiles its regular expressions.
                 meter.budget.check()?;
-                let path = str::from_utf8(name).ok().and_then(|text| Path::parse(text).ok());
-                let path =
-                    path.ok_or_else(|| Error::invalid(format!("Invalid JSONPath `{}`", excerpt(name))))?;
+                let path = crate::Source::parse_path(name)?;
                 Stored { location: Location::Json(Cow::Owned(path)), parses_numbers }
             }
             KeyType::Json => return Ok(Field::Absent),
@@ -163,8 +173,8 @@ impl<'a> Loader<'a> {
         }
         Some(Field::Stored(match field.source.path() {
             Some(path) if is_sort_key => return Some(Field::FirstJsonValue(path)),
-            Some(path) => Stored { location: Location::Json(Cow::Borrowed(path)), parses_numbers },
-            None => Stored { location: Location::Hash(&field.source.identifier), parses_numbers: is_number },
+            Some(_) => Stored::at(&field.source, parses_numbers),
+            None => Stored::at(&field.source, is_number),
         }))
     }
 

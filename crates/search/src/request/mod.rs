@@ -1,4 +1,4 @@
-//! `FT.SEARCH`, `FT.AGGREGATE` and `FT.HYBRID`.
+//! `FT.SEARCH`, `FT.AGGREGATE`, `FT.HYBRID` and `FT.PROFILE`.
 //!
 //! Each shard calls [`Request::run`], and one node passes the results to [`Request::merge`]. Apart from text
 //! scores, the reply does not depend on how the documents are distributed over the shards.
@@ -8,23 +8,31 @@ pub(crate) mod codec;
 mod hybrid;
 mod hybrid_parser;
 mod loader;
+mod markup;
 mod options;
+mod paging;
 mod partial;
+mod profile;
 pub(crate) mod replies;
 mod search;
-mod stored;
+pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+pub use paging::WITHOUT_CONTENT_OPTION;
 pub use partial::Partial;
 
 use crate::pipeline::Meter;
-use crate::{Arguments, Budget, CursorOptions, CursorRows, Documents, Index, Protocol, Reply, Result};
+use crate::{
+    Arguments, Budget, CursorOptions, CursorRows, Documents, Error, Index, Protocol, Reply, Result, Synonyms,
+};
 use aggregate::Aggregate;
 use hybrid::Hybrid;
 use options::Query;
+use profile::Profile;
 use search::Search;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,12 +40,14 @@ pub enum Command {
     Search,
     Aggregate,
     Hybrid,
+    Profile,
 }
 
 /// A parsed query command. It does not depend on the definition of the index.
 pub struct Request {
     query: Query,
     plan: Plan,
+    profile: Option<Profile>,
 }
 
 enum Plan {
@@ -57,16 +67,33 @@ impl Request {
     /// Parses the arguments after the name of the index.
     pub fn parse(command: Command, args: &[&[u8]]) -> Result<Self> {
         let mut args = Arguments::new(args);
-        if command == Command::Hybrid {
-            hybrid_parser::expect(&mut args, "SEARCH")?;
+        match command {
+            Command::Profile => return Self::parse_profile(args),
+            Command::Hybrid => hybrid_parser::expect_search(&mut args)?,
+            Command::Search | Command::Aggregate => {}
         }
         let mut query = Query::new(args.bytes("the query")?);
         let plan = match command {
-            Command::Search => Plan::Search(Search::parse(&mut args, &mut query)?),
             Command::Aggregate => Plan::Aggregate(Aggregate::parse(&mut args, &mut query)?),
             Command::Hybrid => Plan::Hybrid(Box::new(hybrid_parser::parse(&mut args, &mut query)?)),
+            _ => Plan::Search(Search::parse(&mut args, &mut query)?),
         };
-        Ok(Self { query, plan })
+        Ok(Self { query, plan, profile: None })
+    }
+
+    fn parse_profile(mut args: Arguments) -> Result<Self> {
+        let (command, profile) = Profile::parse(&mut args)?;
+        let request = Self::parse(command, args.rest())?;
+        if request.cursor().is_some() {
+            return Err(Error::invalid("FT.PROFILE does not support cursors"));
+        }
+        Ok(Self { profile: Some(profile.end_parsing()), ..request })
+    }
+
+    /// Sets the synonyms of the index, which [`Self::run`] and [`Self::explain`] use.
+    pub fn with_synonyms(mut self, synonyms: Arc<Synonyms>) -> Self {
+        self.query.options.synonyms = synonyms;
+        self
     }
 
     /// Returns the `TIMEOUT` of the request. `TIMEOUT 0`, which disables the limit, is [`Duration::MAX`].
@@ -101,25 +128,45 @@ impl Request {
     ) -> Result<Partial> {
         let shard = loader::Shard { index, documents };
         let meter = &mut Meter::new(budget);
-        match &self.plan {
+        let started_at = Instant::now();
+        let mut partial = match &self.plan {
             Plan::Search(search) => search.run(&self.query, shard, meter),
             Plan::Aggregate(aggregate) => aggregate.run(&self.query, shard, meter),
             Plan::Hybrid(hybrid) => hybrid.run(&self.query, shard, meter),
+        }?;
+        if let Some(profile) = &self.profile {
+            let profile = profile.measure(&self.query, index, started_at, partial.rows.len(), meter)?;
+            partial.profile = Some(Box::new(profile));
         }
+        Ok(partial)
     }
 
     /// Combines the parts of all shards, in any order.
-    pub fn merge(&self, partials: Vec<Partial>, protocol: Protocol, budget: &mut Budget) -> Result<Output> {
+    pub fn merge(
+        &self,
+        mut partials: Vec<Partial>,
+        protocol: Protocol,
+        budget: &mut Budget,
+    ) -> Result<Output> {
         let meter = &mut Meter::new(budget);
-        let score_divisor = if self.query.normalizes_scores() {
-            Partial::score_divisor(&partials, meter.budget)?
-        } else {
-            1.0
-        };
-        match &self.plan {
+        let started_at = Instant::now();
+        let shard_profiles: Vec<_> =
+            partials.iter_mut().filter_map(|partial| Some(*partial.profile.take()?)).collect();
+        let score_divisor = self.score_divisor(&partials, meter.budget)?;
+        let output = match &self.plan {
             Plan::Search(search) => search.merge(partials, score_divisor, protocol, meter).map(Output::Reply),
             Plan::Aggregate(aggregate) => aggregate.merge(partials, score_divisor, protocol, meter),
             Plan::Hybrid(hybrid) => hybrid.merge(partials, score_divisor, meter).map(Output::Reply),
-        }
+        }?;
+        Ok(match (output, &self.profile) {
+            (Output::Reply(results), Some(profile)) => {
+                Output::Reply(profile.reply(results, &shard_profiles, started_at, protocol))
+            }
+            (output, _) => output,
+        })
+    }
+
+    fn score_divisor(&self, partials: &[Partial], budget: &mut Budget) -> Result<f64> {
+        if self.query.normalizes_scores() { Partial::score_divisor(partials, budget) } else { Ok(1.0) }
     }
 }

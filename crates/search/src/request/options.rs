@@ -9,7 +9,7 @@ use crate::{Arguments, Error, Language, QueryOptions, Result, Scorer};
 /// The most `FILTER` and `GEOFILTER` options of one `FT.SEARCH`.
 const FILTERS_MAX: usize = 256;
 
-/// Options of Redis that would change the reply in ways that are not implemented.
+/// Options of Redis that are not implemented, or only for `FT.SEARCH`.
 const UNSUPPORTED: [&str; 8] =
     ["EXPANDER", "EXPLAINSCORE", "FORMAT", "HIGHLIGHT", "PAYLOAD", "SUMMARIZE", "WITHPAYLOADS", "WITHSCHEMA"];
 
@@ -17,13 +17,21 @@ pub(super) struct Query {
     pub text: Vec<u8>,
     pub options: QueryOptions,
     pub timeout: Option<Duration>,
+    /// The rows get only the values that determine their order. See `paging.rs`.
+    pub omits_content: bool,
     /// `BM25STD_TANH_FACTOR`, which may come before or after `SCORER`.
     tanh_factor: Option<f64>,
 }
 
 impl Query {
     pub(super) fn new(text: &[u8]) -> Self {
-        Self { text: text.to_vec(), options: QueryOptions::default(), timeout: None, tanh_factor: None }
+        Self {
+            text: text.to_vec(),
+            options: QueryOptions::default(),
+            timeout: None,
+            omits_content: false,
+            tanh_factor: None,
+        }
     }
 
     /// Consumes a shared option if one is next.
@@ -60,6 +68,18 @@ impl Query {
         Ok(true)
     }
 
+    /// Consumes one of the options with which a deep page is read, if one is next.
+    pub(super) fn eat_paging_option(&mut self, args: &mut Arguments) -> Result<bool> {
+        if args.eat("INKEYS") {
+            self.options.in_keys = to_list(args.counted("INKEYS")?);
+        } else if args.eat(super::WITHOUT_CONTENT_OPTION) {
+            self.omits_content = true;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
     pub(super) fn eat_scorer(&mut self, args: &mut Arguments) -> Result<bool> {
         if args.eat("SCORER") {
             self.options.scorer = Scorer::parse(args.bytes("SCORER")?)?;
@@ -78,11 +98,7 @@ impl Query {
 
     /// Consumes one of the options with which `FT.SEARCH` restricts the matches, if one is next.
     pub(super) fn eat_search_filter(&mut self, args: &mut Arguments) -> Result<bool> {
-        let to_list =
-            |items: &[&[u8]]| (!items.is_empty()).then(|| items.iter().map(|item| item.to_vec()).collect());
-        if args.eat("INKEYS") {
-            self.options.in_keys = to_list(args.counted("INKEYS")?);
-        } else if args.eat("INFIELDS") {
+        if args.eat("INFIELDS") {
             self.options.in_fields = to_list(args.counted("INFIELDS")?);
         } else if args.eat("FILTER") {
             let field = args.bytes("FILTER")?;
@@ -94,7 +110,7 @@ impl Query {
             let unit = unit.ok_or(Error::invalid("The unit of GEOFILTER must be m, km, mi or ft"))?;
             self.add_filter(field, &[&circle[..], &[unit.as_bytes()]].concat())?;
         } else {
-            return Ok(false);
+            return self.eat_paging_option(args);
         }
         Ok(true)
     }
@@ -122,6 +138,10 @@ impl Query {
         self.options.filters.push([&field_reference(field)[..], b":[", &range.join(&b' '), b"]"].concat());
         Ok(())
     }
+}
+
+fn to_list(items: &[&[u8]]) -> Option<Vec<Vec<u8>>> {
+    (!items.is_empty()).then(|| items.iter().map(|item| item.to_vec()).collect())
 }
 
 /// Returns `@name` in the query language.

@@ -1,6 +1,7 @@
 //! One shard's part of a result.
 
 use super::codec::{self, Reader, malformed};
+use super::profile::ShardProfile;
 use crate::pipeline::order::sort_and_truncate;
 use crate::pipeline::{Meter, Row, Table};
 use crate::{Budget, Result};
@@ -17,6 +18,8 @@ pub struct Partial {
     /// The highest text score among the matches, and at least 0.
     pub(super) score_max: f64,
     pub(super) rows: Vec<Row>,
+    /// Only for `FT.PROFILE`. It follows the rows in the encoding.
+    pub(super) profile: Option<Box<ShardProfile>>,
 }
 
 impl Partial {
@@ -28,6 +31,7 @@ impl Partial {
         }
         out.extend(self.score_max.to_le_bytes());
         self.rows.iter().for_each(|row| codec::write_row(&mut out, row));
+        self.profile.iter().for_each(|profile| profile.encode(&mut out));
         out
     }
 
@@ -41,7 +45,13 @@ impl Partial {
         let (total, nearest) = (reader.count()?, reader.count()?.checked_sub(1));
         let (row_count, score_max) = (reader.count()?, reader.float()?);
         let rows = (0..row_count).map(|_| reader.row()).collect::<Result<_>>()?;
-        if reader.rest.is_empty() { Ok(Self { total, nearest, score_max, rows }) } else { Err(malformed()) }
+        let profile =
+            if reader.rest.is_empty() { None } else { Some(Box::new(ShardProfile::decode(&mut reader)?)) };
+        if reader.rest.is_empty() {
+            Ok(Self { total, nearest, score_max, rows, profile })
+        } else {
+            Err(malformed())
+        }
     }
 
     /// Returns the highest score of all shards, or 1 if no score is positive.

@@ -1,12 +1,13 @@
 //! `FT.SEARCH`.
 
 use super::loader::{Field, Loader, Selection, Shard};
+use super::markup::Markup;
 use super::options::Query;
 use super::stored::{Location, Stored};
 use super::{Partial, replies};
 use crate::pipeline::order::{self, SortKey, Top};
 use crate::pipeline::value::format_significant;
-use crate::pipeline::{Meter, NameCount, PROPERTIES_MAX, Row, Value, parse_limit};
+use crate::pipeline::{Meter, NameCount, PROPERTIES_MAX, Row, Table, Value, parse_limit};
 use crate::{Arguments, Error, Protocol, Reply, Result};
 
 /// The largest offset, and the largest count, of `LIMIT`.
@@ -23,6 +24,7 @@ pub(super) struct Search {
     /// The names of `fields` in the reply.
     names: Vec<Vec<u8>>,
     name_count: NameCount,
+    markup: Markup,
     sort_by: Option<Vec<u8>>,
     is_descending: bool,
     offset: usize,
@@ -52,7 +54,10 @@ impl Search {
                 search.with_scores = true;
             } else if args.eat("WITHSORTKEYS") {
                 search.with_sort_keys = true;
-            } else if !query.eat_option(args)? && !query.eat_search_filter(args)? {
+            } else if !search.markup.eat_option(args)?
+                && !query.eat_option(args)?
+                && !query.eat_search_filter(args)?
+            {
                 return Err(args.unknown());
             }
         }
@@ -62,7 +67,7 @@ impl Search {
             )));
         }
         if search.has_no_content {
-            (search.fields, search.names) = Default::default();
+            (search.fields, search.names, search.markup) = Default::default();
         }
         query.options.needs_scores = search.count > 0 && (search.with_scores || search.sort_by.is_none());
         Ok(search)
@@ -92,7 +97,11 @@ impl Search {
     pub(super) fn run(&self, query: &Query, shard: Shard, meter: &mut Meter) -> Result<Partial> {
         let loader = Loader::evaluate(shard, &query.text, &query.options, meter)?;
         let sort_field = self.sort_field(&loader)?;
-        let content = self.content(&loader, meter)?;
+        let mut content = self.content(&loader, meter)?;
+        let mut marker = self.markup.prepare(query, shard, &self.fields, meter)?;
+        if query.omits_content {
+            (content, marker) = (Selection::default(), None);
+        }
         let mut partial = loader.partial();
         if self.count == 0 {
             return Ok(partial);
@@ -117,7 +126,11 @@ impl Search {
         for (sort_value, hit) in selected {
             let mut values = Loader::empty_values(self.fields.len() + 1, meter)?;
             values[self.fields.len()] = sort_value;
-            partial.rows.push(loader.row(hit, values, &content, meter)?);
+            let mut row = loader.row(hit, values, &content, meter)?;
+            if let Some(marker) = &marker {
+                marker.mark(&loader, hit, &mut row, meter)?;
+            }
+            partial.rows.push(row);
         }
         Ok(partial)
     }
@@ -149,6 +162,23 @@ impl Search {
         Ok(selection)
     }
 
+    /// Returns the offset and the count of `LIMIT`, if the rows have content.
+    pub(super) fn page(&self) -> Option<(usize, usize)> {
+        (!self.has_no_content).then_some((self.offset, self.count))
+    }
+
+    pub(super) fn is_content(&self, column: usize) -> bool {
+        column < self.fields.len()
+    }
+
+    pub(super) fn select_page(&self, partials: Vec<Partial>, meter: &mut Meter) -> Result<Table> {
+        let mut table = Partial::combine(partials, self.fields.len() + 1, meter)?;
+        let key = SortKey { column: self.fields.len(), is_descending: self.is_descending };
+        table.sort(&[key], self.offset + self.count, meter)?;
+        table.rows.drain(..self.offset.min(table.rows.len()));
+        Ok(table)
+    }
+
     pub(super) fn merge(
         &self,
         partials: Vec<Partial>,
@@ -156,10 +186,7 @@ impl Search {
         protocol: Protocol,
         meter: &mut Meter,
     ) -> Result<Reply> {
-        let mut table = Partial::combine(partials, self.fields.len() + 1, meter)?;
-        let key = SortKey { column: self.fields.len(), is_descending: self.is_descending };
-        table.sort(&[key], self.offset + self.count, meter)?;
-        let rows = table.rows.into_iter().skip(self.offset);
+        let Table { total, rows } = self.select_page(partials, meter)?;
         replies::allocate_names(&self.names, rows.len(), meter)?;
         let mut results = Vec::with_capacity(2 * rows.len() + 1);
         for mut row in rows {
@@ -173,7 +200,7 @@ impl Search {
                 }
             }
         }
-        Ok(replies::envelope(table.total, results, protocol))
+        Ok(replies::envelope(total, results, protocol))
     }
 
     fn result_parts(&self, mut row: Row) -> [(&'static str, Option<Reply>); 4] {

@@ -6,26 +6,35 @@ use pycluster_json::{Kind, Path, ValueRef};
 
 use crate::pipeline::value::{JsonMatches, parse_number};
 use crate::pipeline::{Meter, Value};
-use crate::{Document, Error, Result};
+use crate::{Document, Error, Result, Source};
 
 /// Scanning this many bytes of a JSON document costs one unit of the budget.
 const JSON_BYTES_PER_UNIT: usize = 256;
 
 /// A location in a document, and the conversion of its value.
-pub(super) struct Stored<'a> {
+pub(crate) struct Stored<'a> {
     pub location: Location<'a>,
     /// If false, a number keeps the text with which it is stored.
     pub parses_numbers: bool,
 }
 
-pub(super) enum Location<'a> {
+pub(crate) enum Location<'a> {
     Hash(&'a [u8]),
     Json(Cow<'a, Path>),
 }
 
-impl Stored<'_> {
+impl<'a> Stored<'a> {
+    pub(crate) fn at(source: &'a Source, parses_numbers: bool) -> Self {
+        let json = source.path().map(|path| Location::Json(Cow::Borrowed(path)));
+        Self { location: json.unwrap_or(Location::Hash(&source.identifier)), parses_numbers }
+    }
+
+    pub(crate) fn hash_field(name: &'a [u8]) -> Self {
+        Self { location: Location::Hash(name), parses_numbers: false }
+    }
+
     /// With `returns_arrays` (dialects 3 and 4), a JSON value is the array of all matches of its path.
-    pub(super) fn read(
+    pub(crate) fn read(
         &self,
         document: Document<'_>,
         returns_arrays: bool,

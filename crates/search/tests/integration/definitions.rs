@@ -11,7 +11,7 @@ pub(crate) const EXAMPLES: [&str; 5] = [
     "on json prefix 2 a: b: schema $.name as name tag separator | casesensitive sortable $..age as age numeric \
      sortable $.e as e vector flat 8 dim 2 type float16 distance_metric ip initial_cap 10",
     "LANGUAGE german LANGUAGE_FIELD l SCORE 0.5 SCORE_FIELD s STOPWORDS 2 der Die NOOFFSETS NOHL NOFIELDS NOFREQS \
-     MAXTEXTFIELDS SKIPINITIALSCAN SCHEMA t TEXT NOSTEM WEIGHT 2.5 WITHSUFFIXTRIE INDEXEMPTY INDEXMISSING SORTABLE \
+     MAXTEXTFIELDS SKIPINITIALSCAN INDEXALL ENABLE FILTER !exists(@draft) SCHEMA t TEXT NOSTEM WEIGHT 2.5 WITHSUFFIXTRIE INDEXEMPTY INDEXMISSING SORTABLE \
      UNF n NUMERIC SORTABLE NOINDEX",
     "STOPWORDS 0 SCHEMA v VECTOR SVS-VAMANA 18 TYPE FLOAT32 DIM 8 DISTANCE_METRIC L2 GRAPH_MAX_DEGREE 40 \
      CONSTRUCTION_WINDOW_SIZE 250 SEARCH_WINDOW_SIZE 20 COMPRESSION LeanVec4x8 REDUCE 4 TRAINING_THRESHOLD 2048",
@@ -88,7 +88,9 @@ fn invalid_and_unsupported_options_are_errors_that_name_the_cause() {
         ("PREFIX 18446744073709551615 p SCHEMA t TEXT", "PREFIX"),
         ("SCORE nan SCHEMA t TEXT", "SCORE"),
         ("LANGUAGE chinese SCHEMA t TEXT", "unsupported language"),
-        ("FILTER @n>1 SCHEMA n NUMERIC", "FILTER option of FT.CREATE is not supported"),
+        ("FILTER @n> SCHEMA n NUMERIC", "Syntax error"),
+        ("ON JSON FILTER @n>1 SCHEMA $.n NUMERIC", "`n` of FILTER is not in the schema"),
+        ("INDEXALL SCHEMA n NUMERIC", "ENABLE or DISABLE"),
         ("TEMPORARY 60 SCHEMA n NUMERIC", "TEMPORARY option of FT.CREATE is not supported"),
         ("SCHEMA t TEXT PHONETIC dm:en", "not supported"),
         ("SCHEMA s GEOSHAPE", "not supported"),

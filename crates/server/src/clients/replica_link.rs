@@ -45,6 +45,8 @@ pub struct ReplicaLink {
     pub supports_psync2: bool,
     /// The replica understands pycluster's own replication records.
     pub supports_records: bool,
+    /// `capa pycluster-catalog-2`: the replica can store synonyms and the filters of search indexes.
+    pub supports_extended_catalog: bool,
     /// The replica has announced its version. Valkey 8 and later announce a version, but Redis does not.
     pub is_valkey: bool,
     /// The replica sent PSYNC rather than SYNC, so it receives the replication id and acknowledges offsets.
@@ -85,6 +87,7 @@ impl Default for ReplicaLink {
             supports_eof_marker: false,
             supports_psync2: false,
             supports_records: false,
+            supports_extended_catalog: false,
             is_valkey: false,
             uses_psync: true,
             snapshot_only: false,

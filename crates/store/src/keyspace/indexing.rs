@@ -3,7 +3,7 @@
 //! Expiry and eviction update the indexes directly, so the evictor sees the memory that they release. A
 //! dropped index is freed incrementally, before any key is evicted.
 
-use pycluster_search::{Definition, Document, KeyType};
+use pycluster_search::Definition;
 use pycluster_system::clock::monotonic_us;
 
 use super::space::Keyspace;
@@ -38,11 +38,8 @@ impl Keyspace {
         loop {
             cursor = self.databases[INDEXED_DB].scan(cursor, usize::MAX, |entry| {
                 with_document(entry, BEFORE_ANY_EXPIRY_MS, |document| {
-                    let key_type = document.map(|document| match document {
-                        Document::Hash(_) => KeyType::Hash,
-                        Document::Json(_) => KeyType::Json,
-                    });
-                    if key_type == Some(definition.key_type) && definition.matches_key(entry.key()) {
+                    let is_accepted = |document| definition.accepts(entry.key(), document);
+                    if definition.matches_key(entry.key()) && document.is_some_and(is_accepted) {
                         keys.push(entry.key().to_vec());
                     }
                 });

@@ -30,6 +30,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             b"capa" if value.eq_ignore_ascii_case(EXTENDED_COMMANDS_CAPABILITY) => {
                 replica_link(call).supports_records = true
             }
+            b"capa" if value == b"pycluster-catalog-2" => replica_link(call).supports_extended_catalog = true,
             b"pycluster-run" => {
                 let link = replica_link(call);
                 (link.run_id, link.supports_records) = (value.to_vec(), true);

@@ -129,7 +129,7 @@ impl<'a> Parser<'a> {
         let unsplit = lowercase(term.text());
         let unsplit_pattern = pattern(unsplit.to_vec(), true, true);
         let proximity = match term {
-            Term::Word(_) => return Ok(self.word_node(fields, unsplit_pattern)),
+            Term::Word(_) => return self.word_node(fields, unsplit_pattern),
             Term::Number(_) => PHRASE,
             Term::Parameter(_) => self.proximity(),
         };
@@ -140,7 +140,7 @@ impl<'a> Parser<'a> {
             }
             match pattern(word.to_vec(), index == 0, words.peek().is_none()) {
                 Pattern::Fuzzy { .. } if word != unsplit && self.is_dropped(&word) => {}
-                pattern => children.extend(self.word_node(fields, pattern)),
+                pattern => children.extend(self.word_node(fields, pattern)?),
             }
         }
         let mut forms = Vec::from_iter(intersection(children, proximity));
@@ -152,19 +152,28 @@ impl<'a> Parser<'a> {
         Ok(union(forms).or(matches!(term, Term::Parameter(_)).then_some(Node::Nothing)))
     }
 
-    fn word_node(&self, fields: TextFields, pattern: Pattern) -> Option<Node> {
+    fn word_node(&mut self, fields: TextFields, pattern: Pattern) -> Clause {
         match pattern {
-            Pattern::Exact(word) => self.stemmed_word(fields, word),
-            pattern => Some(text_node(fields, pattern, false)),
+            Pattern::Exact(word) => self.expanded_word(fields, word),
+            pattern => Ok(Some(text_node(fields, pattern, false))),
         }
     }
 
-    /// Matches the word, the other words with its stem, and the stem itself as a word.
-    fn stemmed_word(&self, fields: TextFields, word: Vec<u8>) -> Option<Node> {
+    /// Matches the word, its synonyms, the other words with its stem, and the stem itself as a word.
+    fn expanded_word(&mut self, fields: TextFields, word: Vec<u8>) -> Clause {
         if self.is_dropped(&word) {
-            return None;
+            return Ok(None);
         }
         let mut forms = vec![text_node(fields, Pattern::Exact(word.clone()), false)];
+        let options = self.options;
+        if !options.verbatim {
+            // The word is among its own synonyms, so a document that has the word itself scores higher.
+            for synonym in options.synonyms.of(&word) {
+                self.count_clause()?;
+                self.count_bytes(synonym.len())?;
+                forms.push(text_node(fields, Pattern::Exact(synonym.to_vec()), true));
+            }
+        }
         let fields = fields & self.stemmed_fields;
         if fields != 0 && !self.options.verbatim {
             let term = self.options.language.unwrap_or(self.definition.language).stem_term(&word);
@@ -173,7 +182,7 @@ impl<'a> Parser<'a> {
                 [term].into_iter().chain(stem).map(|form| text_node(fields, Pattern::Exact(form), true)),
             );
         }
-        union(forms)
+        Ok(union(forms))
     }
 
     fn phrase(&mut self, fields: TextFields, text: &[u8]) -> Clause {
@@ -233,7 +242,7 @@ impl<'a> Parser<'a> {
         }
         let has_leading_star = self.scanner.eat_adjacent("*");
         let text = if let Some(text) = self.scanner.quoted()? {
-            unescape(text)
+            unescape_tag(text)
         } else if self.scanner.eat_adjacent("$") {
             Cow::Borrowed(self.param()?)
         } else {
@@ -250,7 +259,7 @@ impl<'a> Parser<'a> {
         let escapes_space = trimmed.iter().rev().take_while(|&&byte| byte == b'\\').count() % 2 == 1;
         match text.len().min(trimmed.len() + usize::from(escapes_space)) {
             0 => Err(self.scanner.error("expected a tag")),
-            len => Ok(unescape(self.scanner.take(len))),
+            len => Ok(unescape_tag(self.scanner.take(len))),
         }
     }
 }
@@ -266,6 +275,25 @@ pub(super) fn number_len(text: &[u8]) -> Option<usize> {
         end = digits_end(end + 1).unwrap_or(end);
     }
     text.get(end).is_none_or(|&byte| byte != b'\\' && !is_word_byte(byte)).then_some(end)
+}
+
+/// Removes each backslash that precedes punctuation or white space. Any other backslash is part of the tag.
+fn unescape_tag(mut text: &[u8]) -> Cow<'_, [u8]> {
+    if !text.contains(&b'\\') {
+        return Cow::Borrowed(text);
+    }
+    let mut tag = Vec::with_capacity(text.len());
+    loop {
+        let (byte, rest) = match text {
+            [b'\\', byte, rest @ ..] if byte.is_ascii_punctuation() || byte.is_ascii_whitespace() => {
+                (byte, rest)
+            }
+            [byte, rest @ ..] => (byte, rest),
+            [] => return Cow::Owned(tag),
+        };
+        tag.push(*byte);
+        text = rest;
+    }
 }
 
 fn text_node(fields: TextFields, pattern: Pattern, is_expansion: bool) -> Node {

@@ -18,7 +18,8 @@ fn invalid_requests_name_their_fault() {
     let many = |text: &str| text.repeat(1_100);
     let distinct: String = (0..1_100).map(|index| format!(" f{index}")).collect();
     for (line, expected) in [
-        ("SEARCH * HIGHLIGHT", "HIGHLIGHT is not supported"),
+        ("AGGREGATE * HIGHLIGHT", "HIGHLIGHT is not supported"),
+        ("SEARCH * HIGHLIGHT FIELDS 1 sizes", "Property `sizes` is not in schema"),
         ("SEARCH * WITHSCORES EXPLAINSCORE", "EXPLAINSCORE is not supported"),
         ("SEARCH * NONSENSE", "unsupported argument `NONSENSE`"),
         ("SEARCH * LIMIT 0 1000001", "LIMIT exceeds maximum of 1000000"),
@@ -145,6 +146,7 @@ fn templates() -> Vec<String> {
         "SEARCH shoes FILTER price 1 20 GEOFILTER place 1 50 2000 km INKEYS 1 p:1 INFIELDS 1 title SLOP 1 INORDER \
          LANGUAGE german SCORER BM25STD.TANH BM25STD_TANH_FACTOR 2 WITHSCORES TIMEOUT 5"
             .to_owned(),
+        "SEARCH `red | sho*` HIGHLIGHT FIELDS 1 title TAGS < > SUMMARIZE FRAGS 2 LEN 3 SEPARATOR ;".to_owned(),
         "AGGREGATE * ADDSCORES LOAD * WITHCURSOR COUNT 1 MAXIDLE 10".to_owned(),
         format!(
             "HYBRID SEARCH red YIELD_SCORE_AS t VSIM @v $q KNN 2 K 2 FILTER 3 @color:{{red}} POLICY ADHOC \

@@ -244,6 +244,38 @@ fn hybrid_fuses_the_text_window_and_the_vector_window() {
 }
 
 #[test]
+fn deep_page_reads_only_its_own_documents() {
+    let mut cluster = Cluster::new("SCHEMA n NUMERIC SORTABLE", 2);
+    (0..500).for_each(|n| cluster.set(n, &format!("k{n}"), &format!("n {n} text x{n}")));
+    for (line, expected) in [
+        ("SEARCH * SORTBY n LIMIT 400 2", "[:500 k400 {n=400 text=x400} k401 {n=401 text=x401}]"),
+        ("AGGREGATE * LOAD 1 text SORTBY 1 @n LIMIT 400 2", "[:500 {text=x400 n=400} {text=x401 n=401}]"),
+    ] {
+        assert_eq!(cluster.query(line), expected);
+        assert_eq!(cluster.0.iter().map(|shard| shard.read_count.take()).sum::<usize>(), 2, "{line}");
+    }
+}
+
+#[test]
+fn deep_page_is_selected_again_if_one_of_its_documents_is_deleted_before_it_is_read() {
+    let mut cluster = Cluster::new("SCHEMA n NUMERIC SORTABLE", 1);
+    (0..50).for_each(|n| cluster.set(0, &format!("k{n}"), &format!("n {n}")));
+    let line = "SEARCH * SORTBY n LIMIT 40 1";
+    let (request, mut budget) = (super::parse(line).unwrap(), crate::Budget::unlimited());
+    let run = |options: &[Vec<u8>]| {
+        let options = String::from_utf8(options.join(&b' ')).unwrap();
+        let partials = cluster.partials(&super::parse(&format!("{line} {options}"))?);
+        cluster.0[0].index.update(b"k40", None);
+        partials
+    };
+    let partials = request.collect(&mut budget, run).unwrap();
+    let Ok(crate::Output::Reply(reply)) = request.merge(partials, Protocol::Resp2, &mut budget) else {
+        panic!()
+    };
+    assert_eq!(super::render(&reply), "[:49 k41 {n=41}]");
+}
+
+#[test]
 fn shard_reads_and_sends_only_the_rows_that_can_be_in_the_reply() {
     let mut cluster = Cluster::new("SCHEMA n NUMERIC SORTABLE", 1);
     (0..500).for_each(|n| cluster.set(0, &format!("k{n}"), &format!("n {} text x", n * 7 % 500)));

@@ -104,7 +104,11 @@ impl Cluster {
 
     fn output(&self, line: &str, protocol: Protocol) -> Result<Output> {
         let request = parse(line)?;
-        request.merge(self.partials(&request)?, protocol, &mut Budget::unlimited())
+        let run = |options: &[Vec<u8>]| {
+            let options: Vec<_> = options.iter().map(|option| String::from_utf8_lossy(option)).collect();
+            self.partials(&parse(&format!("{line} {}", options.join(" ")))?)
+        };
+        request.merge(request.collect(&mut Budget::unlimited(), run)?, protocol, &mut Budget::unlimited())
     }
 
     /// Returns the rendered reply or error.

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::{Cluster, seeded};
-use crate::Budget;
 use crate::pipeline::order::{Top, sort_and_truncate};
+use crate::{Budget, Output, Protocol, Reply};
 
 #[derive(Clone, Debug)]
 struct Item {
@@ -77,7 +77,7 @@ pub(super) const STEPS: [&str; 18] = [
     "GROUPBY 1 @t REDUCE SUM 1 @n AS n REDUCE AVG 1 @n REDUCE MIN 1 @n",
     "GROUPBY 1 @t REDUCE QUANTILE 2 @n 0.3 AS n REDUCE MAX 1 @n REDUCE STDDEV 1 @n",
     "GROUPBY 1 @t REDUCE FIRST_VALUE 1 @n AS n",
-    "GROUPBY 1 @t REDUCE RANDOM_SAMPLE 2 @n 3 AS n",
+    "GROUPBY 1 @n REDUCE RANDOM_SAMPLE 2 @t 3 AS t",
     "GROUPBY 1 @n REDUCE TOLIST 1 @t AS t REDUCE COUNT_DISTINCT 1 @t",
     "GROUPBY 0 REDUCE FIRST_VALUE 4 @t BY @n DESC AS t REDUCE COUNT 0 AS n",
     "APPLY `case(@n, @t, 'none')` AS t",
@@ -110,6 +110,28 @@ proptest! {
             let line = format!("SEARCH {query} NOCONTENT SORTBY n {direction} LIMIT {offset} {count} {PARAMETERS}");
             prop_assert_eq!(cluster.query(&line), expected);
         }
+    }
+
+    #[test]
+    fn deep_page_is_a_slice_of_the_complete_result(
+        items in items(), is_sortable: bool, offset in 32..50usize, count in 1..9usize, which in 0..4usize
+    ) {
+        let cluster = load(&items, 3, is_sortable);
+        let request = [
+            "SEARCH * SORTBY n DESC",
+            "SEARCH `*=>[KNN 45 @v $q AS d]` SORTBY t RETURN 2 d n",
+            "AGGREGATE * LOAD 2 __key t FILTER `@n != 0` SORTBY 1 @n APPLY upper(@t) AS u",
+            "AGGREGATE `*=>[KNN 45 @v $q AS d]` LOAD *",
+        ][which];
+        let reply = |offset, count| {
+            match cluster.output(&format!("{request} LIMIT {offset} {count} {PARAMETERS}"), Protocol::Resp2) {
+                Ok(Output::Reply(Reply::Array(items))) => items,
+                other => panic!("{other:?}"),
+            }
+        };
+        let (complete, width) = (reply(0, 100), if request.starts_with("SEARCH") { 2 } else { 1 });
+        let page = complete[1..].iter().skip(offset * width).take(count * width);
+        prop_assert_eq!(reply(offset, count), complete[..1].iter().chain(page).cloned().collect::<Vec<_>>());
     }
 
     #[test]
@@ -189,7 +211,7 @@ proptest! {
         let items: Vec<_> = items.into_iter().map(|item| Item { place: 0, ..item }).collect();
         let cluster = load(&items, 3, false);
         // A sample depends on the distances.
-        let steps = steps.join(" ").replace("RANDOM_SAMPLE 2 @n 3", "TOLIST 1 @n");
+        let steps = steps.join(" ").replace("RANDOM_SAMPLE 2 @t 3", "TOLIST 1 @t");
         let reply = |query| cluster.query(&format!("AGGREGATE {query} APPLY 0 AS d {steps} {PARAMETERS}"));
         prop_assert_eq!(reply("*"), reply("`*=>[KNN 100 @v $q AS d]`"));
     }

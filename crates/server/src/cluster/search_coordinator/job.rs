@@ -9,14 +9,17 @@ use std::time::{Duration, Instant};
 
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::parse_i64;
-use pycluster_search::{Budget, Catalog, IndexStats, Output, Partial, Protocol, Reply, Request, info_reply};
+use pycluster_search::{
+    Budget, Catalog, IndexStats, Output, Partial, Protocol, Reply, Request, WITHOUT_CONTENT_OPTION,
+    info_reply,
+};
 use pycluster_store::once::session_id;
 use pycluster_store::search::MERGE_CATALOG_COMMAND;
 use pycluster_system::clock::seeded_rng;
 
 use super::connection::{Credentials, encode_command};
 use super::shards::{Failure, Shards};
-use super::{JobResult, OVERLOADED_ERROR};
+use super::{JobResult, NOT_UPGRADED_ERROR, OVERLOADED_ERROR, UPGRADED_KEY};
 
 /// A client's command, with everything that a background thread needs to run it.
 pub struct Job {
@@ -79,11 +82,10 @@ impl Job {
     }
 
     fn run_task(&self, shards: &mut Shards<'_>) -> Result<Outcome, Failure> {
-        let mut read = || self.run_on_all(shards, b"FT._SHARDREAD");
+        let mut read = || self.run_on_all(shards, b"FT._SHARDREAD", &[]);
         let reply = match &self.task {
             Task::Query(request, time_limit) => {
-                let partials = read()?.into_iter().map(|bytes| Partial::decode(&bytes));
-                let partials = partials.collect::<Result<_, _>>()?;
+                let partials = self.collect_partials(shards, request)?;
                 let output = request.merge(partials, self.protocol, &mut Budget::new(*time_limit))?;
                 return Ok(Outcome::Output(output));
             }
@@ -106,10 +108,31 @@ impl Job {
         Ok(Outcome::Output(Output::Reply(reply)))
     }
 
-    /// Runs the client's command on all primaries, wrapped in an internal command. Returns the payloads of an
-    /// attempt in which the shards had the same catalog and every key was on exactly one shard.
-    fn run_on_all(&self, shards: &mut Shards<'_>, wrapper: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
-        let request = self.wrap(&[wrapper], &self.args);
+    fn collect_partials(&self, shards: &mut Shards<'_>, request: &Request) -> Result<Vec<Partial>, Failure> {
+        let mut run = |options: &[Vec<u8>]| -> Result<Vec<Partial>, Failure> {
+            let payloads = self.run_on_all(shards, b"FT._SHARDREAD", options)?;
+            Ok(payloads.into_iter().map(|bytes| Partial::decode(&bytes)).collect::<Result<_, _>>()?)
+        };
+        match request.collect(&mut Budget::unlimited(), &mut run) {
+            // A shard of release 0.4.0 loads all documents up to the end of the page.
+            Err(Failure::Final(error))
+                if String::from_utf8_lossy(error.as_bytes()).contains(WITHOUT_CONTENT_OPTION) =>
+            {
+                run(&[])
+            }
+            result => result,
+        }
+    }
+
+    /// Runs the client's command and further `options` on all primaries, wrapped in an internal command. Returns
+    /// the payloads of an attempt in which the shards had the same catalog and every key was on exactly one shard.
+    fn run_on_all(
+        &self,
+        shards: &mut Shards<'_>,
+        wrapper: &[u8],
+        options: &[Vec<u8>],
+    ) -> Result<Vec<Vec<u8>>, Failure> {
+        let request = self.wrap(&[wrapper], self.args.iter().chain(options));
         let needs_keys = !matches!(self.task, Task::Describe);
         shards.retry(|shards| {
             let replies = shards.ask_all(&request)?;
@@ -152,7 +175,7 @@ impl Job {
             && option.eq_ignore_ascii_case(b"DD")
         {
             // The documents go first, because a shard cannot find them without the index.
-            match self.run_on_all(shards, b"FT._SHARDDELETE") {
+            match self.run_on_all(shards, b"FT._SHARDDELETE", &[]) {
                 // An earlier attempt of the client may have dropped the index. The token resolves that.
                 Err(Failure::Final(error)) if error.as_bytes().ends_with(b"no such index") => {}
                 Err(failure @ Failure::Transient(_)) => return Err(unconfirmed(failure)),
@@ -160,7 +183,12 @@ impl Job {
             }
             args = &args[..2];
         }
-        let catalog = self.apply_change(shards, session, args).map_err(|failure| match failure {
+        let mut key: &[u8] = b"";
+        if Catalog::is_extended_change(&args.iter().map(Vec::as_slice).collect::<Vec<_>>()) {
+            check_upgraded(shards)?;
+            key = UPGRADED_KEY;
+        }
+        let catalog = self.apply_change(shards, session, key, args).map_err(|failure| match failure {
             Failure::Transient(_) => unconfirmed(failure),
             Failure::Final(_) => failure,
         })?;
@@ -172,12 +200,14 @@ impl Job {
         &self,
         shards: &mut Shards<'_>,
         mut session: [u8; 16],
+        key: &[u8],
         args: &[Vec<u8>],
     ) -> Result<Catalog, Failure> {
         shards.retry(|shards| {
-            // The empty key is in slot 0. The catalog is read in the same attempt, so that the change can be
+            // The key is in slot 0. The catalog is read in the same attempt, so that the change can be
             // distributed even if a failover loses it afterwards.
-            let mut request = self.wrap(&[b"ONCE", &session, b"0", b"0", b"FT._SHARDCHANGE", b""], args);
+            let mut request =
+                self.wrap(&[b"ONCE", &session, b"0", b"0", b"FT._SHARDCHANGE", key], args.iter());
             request.extend(encode_command(&[b"FT._CATALOG"]));
             let mut last = Vec::new();
             for response in shards.exchange(&[0], &request, 2)? {
@@ -197,10 +227,22 @@ impl Job {
     }
 
     /// Encodes an internal command that runs `args` with the client's protocol version and permissions.
-    fn wrap(&self, wrapper: &[&[u8]], args: &[Vec<u8>]) -> Vec<u8> {
+    fn wrap<'a>(&self, wrapper: &[&[u8]], args: impl Iterator<Item = &'a Vec<u8>>) -> Vec<u8> {
         let version: &[u8] = if self.protocol == Protocol::Resp3 { b"3" } else { b"2" };
-        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        let args: Vec<&[u8]> = args.map(Vec::as_slice).collect();
         encode_command(&[wrapper, &[version, &self.user_rules], &args].concat())
+    }
+}
+
+/// Fails unless all primaries and their connected replicas can store an extended catalog. One that cannot would
+/// never reach the digest of the others, and every search would fail.
+fn check_upgraded(shards: &mut Shards<'_>) -> Result<(), Failure> {
+    // Release 0.4.0 rejects the last argument.
+    let request = encode_command(&[b"FT._SHARDREAD", b"2", b"", b"FT._CATALOG", b"EXTENDED"]);
+    match shards.retry(|shards| shards.ask_all(&request)) {
+        Ok(replies) if replies.iter().all(|reply| reply.result.is_ok()) => Ok(()),
+        Err(failure @ Failure::Transient(_)) => Err(failure),
+        _ => Err(NOT_UPGRADED_ERROR.into()),
     }
 }
 
