@@ -2392,6 +2392,7 @@ class _BlockingSearchCommands(Generic[V]):
         language: str | None = None,
         stopwords: Iterable[str] | None = None,
         skip_initial_scan: bool = False,
+        filter: str | None = None,
     ) -> bool:
         """Create the index and return True. Raises ``ResponseError`` if it already exists.
 
@@ -2402,6 +2403,7 @@ class _BlockingSearchCommands(Generic[V]):
             language: The language for stemming. The default is English.
             stopwords: The words that are not indexed, or None for the default list.
             skip_initial_scan: Index only the keys that are written from now on.
+            filter: Index only the documents for which this expression is true, such as ``@stock > 0``.
         """
     def alter_schema_add(self, fields: SchemaField | Iterable[SchemaField]) -> bool:
         """Add fields to the index and return True."""
@@ -2424,6 +2426,9 @@ class _BlockingSearchCommands(Generic[V]):
         with_scores: bool = False,
         scorer: str | None = None,
         verbatim: bool = False,
+        highlight: OneOrMany | bool = False,
+        highlight_tags: tuple[str, str] = ("<b>", "</b>"),
+        summarize: OneOrMany | bool = False,
         timeout_ms: int | None = None,
         dialect: int = 2,
     ) -> SearchResult[V]:
@@ -2439,7 +2444,10 @@ class _BlockingSearchCommands(Generic[V]):
             limit: The maximum number of documents to return.
             with_scores: Also return each document's relevance score.
             scorer: The scoring function, such as BM25STD or TFIDF.
-            verbatim: Match the words of the query without stemming.
+            verbatim: Match the words of the query without stemming or synonyms.
+            highlight: The text fields in which to mark the matching words, or True for all.
+            highlight_tags: The strings before and after each marked word.
+            summarize: The text fields to shorten to the fragments around the matches, or True for all.
             timeout_ms: The time limit on the server.
             dialect: The version of the query syntax.
         """
@@ -2493,6 +2501,20 @@ class _BlockingSearchCommands(Generic[V]):
         """
     def explain(self, query: str, query_params: Mapping[str, Argument] | None = None) -> str:
         """Return the execution plan of a query."""
+    def profile(
+        self, query: str, query_params: Mapping[str, Argument] | None = None, *, limited: bool = False
+    ) -> dict[str, Any]:
+        """Run a search, and return only its timings: ``Shards`` has one entry per shard.
+
+        With ``limited``, the alternatives of a union are not listed.
+        """
+    def synupdate(self, groupid: str, skipinitial: bool = False, *terms: str) -> bool:
+        """Add words to a synonym group and return True.
+
+        Synonyms apply to all documents at once. ``skipinitial`` only keeps the signature of redis-py.
+        """
+    def syndump(self) -> dict[str, list[str]]:
+        """Return the groups of each synonym."""
     def tagvals(self, tagfield: str) -> list[V]:
         """Return the distinct values of a tag field."""
     def aliasadd(self, alias: str) -> bool:
@@ -2512,6 +2534,7 @@ class _AsyncSearchCommands(Generic[V]):
         language: str | None = None,
         stopwords: Iterable[str] | None = None,
         skip_initial_scan: bool = False,
+        filter: str | None = None,
     ) -> bool:
         """Create the index and return True. Raises ``ResponseError`` if it already exists.
 
@@ -2522,6 +2545,7 @@ class _AsyncSearchCommands(Generic[V]):
             language: The language for stemming. The default is English.
             stopwords: The words that are not indexed, or None for the default list.
             skip_initial_scan: Index only the keys that are written from now on.
+            filter: Index only the documents for which this expression is true, such as ``@stock > 0``.
         """
     async def alter_schema_add(self, fields: SchemaField | Iterable[SchemaField]) -> bool:
         """Add fields to the index and return True."""
@@ -2544,6 +2568,9 @@ class _AsyncSearchCommands(Generic[V]):
         with_scores: bool = False,
         scorer: str | None = None,
         verbatim: bool = False,
+        highlight: OneOrMany | bool = False,
+        highlight_tags: tuple[str, str] = ("<b>", "</b>"),
+        summarize: OneOrMany | bool = False,
         timeout_ms: int | None = None,
         dialect: int = 2,
     ) -> SearchResult[V]:
@@ -2559,7 +2586,10 @@ class _AsyncSearchCommands(Generic[V]):
             limit: The maximum number of documents to return.
             with_scores: Also return each document's relevance score.
             scorer: The scoring function, such as BM25STD or TFIDF.
-            verbatim: Match the words of the query without stemming.
+            verbatim: Match the words of the query without stemming or synonyms.
+            highlight: The text fields in which to mark the matching words, or True for all.
+            highlight_tags: The strings before and after each marked word.
+            summarize: The text fields to shorten to the fragments around the matches, or True for all.
             timeout_ms: The time limit on the server.
             dialect: The version of the query syntax.
         """
@@ -2613,6 +2643,20 @@ class _AsyncSearchCommands(Generic[V]):
         """
     async def explain(self, query: str, query_params: Mapping[str, Argument] | None = None) -> str:
         """Return the execution plan of a query."""
+    async def profile(
+        self, query: str, query_params: Mapping[str, Argument] | None = None, *, limited: bool = False
+    ) -> dict[str, Any]:
+        """Run a search, and return only its timings: ``Shards`` has one entry per shard.
+
+        With ``limited``, the alternatives of a union are not listed.
+        """
+    async def synupdate(self, groupid: str, skipinitial: bool = False, *terms: str) -> bool:
+        """Add words to a synonym group and return True.
+
+        Synonyms apply to all documents at once. ``skipinitial`` only keeps the signature of redis-py.
+        """
+    async def syndump(self) -> dict[str, list[str]]:
+        """Return the groups of each synonym."""
     async def tagvals(self, tagfield: str) -> list[V]:
         """Return the distinct values of a tag field."""
     async def aliasadd(self, alias: str) -> bool:
@@ -2632,6 +2676,7 @@ class _QueuedSearchCommands(Generic[V]):
         language: str | None = None,
         stopwords: Iterable[str] | None = None,
         skip_initial_scan: bool = False,
+        filter: str | None = None,
     ) -> Queued[bool]:
         """Create the index and return True. Raises ``ResponseError`` if it already exists.
 
@@ -2642,6 +2687,7 @@ class _QueuedSearchCommands(Generic[V]):
             language: The language for stemming. The default is English.
             stopwords: The words that are not indexed, or None for the default list.
             skip_initial_scan: Index only the keys that are written from now on.
+            filter: Index only the documents for which this expression is true, such as ``@stock > 0``.
         """
     def alter_schema_add(self, fields: SchemaField | Iterable[SchemaField]) -> Queued[bool]:
         """Add fields to the index and return True."""
@@ -2664,6 +2710,9 @@ class _QueuedSearchCommands(Generic[V]):
         with_scores: bool = False,
         scorer: str | None = None,
         verbatim: bool = False,
+        highlight: OneOrMany | bool = False,
+        highlight_tags: tuple[str, str] = ("<b>", "</b>"),
+        summarize: OneOrMany | bool = False,
         timeout_ms: int | None = None,
         dialect: int = 2,
     ) -> Queued[SearchResult[V]]:
@@ -2679,7 +2728,10 @@ class _QueuedSearchCommands(Generic[V]):
             limit: The maximum number of documents to return.
             with_scores: Also return each document's relevance score.
             scorer: The scoring function, such as BM25STD or TFIDF.
-            verbatim: Match the words of the query without stemming.
+            verbatim: Match the words of the query without stemming or synonyms.
+            highlight: The text fields in which to mark the matching words, or True for all.
+            highlight_tags: The strings before and after each marked word.
+            summarize: The text fields to shorten to the fragments around the matches, or True for all.
             timeout_ms: The time limit on the server.
             dialect: The version of the query syntax.
         """
@@ -2733,6 +2785,20 @@ class _QueuedSearchCommands(Generic[V]):
         """
     def explain(self, query: str, query_params: Mapping[str, Argument] | None = None) -> Queued[str]:
         """Return the execution plan of a query."""
+    def profile(
+        self, query: str, query_params: Mapping[str, Argument] | None = None, *, limited: bool = False
+    ) -> Queued[dict[str, Any]]:
+        """Run a search, and return only its timings: ``Shards`` has one entry per shard.
+
+        With ``limited``, the alternatives of a union are not listed.
+        """
+    def synupdate(self, groupid: str, skipinitial: bool = False, *terms: str) -> Queued[bool]:
+        """Add words to a synonym group and return True.
+
+        Synonyms apply to all documents at once. ``skipinitial`` only keeps the signature of redis-py.
+        """
+    def syndump(self) -> Queued[dict[str, list[str]]]:
+        """Return the groups of each synonym."""
     def tagvals(self, tagfield: str) -> Queued[list[V]]:
         """Return the distinct values of a tag field."""
     def aliasadd(self, alias: str) -> Queued[bool]:

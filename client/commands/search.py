@@ -44,6 +44,7 @@ class SearchCommands(CommandSet[V]):
         language: str | None = None,
         stopwords: Iterable[str] | None = None,
         skip_initial_scan: bool = False,
+        filter: str | None = None,
     ) -> Request[bool]:
         """Create the index and return True. Raises ``ResponseError`` if it already exists.
 
@@ -54,12 +55,13 @@ class SearchCommands(CommandSet[V]):
             language: The language for stemming. The default is English.
             stopwords: The words that are not indexed, or None for the default list.
             skip_initial_scan: Index only the keys that are written from now on.
+            filter: Index only the documents for which this expression is true, such as ``@stock > 0``.
         """
         schema: list[Sequence[Argument]] = _field_args(fields)
         if on is None:
             _reject_json_paths(schema)
         args: CommandArgs = ("ON", on or "HASH", *_counted("PREFIX", flatten_args(prefix)))
-        args += options(language=language)
+        args += options(language=language, filter=filter)
         if stopwords is not None:
             words: CommandArgs = flatten_args(stopwords)
             args += ("STOPWORDS", len(words), *words)
@@ -102,6 +104,9 @@ class SearchCommands(CommandSet[V]):
         with_scores: bool = False,
         scorer: str | None = None,
         verbatim: bool = False,
+        highlight: OneOrMany | bool = False,
+        highlight_tags: tuple[str, str] = ("<b>", "</b>"),
+        summarize: OneOrMany | bool = False,
         timeout_ms: int | None = None,
         dialect: int = 2,
     ) -> Request[SearchResult[V]]:
@@ -117,13 +122,17 @@ class SearchCommands(CommandSet[V]):
             limit: The maximum number of documents to return.
             with_scores: Also return each document's relevance score.
             scorer: The scoring function, such as BM25STD or TFIDF.
-            verbatim: Match the words of the query without stemming.
+            verbatim: Match the words of the query without stemming or synonyms.
+            highlight: The text fields in which to mark the matching words, or True for all.
+            highlight_tags: The strings before and after each marked word.
+            summarize: The text fields to shorten to the fragments around the matches, or True for all.
             timeout_ms: The time limit on the server.
             dialect: The version of the query syntax.
         """
         fields = None if return_fields is None else flatten_args(return_fields)
         args = flag_args(nocontent=fields == (), verbatim=verbatim, withscores=with_scores)
         args += _counted("RETURN", fields or ()) + options(scorer=scorer, timeout=timeout_ms)
+        args += _markup("HIGHLIGHT", highlight, "TAGS", *highlight_tags) + _markup("SUMMARIZE", summarize)
         if sort_by is not None:
             args += ("SORTBY", sort_by, "ASC" if asc else "DESC")
         args += ("LIMIT", offset, limit, *_params(query_params), "DIALECT", dialect)
@@ -214,6 +223,32 @@ class SearchCommands(CommandSet[V]):
         return _request("FT.EXPLAIN", self.index_name, query, *args, decode=replies.as_str)
 
     @command
+    def profile(
+        self, query: str, query_params: Mapping[str, Argument] | None = None, *, limited: bool = False
+    ) -> Request[dict[str, Any]]:
+        """Run a search, and return only its timings: ``Shards`` has one entry per shard.
+
+        With ``limited``, the alternatives of a union are not listed.
+        """
+        args = ("SEARCH", *flag_args(limited=limited), "QUERY", query, *_params(query_params), "DIALECT", 2)
+        return _request("FT.PROFILE", self.index_name, *args, decode=search_results.profile)
+
+    @command
+    def synupdate(self, groupid: str, skipinitial: bool = False, *terms: str) -> Request[bool]:
+        """Add words to a synonym group and return True.
+
+        Synonyms apply to all documents at once. ``skipinitial`` only keeps the signature of redis-py.
+        """
+        if not isinstance(skipinitial, bool):
+            raise UsageError('the words follow skipinitial: use synupdate("group", False, "word", ...)')
+        return _request("FT.SYNUPDATE", self.index_name, groupid, *terms, decode=replies.as_bool)
+
+    @command
+    def syndump(self) -> Request[dict[str, list[str]]]:
+        """Return the groups of each synonym."""
+        return _request("FT.SYNDUMP", self.index_name, decode=search_results.synonyms)
+
+    @command
     def tagvals(self, tagfield: str) -> Request[list[V]]:
         """Return the distinct values of a tag field."""
         return _request("FT.TAGVALS", self.index_name, tagfield, decode=list)
@@ -260,6 +295,14 @@ def _field_reference(name: Argument) -> bytes:
 def _counted(name: str, args: Sequence[Argument]) -> CommandArgs:
     """Return an option that is followed by its number of arguments, or nothing if there are none."""
     return (name, len(args), *args) if args else ()
+
+
+def _markup(name: str, fields: OneOrMany | bool, *more: Argument) -> CommandArgs:
+    """Return HIGHLIGHT or SUMMARIZE for these fields, or nothing if there are none."""
+    if isinstance(fields, bool):
+        return (name, *more) if fields else ()
+    names = flatten_args(fields)
+    return (name, *_counted("FIELDS", names), *more) if names else ()
 
 
 def _params(values: Mapping[str, Argument] | None) -> CommandArgs:

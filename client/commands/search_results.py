@@ -119,6 +119,18 @@ def index_info(reply: Any) -> dict[str, Any]:
     return {name: as_nested_strs(value) for name, value in as_str_dict(reply).items()}
 
 
+def profile(reply: Any) -> dict[str, Any]:
+    """Decode the timings in the reply of FT.PROFILE, with all strings as ``str``."""
+    timings = as_str_dict(_required(as_str_dict(reply), "Profile") if isinstance(reply, dict) else reply[1])
+    shards = [index_info(shard) for shard in _required(timings, "Shards")]
+    return {"Shards": shards, "Coordinator": index_info(_required(timings, "Coordinator"))}
+
+
+def synonyms(reply: Any) -> dict[str, list[str]]:
+    """Decode the reply of FT.SYNDUMP."""
+    return {word: as_nested_strs(groups) for word, groups in as_str_dict(reply).items()}
+
+
 def index_names(reply: Any) -> list[str]:
     """Decode the reply of FT._LIST."""
     return sorted(map(as_str, reply))

@@ -74,6 +74,7 @@ def fill(client: Cluster[bytes]) -> None:
     for index in INDEXES:
         client.execute("FT.CREATE", *index.split())
     client.ft("people").aliasadd("staff")
+    client.ft("notes").synupdate("writing", False, "text", "prose")
     for number in range(KEYS):
         client.json().set(f"person:{number}", "$", {"age": number, "roles": ["é"], "height": 1.75})
         client.hset(f"note:{number}", mapping={"body": "text", "v": pack_vector([number, 0])})
@@ -85,6 +86,7 @@ def assert_copied(source: Cluster[bytes], target: Cluster[bytes]) -> None:
     )
     assert target.json().get("person:3") == source.json().get("person:3")
     assert target.ft("people").search("@role:{é}").total == KEYS
+    assert target.ft("notes").search("prose").total == KEYS
     [nearest] = target.ft("notes").search("*=>[KNN 1 @v $v]", {"v": pack_vector([7, 0])})
     assert nearest.id == b"note:7"
 

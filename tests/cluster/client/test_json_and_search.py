@@ -112,6 +112,22 @@ def test_search_merges_all_shards(products: Any) -> None:
     assert products.aggregate("*", *steps).rows == [{"kind": f"k{number}", "n": "10"} for number in range(3)]
 
 
+def test_search_uses_filters_synonyms_and_markup(client: Cluster[str], products: Any) -> None:
+    cheap = client.ft("cheap")
+    assert cheap.create_index(TextField("title"), prefix="product:", filter="@price < 8")
+    assert cheap.search("*").total == 8
+    assert products.synupdate("drinks", False, "tea", "Chai")
+    assert products.syndump() == {"chai": ["drinks"], "tea": ["drinks"]}
+    with pytest.raises(UsageError, match="skipinitial"):
+        products.synupdate("drinks", "mate", "tea")
+    for options, title in [
+        ({"highlight": True}, "green <b>tea</b>"),
+        ({"highlight": "title", "highlight_tags": ("[", "]"), "summarize": True}, "[tea]... "),
+    ]:
+        assert products.search("chai", return_fields=["title"], **options).docs[0].title == title
+    assert len(products.profile("tea", limited=True)["Shards"]) == len(client.primaries)
+
+
 def test_cursor_commands_reach_the_node_that_opened_the_cursor(client: Cluster[str], products: Any) -> None:
     page = products.aggregate("*", ("LOAD", 1, "@price"), cursor_count=2)
     rows = page.rows
