@@ -134,14 +134,11 @@ class Fleet:
         return ""
 
     def _create_cluster(self) -> None:
-        # The first host must have the nodes for a complete shard, so the replica count is raised afterwards.
         self._add_host().start(
-            *("--placement", "auto", "--replicas", str(NODES_PER_HOST - 1), "--zone", ZONES[0]),
+            *("--placement", "auto", "--replicas", str(self.copies - 1), "--zone", ZONES[0]),
             *("--nodes", str(NODES_PER_HOST), "--maxmemory", self._maxmemory, "--save", ""),
             *("--consistency", "acknowledged", "--cluster-node-timeout", str(NODE_TIMEOUT_MS)),
         )
-        if self.copies > NODES_PER_HOST:
-            self._run_command("up", "--detach", "--placement", "auto", "--replicas", str(self.copies - 1))
 
     def _run_command(self, *args: str) -> None:
         command = self.hosts[0].start_command(*args)

@@ -369,7 +369,7 @@ def query_remote_bus(
             return trio.run(query)
     except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
         error_type = TlsRequiredError if str(exc) == ONLY_TLS else InputError
-        raise error_type(f"cannot join the cluster at {peer}: {exc}") from exc
+        raise error_type(f"the request to the cluster at {peer} failed: {exc}") from exc
     except (OSError, trio.TooSlowError) as exc:
         reason = "timed out" if isinstance(exc, trio.TooSlowError) else reason_of(exc)
         error_type = InputError if is_connected else UnreachableError

@@ -105,12 +105,17 @@ class UpOptions:
         check_port_range(port, nodes)
         self._check_settings()
         _check_consistency(self.settings, None if self.hosts.bus_port else replicas, up_options=self.settings)
+        # Automatic placement adds the missing replicas on the hosts that join.
+        awaits_hosts = self.placement.is_auto and bool(self.hosts.bus_port)
+        local_replicas = replicas
+        while awaits_hosts and local_replicas > 0 and nodes % (local_replicas + 1):
+            local_replicas -= 1
         try:
             config = ClusterConfig.new(
                 host=self.bind or BIND_DEFAULT,
                 port=port,
                 nodes=nodes,
-                replicas=replicas,
+                replicas=local_replicas,
                 settings=self.settings,
                 log_format=self.log_format or LOG_FORMAT_DEFAULT,
             )
@@ -120,8 +125,7 @@ class UpOptions:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
         config = with_default_databases(self._with_proxy(config))
-        # Automatic placement starts the replicas of the ports on the hosts that join.
-        port_replicas = 0 if self.placement.is_auto and self.hosts.bus_port else replicas
+        port_replicas = 0 if awaits_hosts else replicas
         config = self.with_ports(attrs.evolve(self._with_memory_settings(config), replicas=port_replicas))
         config = self.hosts.applied_to(attrs.evolve(config, replicas=replicas))
         check_maxmemory_share(config)

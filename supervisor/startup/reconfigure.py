@@ -4,7 +4,7 @@ from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor, wait_until_up
 from pycluster.supervisor.diagnostics.versions import check_running_processes
-from pycluster.supervisor.directory.bus_state import has_other_hosts
+from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -37,7 +37,7 @@ def reconfigure_running_cluster(
     reloaded_files = [name for name in TLS_FILE_SETTINGS if name in up_options.settings]
     is_new = config != before or dropped or reloaded_files
     if not (is_new or up_options.has_settings):
-        _print_already_running(directory)
+        _print_already_running(directory, up_options)
         return
     check_running_processes(directory, before)
     request = {
@@ -90,7 +90,7 @@ def reconfigure_running_cluster(
     if not has_output:
         if unwritten is None:
             # Nothing changed, and no node had earlier changes pending.
-            _print_already_running(directory)
+            _print_already_running(directory, up_options)
         else:
             print_notes(["the nodes have written their missing persistence files"])
     if reply.get("has_failed"):
@@ -143,9 +143,12 @@ def _check_options_applied(directory: ClusterDirectory, wanted: ClusterConfig) -
         )
 
 
-def _print_already_running(directory: ClusterDirectory) -> None:
+def _print_already_running(directory: ClusterDirectory, up_options: UpOptions) -> None:
     """Report that nothing had to change. Waits for startup first, as another `up` may have just started the
     cluster.
     """
     wait_until_up(directory)
-    print_notes([already_running_message(directory)])
+    # The caller applies and reports a changed placement.
+    placement = up_options.placement
+    if placement.mode is None or not placement.differs_from(load_cluster_map(directory).placement):
+        print_notes([already_running_message(directory)])

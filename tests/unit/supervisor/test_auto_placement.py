@@ -12,11 +12,20 @@ from pycluster.cluster.placement.layout import Layout
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.supervisor.diagnostics.auto_placement import check_replica_counts
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning.host_options import HostOptions
 from pycluster.supervisor.provisioning.placement_options import PlacementOptions
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 def state_of(layout: Layout) -> PlacementState:
     return PlacementState(request_id=0, cluster_map=planned_cluster_map(), layout=layout)
+
+
+@pytest.mark.parametrize(("nodes", "replicas", "shards"), [(1, 1, 1), (2, 2, 1), (4, 2, 2), (6, 2, 2)])
+def test_first_host_needs_no_complete_shards(nodes: int, replicas: int, shards: int) -> None:
+    hosts, placement = HostOptions(bus_port=17000), PlacementOptions("auto", replicas)
+    config = UpOptions(nodes=nodes, replicas=replicas, hosts=hosts, placement=placement).new_config()
+    assert (config.replicas, sum(node.replica_of is None for node in config.nodes)) == (replicas, shards)
 
 
 def test_drain_is_refused_if_the_data_does_not_fit() -> None:
