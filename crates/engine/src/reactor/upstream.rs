@@ -91,11 +91,6 @@ impl Reactor {
         mut bytes: &[u8],
     ) -> Result<(), ConnectionClosed> {
         client.session.last_used_us = core.server.now.monotonic_us;
-        // Loading a value of hundreds of megabytes is slow. Mark a command as running on the heartbeat page,
-        // so that the node appears busy rather than dead.
-        if let Some(psync) = core.server.commands.registry.find(b"psync") {
-            core.server.monitoring.heartbeat.begin_command(psync.id);
-        }
         let now_us = core.server.now.monotonic_us;
         let upstream = core.server.replication.upstream.as_mut();
         let Some(upstream) = upstream.filter(|upstream| upstream.client == Some(client.key)) else {
@@ -250,39 +245,9 @@ impl Reactor {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::File;
-    use std::os::unix::fs::FileExt;
-
-    use pycluster_server::Server;
     use pycluster_server::replication::{Handshake, ReplicationEvent, write_command};
 
     use crate::testing::TestServer;
-
-    #[test]
-    fn replica_appears_busy_while_processing_data_from_its_primary() {
-        let mut host = TestServer::standalone();
-        let Server { monitoring, commands, .. } = &mut host.core.server;
-        let commands = commands.registry;
-        let page =
-            File::from(monitoring.heartbeat.share_via_memfd(commands).unwrap().try_clone_to_owned().unwrap());
-        let psync = commands.find(b"psync").unwrap().id as u64 + 1;
-        let command = || {
-            let mut number = [0; 8];
-            page.read_exact_at(&mut number, 8).unwrap();
-            u64::from_ne_bytes(number)
-        };
-        let handshake = Handshake {
-            replication_id: "a".repeat(40),
-            offset: 0,
-            full: true,
-            data_version: None,
-            version_since: 0,
-        };
-        let _primary = host.attach_primary(handshake, b"$EOF:");
-        assert_eq!(command(), psync);
-        host.run_until_idle();
-        assert_eq!(command(), 0);
-    }
 
     #[test]
     fn data_from_a_dead_primary_is_applied_even_if_the_ack_cannot_be_sent() {

@@ -1,8 +1,8 @@
 //! The heartbeat page: shared memory that the host's bus reads. It needs no messages and outlives the
 //! process.
 //!
-//! It shows that a node busy with one slow command is still alive. After a crash, it shows which command was
-//! running and how far the replication stream had advanced.
+//! It shows whether the event loop advances. After a crash, it shows which command was running and how far
+//! the replication stream had advanced.
 
 use std::fs::File;
 use std::io::{self, Write};
