@@ -112,6 +112,63 @@ def test_expired_hash_field_leaves_the_index(node):
     assert found(node) == ["doc:1"]
 
 
+def test_expired_hash_fields_count_as_absent_before_they_are_deleted(node):
+    schema = (
+        "t TEXT tag TAG INDEXMISSING n NUMERIC SORTABLE v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2"
+    )
+    node.command("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    run(node, f"FT.CREATE idx SCHEMA {schema}")
+    fields = ["t", "tag", "n", "v"]
+    # Each key loses another subset of its fields, and the last one loses all of them.
+    lost = {f"doc:{n}": [field for bit, field in enumerate(fields) if n >> bit & 1] for n in range(1, 16)}
+    with node.client.pipeline() as pipe:
+        for n, (key, names) in enumerate([("doc:0", []), *lost.items()]):
+            pipe.hset(key, mapping={"t": "red shoes", "tag": "x", "n": n, "v": bytes([100 - n])})
+            pipe.hpexpire(key, 3_600_000, *fields)
+            if names:
+                pipe.hpexpire(key, 200, *names)
+        # A field that no longer expires must keep matching.
+        pipe.hpexpire("doc:0", 200, *fields).hpersist("doc:0", "t", "v").hset(
+            "doc:0", mapping={"tag": "x", "n": 0}
+        )
+        pipe.hset("timer", "t", "timer").hpexpire("timer", 400, "t").execute()
+    wait_until(lambda: found(node, "timer") == [], "the expiry")
+
+    def answers():
+        queries = ["*", "shoe", '"red shoes"', "@tag:{x}", "-@tag:{x}", "ismissing(@tag)", "red | @n:[0 99]"]
+        queries += ["@v:[VECTOR_RANGE 1e9 $v]", "-@v:[VECTOR_RANGE 1e9 $v]", "*=>[KNN 3 @v $v]"]
+        options = ("PARAMS", "2", "v", b"\0", "DIALECT", "2", "LIMIT", "0", "20")
+        return [
+            *(run(node, "FT.SEARCH idx", query, "NOCONTENT", "SORTBY", "n", *options) for query in queries),
+            run(node, "FT.SEARCH idx @tag:{x} INKEYS 2 doc:1 doc:2 NOCONTENT"),
+            run(node, "FT.AGGREGATE idx * GROUPBY 1 @tag REDUCE COUNT 0 REDUCE SUM 1 @n"),
+        ]
+
+    before_deletion = answers()
+    assert (before_deletion[3][0], index_info(node, "num_docs")) == (8, 17)
+    node.command("DEBUG", "SET-ACTIVE-EXPIRE", 1)
+    wait_until(lambda: index_info(node, "num_docs") == 15, "the deletion")
+    assert answers() == before_deletion
+
+
+def test_vectors_of_a_large_document_are_inserted_and_removed_in_the_background(node):
+    def nearest():
+        query = ("*=>[KNN 1 @v $v]", "NOCONTENT", "PARAMS", "2", "v", struct.pack("f", 999), "DIALECT", "2")
+        return run(node, "FT.SEARCH idx", *query)[1]
+
+    run(node, "JSON.SET large $", str([[n] for n in range(1_000)]))
+    run(node, "JSON.SET small $ [[990.5]]")
+    create = "FT.CREATE idx ON JSON SCHEMA $[*] AS v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
+    replies = node.client.pipeline().execute_command(*create.split()).info("modules").execute()
+    assert replies[1]["search_indexes_backfilling"] == 1
+    wait_until_indexed(node)
+    assert nearest() == b"large"
+    full_mb = index_info(node, "vector_index_sz_mb")
+    run(node, "DEL large")
+    assert nearest() == b"small"
+    wait_until(lambda: index_info(node, "vector_index_sz_mb") < full_mb / 2, "the removal of the vectors")
+
+
 def test_full_cache_evicts_documents_with_their_index_memory_and_keeps_those_that_queries_return(node):
     client, rng = node.client, random.Random(1)
     run(

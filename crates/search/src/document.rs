@@ -7,6 +7,10 @@ use pycluster_json::ValueRef;
 /// The fields of a hash.
 pub trait HashFields {
     fn get(&self, field: &[u8]) -> Option<Cow<'_, [u8]>>;
+    /// The Unix time in milliseconds at which a field expires, if it has a TTL.
+    fn expiry_ms(&self, _field: &[u8]) -> Option<i64> {
+        None
+    }
     fn for_each(&self, visit: &mut dyn FnMut(&[u8], &[u8]));
 }
 
@@ -23,6 +27,10 @@ pub trait Documents {
     fn has_invisible(&self) -> bool;
     /// False for a key that has expired but is not deleted yet, or that is in a slot of another shard.
     fn is_visible(&self, key: &[u8]) -> bool;
+    /// The Unix time in milliseconds of the query. Hash fields that have expired by then count as absent.
+    fn now_ms(&self) -> i64 {
+        0
+    }
     /// Calls `visit` with the value of `key`, if it is a hash or a JSON document.
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>));
 }

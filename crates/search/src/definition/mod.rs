@@ -145,7 +145,10 @@ impl Definition {
     pub(crate) fn is_stopword(&self, word: &[u8]) -> bool {
         match &self.stopwords {
             Some(words) => words.binary_search_by(|other| other.as_slice().cmp(word)).is_ok(),
-            None => DEFAULT_STOPWORDS.binary_search_by(|other| other.as_bytes().cmp(word)).is_ok(),
+            None => {
+                // The first byte usually decides, so an inline comparison is faster than `memcmp`.
+                DEFAULT_STOPWORDS.binary_search_by(|other| other.bytes().cmp(word.iter().copied())).is_ok()
+            }
         }
     }
 

@@ -5,17 +5,21 @@ use std::borrow::Cow;
 use pycluster_json::{Kind, PathBudget, ValueRef};
 use pycluster_vector::{Vector, VectorParams};
 
+use super::expiry::expiry_key;
 use super::keys::{Point, number_key, parse_number};
 use super::record::{Entry, POSITION_LIMIT, SortValue};
+use super::verbatim::capitals;
 use crate::definition::{Definition, Field, FieldKind, Source};
 use crate::document::Document;
 use crate::error::excerpt;
 use crate::text::{Language, lowercase, words};
 
-/// The most words, stems, tags, numbers, points and vectors in one document.
+/// The most words, tags, numbers, points and vectors in one document.
 const VALUES_MAX: usize = 1 << 20;
 /// The distance between the positions of two fields or array elements, so that no phrase spans both.
 const POSITION_GAP: u32 = 100;
+/// The buffers for the words of a text are allocated in advance for at most this much of it.
+const RESERVED_BYTES_MAX: usize = 4_096;
 
 type Outcome<T = ()> = Result<T, String>;
 
@@ -29,6 +33,14 @@ pub(super) struct Word {
     pub text: std::ops::Range<usize>,
     pub position: u32,
     pub text_field: u8,
+    pub is_stemmed: bool,
+}
+
+pub(super) struct Tag {
+    pub field: u16,
+    pub text: std::ops::Range<usize>,
+    /// The positions of the capital letters in a verbatim field.
+    pub capitals: u32,
 }
 
 /// The indexed values of one document.
@@ -37,14 +49,16 @@ pub(super) struct Extracted {
     /// The bytes of all words and tags.
     pub strings: Vec<u8>,
     pub words: Vec<Word>,
-    pub tags: Vec<(u16, std::ops::Range<usize>)>,
-    /// Numbers, points and missing fields.
+    pub tags: Vec<Tag>,
+    /// Numbers, points, missing fields and expiry times.
     pub entries: Vec<Entry>,
     /// Sorted by field.
     pub vectors: Vec<(u16, Vector)>,
     pub sort_values: Vec<(u16, SortValue)>,
     pub score: f64,
     pub length: f64,
+    pub language: Language,
+    pub verbatim_fields: u64,
     next_position: u32,
 }
 
@@ -63,12 +77,13 @@ pub(super) fn extract(definition: &Definition, document: Document<'_>) -> Result
         first(&definition.language_field).and_then(|value| Language::parse(&value.text().ok()?).ok());
     let score = first(&definition.score_field).and_then(|value| value.number().ok());
     let score = score.filter(|score| score.is_finite()).unwrap_or(definition.default_score);
-    let mut extracted = Extracted { score, ..Extracted::default() };
+    let language = language.unwrap_or(definition.language);
+    let mut extracted = Extracted { score, language, ..Extracted::default() };
     let mut text_field = 0;
     for (position, field) in definition.fields.iter().enumerate() {
-        let language = language.unwrap_or(definition.language);
+        let id = position as u16;
         let mut reader =
-            FieldReader { definition, field, id: position as u16, text_field, language, out: &mut extracted };
+            FieldReader { definition, field, id, text_field, is_verbatim: false, out: &mut extracted };
         reader.read(document, budget).map_err(|message| Failure { field: position, message })?;
         text_field += u8::from(matches!(field.kind, FieldKind::Text { .. }));
     }
@@ -80,7 +95,8 @@ struct FieldReader<'a> {
     field: &'a Field,
     id: u16,
     text_field: u8,
-    language: Language,
+    /// Whether the entries of the field can reproduce its stored value.
+    is_verbatim: bool,
     out: &'a mut Extracted,
 }
 
@@ -93,6 +109,17 @@ impl FieldReader<'_> {
         if values.is_empty() && self.field.indexes_missing {
             self.out.entries.push(Entry { field: Entry::MISSING, value: self.id.into() });
         }
+        if let Document::Hash(hash) = document
+            && let Some(expiry_ms) = hash.expiry_ms(&self.field.source.identifier)
+        {
+            self.out.entries.push(Entry { field: Entry::EXPIRY, value: expiry_key(expiry_ms, self.id) });
+        }
+        self.is_verbatim = self.field.is_indexed
+            && matches!(self.field.kind, FieldKind::Tag { .. } | FieldKind::Numeric)
+            && self.field.source.path().is_none_or(|path| {
+                let is_scalar = |kind| matches!(kind, Kind::String | Kind::Integer | Kind::Number);
+                path.is_static() && matches!(&values[..], [Value::Json(json)] if is_scalar(json.kind()))
+            });
         for value in values {
             match (&self.field.kind, value) {
                 (FieldKind::Vector(vector), value) => {
@@ -106,6 +133,7 @@ impl FieldReader<'_> {
                 (_, value) => self.add_scalar(&value)?,
             }
         }
+        self.out.verbatim_fields |= u64::from(self.is_verbatim).unbounded_shl(self.id.into());
         Ok(())
     }
 
@@ -157,9 +185,13 @@ impl FieldReader<'_> {
     fn add_tags(&mut self, text: &[u8], separator: Option<u8>, is_case_sensitive: bool) -> Outcome {
         for tag in text.split(|&byte| Some(byte) == separator).map(<[u8]>::trim_ascii) {
             if !tag.is_empty() || self.field.indexes_empty {
-                let range =
-                    self.store(&if is_case_sensitive { Cow::Borrowed(tag) } else { lowercase(tag) })?;
-                self.out.tags.push((self.id, range));
+                let term = if is_case_sensitive { Cow::Borrowed(tag) } else { lowercase(tag) };
+                let capitals = capitals(text, &term).filter(|_| self.is_verbatim);
+                self.is_verbatim = capitals.is_some();
+                let text = self.store(&term)?;
+                self.out.tags.push(Tag { field: self.id, text, capitals: capitals.unwrap_or(0) });
+            } else {
+                self.is_verbatim = false;
             }
         }
         Ok(())
@@ -167,14 +199,14 @@ impl FieldReader<'_> {
 
     fn add_text(&mut self, text: &[u8], weight: f64, is_stemmed: bool) -> Outcome {
         if text.is_empty() && self.field.indexes_empty {
-            self.add_word(b"")?;
+            self.add_word(b"", false)?;
         }
+        let expected_bytes = text.len().min(RESERVED_BYTES_MAX);
+        self.out.strings.reserve(expected_bytes);
+        self.out.words.reserve(expected_bytes / 4);
         let definition = self.definition;
         for word in words(text).filter(|word| !definition.is_stopword(word)) {
-            self.add_word(&word)?;
-            if is_stemmed && let Some(stem) = self.language.distinct_stem_term(&word) {
-                self.add_word(&stem)?;
-            }
+            self.add_word(&word, is_stemmed)?;
             self.out.length += weight;
             self.out.next_position += 1;
         }
@@ -182,9 +214,9 @@ impl FieldReader<'_> {
         Ok(())
     }
 
-    fn add_word(&mut self, word: &[u8]) -> Outcome {
-        let text = self.store(word)?;
-        self.out.words.push(Word { text, position: self.out.next_position, text_field: self.text_field });
+    fn add_word(&mut self, word: &[u8], is_stemmed: bool) -> Outcome {
+        let (text, position) = (self.store(word)?, self.out.next_position);
+        self.out.words.push(Word { text, position, text_field: self.text_field, is_stemmed });
         Ok(())
     }
 

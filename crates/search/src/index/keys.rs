@@ -15,6 +15,11 @@ pub(crate) fn number_key(number: f64) -> u64 {
     if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }
 }
 
+/// The inverse of [`number_key`].
+pub(super) fn key_number(key: u64) -> f64 {
+    f64::from_bits(if key >> 63 == 1 { key & !(1 << 63) } else { !key })
+}
+
 /// Parses a decimal number or an infinity, but not NaN.
 pub(crate) fn parse_number(text: &[u8]) -> Option<f64> {
     str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())

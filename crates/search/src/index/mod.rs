@@ -4,28 +4,38 @@
 //! on the size of the document and only logarithmically on the size of the index.
 
 mod dictionary;
+mod expiry;
 mod extract;
 mod graphs;
 mod keys;
+mod paged;
 mod record;
 mod slab;
 mod sorted_set;
 mod stats;
+mod term_table;
 mod update;
+mod vector_backlog;
 mod vectors;
+mod verbatim;
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-pub(crate) use dictionary::{Dictionary, TermId};
+pub(crate) use dictionary::{Dictionary, Posting};
 pub(crate) use keys::{Circle, Point, number_key, parse_number};
+use paged::Paged;
 pub use record::SortValue;
-pub(crate) use record::{Entry, Occurrence, Record};
+pub(crate) use record::{Entry, Norms, Occurrence, Record};
 use slab::Slab;
 use sorted_set::SortedSet;
 pub(crate) use stats::Failures;
 pub use stats::IndexStats;
+pub(crate) use term_table::TermId;
+use vector_backlog::PendingVectors;
 pub(crate) use vectors::Vectors;
+pub(crate) use verbatim::Verbatim;
 
 use crate::definition::{Definition, FieldKind};
 use crate::error::excerpt;
@@ -55,6 +65,8 @@ enum FieldIndex {
 pub struct Index {
     definition: Arc<Definition>,
     pub(crate) records: Slab<Record>,
+    /// Parallel to `records`.
+    norms: Paged<Norms>,
     /// The hash of each key with its document. Unlike a hash table, this set is never rehashed.
     key_hashes: SortedSet<(u32, DocId)>,
     hasher: RandomState,
@@ -63,6 +75,12 @@ pub struct Index {
     fields: Vec<FieldIndex>,
     /// The documents that lack an `INDEXMISSING` field, keyed by the field's position.
     missing: OrderedIndex,
+    /// The hash fields that have a TTL, ordered by their expiry time.
+    expiries: OrderedIndex,
+    /// The documents whose vectors a backfill has not all inserted yet. Queries skip them.
+    pending: BTreeMap<DocId, PendingVectors>,
+    /// False if no vector field has stale vectors.
+    has_stale_vectors: bool,
     /// The weight of each TEXT field, by ordinal.
     pub(crate) text_weights: Vec<f64>,
     totals: Totals,
@@ -101,11 +119,15 @@ impl Index {
         });
         Self {
             records: Slab::default(),
+            norms: Paged::default(),
             key_hashes: SortedSet::Empty,
             hasher: RandomState::new(),
             words: Dictionary::default(),
             fields: fields.collect(),
             missing: SortedSet::Empty,
+            expiries: SortedSet::Empty,
+            pending: BTreeMap::new(),
+            has_stale_vectors: false,
             text_weights: text_weights.collect(),
             totals: Totals::default(),
             failures: Failures::default(),
@@ -170,6 +192,8 @@ impl Index {
         (0..budget).any(|_| self.records.drain_one().is_none())
             && self.key_hashes.free_blocks(budget) < budget
             && self.missing.free_blocks(budget) < budget
+            && self.expiries.free_blocks(budget) < budget
+            && self.norms.free_step(budget)
             && self.words.free_step(budget)
             && self.fields.last_mut().is_none_or(|field| match field {
                 FieldIndex::Text => true,
@@ -184,6 +208,11 @@ impl Index {
         self.find_hashed(key, self.hash(key))
     }
 
+    #[inline]
+    pub(crate) fn norms(&self, doc: DocId) -> Norms {
+        self.norms.get(doc as usize)
+    }
+
     pub(crate) fn tags(&self, field: u16) -> Option<&Dictionary> {
         if let FieldIndex::Tag(tags) = self.fields.get(usize::from(field))? { Some(tags) } else { None }
     }
@@ -196,7 +225,7 @@ impl Index {
         }
     }
 
-    /// The entries of a numeric or geo field, or of [`Entry::MISSING`], within an inclusive range of keys.
+    /// The entries of a numeric or geo field, or of a pseudo-field of [`Entry`], within an inclusive range of keys.
     pub(crate) fn key_range(
         &self,
         field: u16,
@@ -205,6 +234,7 @@ impl Index {
         let ordered = match self.fields.get(usize::from(field)) {
             Some(FieldIndex::Ordered(ordered)) => ordered,
             Some(_) => &SortedSet::Empty,
+            None if field == Entry::EXPIRY => &self.expiries,
             None => &self.missing,
         };
         ordered.range(OrderedEntry { key: min, doc: 0 }, OrderedEntry { key: max, doc: DocId::MAX })

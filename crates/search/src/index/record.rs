@@ -1,10 +1,10 @@
 //! The forward index: what one document contributes to an index.
 //!
 //! A record lets a document be removed without its old value, and lets a query test a candidate without
-//! reading posting lists. Word positions and frequencies are stored only here.
+//! reading posting lists. Word positions are stored only here.
 
 use super::allocation_bytes;
-use super::dictionary::TermId;
+use super::term_table::TermId;
 
 /// The positions of a document's words must be below this number.
 pub(super) const POSITION_LIMIT: u32 = 1 << 24;
@@ -16,7 +16,8 @@ pub enum SortValue {
     Text(Box<[u8]>),
 }
 
-/// A value of a field: a tag's term ID, or the key of a number or a point.
+/// A value of a field: the key of a number or a point, or a tag. A tag has its term ID in the low 32 bits, and
+/// in the high bits the positions of the capital letters in a [verbatim](Record::verbatim_fields) field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(2))]
 pub(crate) struct Entry {
@@ -27,10 +28,12 @@ pub(crate) struct Entry {
 impl Entry {
     /// The pseudo-field whose values are the positions of the `INDEXMISSING` fields that a document lacks.
     pub(crate) const MISSING: u16 = u16::MAX;
+    /// The pseudo-field whose values are the expiry times of hash fields. See `expiry.rs`.
+    pub(crate) const EXPIRY: u16 = u16::MAX - 1;
 }
 
 /// A word or a stem at a position in a TEXT field.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Occurrence {
     pub term: TermId,
     position_and_field: u32,
@@ -39,6 +42,11 @@ pub(crate) struct Occurrence {
 impl Occurrence {
     pub(crate) fn new(term: TermId, position: u32, text_field: u8) -> Self {
         Self { term, position_and_field: position << 8 | u32::from(text_field) }
+    }
+
+    /// An integer with the order of the occurrences, which sorts faster.
+    pub(super) fn sort_key(self) -> u64 {
+        u64::from(self.term) << 32 | u64::from(self.position_and_field)
     }
 
     pub(crate) fn position(self) -> u32 {
@@ -60,6 +68,13 @@ pub(crate) struct Record {
     pub occurrences: Box<[Occurrence]>,
     /// Sorted by field.
     pub sort_values: Box<[(u16, SortValue)]>,
+    /// One bit for each of the first fields, set if `entries` can reproduce its value. See `verbatim.rs`.
+    pub verbatim_fields: u64,
+}
+
+/// The properties of a document that scoring reads for every match. They are stored densely.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Norms {
     pub score: f64,
     /// The number of words, each multiplied by the weight of its field.
     pub length: f32,

@@ -1,6 +1,7 @@
 //! An ordered set in small blocks, for posting lists and ordered indexes.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::OccupiedEntry;
 use std::ops::Bound;
 
 use super::allocation_bytes;
@@ -40,6 +41,14 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// The largest element, unless the last block is empty.
+    pub(crate) fn last(&self) -> Option<T> {
+        match self {
+            Self::Large(large) => large.blocks.last_key_value()?.1.last().copied(),
+            _ => self.inline().last().copied(),
+        }
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
@@ -132,6 +141,17 @@ impl<T: Copy + Ord + Default> Blocks<T> {
     }
 
     fn insert(&mut self, value: T) {
+        // A new document usually has the highest ID, and then needs no search.
+        if let Some(block) = self.blocks.last_entry().map(OccupiedEntry::into_mut)
+            && block.len() < BLOCK_LEN_MAX
+            && block.last().is_some_and(|last| *last < value)
+        {
+            self.len += 1;
+            self.capacity -= block.capacity();
+            insert_into(block, value);
+            self.capacity += block.capacity();
+            return;
+        }
         let Some((_, block)) = self.blocks.range_mut(..=value).next_back() else { return };
         let Err(position) = block.binary_search(&value) else { return };
         self.len += 1;
@@ -182,7 +202,8 @@ impl<T: Copy + Ord + Default> Blocks<T> {
 }
 
 fn insert_into<T: Ord>(block: &mut Vec<T>, value: T) {
-    if let Err(position) = block.binary_search(&value) {
+    let is_last = block.last().is_some_and(|last| *last < value);
+    if let Err(position) = if is_last { Err(block.len()) } else { block.binary_search(&value) } {
         if block.len() == block.capacity() {
             block.reserve_exact(block.len().clamp(2, BLOCK_LEN_MAX / 8));
         }

@@ -46,7 +46,9 @@ impl Index {
 
     /// The values of [`IndexStats::sizes`].
     pub(super) fn sizes(&self) -> [usize; 6] {
-        let (mut inverted_bytes, mut vector_bytes) = (self.words.heap_bytes() + self.missing.heap_bytes(), 0);
+        let mut inverted_bytes =
+            self.words.heap_bytes() + self.missing.heap_bytes() + self.expiries.heap_bytes();
+        let mut vector_bytes = self.pending_vector_bytes();
         for field in &self.fields {
             match field {
                 FieldIndex::Text => {}
@@ -59,7 +61,7 @@ impl Index {
             inverted_bytes,
             vector_bytes,
             self.totals.occurrence_bytes,
-            self.records.heap_bytes() + self.totals.record_bytes,
+            self.records.heap_bytes() + self.norms.heap_bytes() + self.totals.record_bytes,
             self.totals.sort_value_bytes,
             self.key_hashes.heap_bytes(),
         ]

@@ -10,6 +10,10 @@ use crate::{Budget, Error, Result};
 
 /// The estimated cost of an entry in `Surplus::labels`.
 const LABEL_LIST_BYTES: usize = 80;
+/// The most vectors that one update removes from a graph. The others become stale.
+const REMOVALS_PER_UPDATE_MAX: usize = 16;
+/// The document of a stale vector.
+const NO_DOC: DocId = DocId::MAX;
 
 /// The distance to a document is the distance to its nearest vector.
 pub(crate) struct Vectors {
@@ -25,6 +29,8 @@ struct Surplus {
     /// The document of each label.
     docs: Slab<DocId>,
     labels: BTreeMap<DocId, Vec<u32>>,
+    /// The labels of vectors that belong to no document, and await their removal in the background.
+    stale: Vec<u32>,
 }
 
 impl Vectors {
@@ -43,7 +49,10 @@ impl Vectors {
 
     pub(crate) fn heap_bytes(&self) -> usize {
         let surplus_bytes = |surplus: &Surplus| {
-            surplus.index.memory_bytes() + surplus.docs.heap_bytes() + surplus.labels.len() * LABEL_LIST_BYTES
+            surplus.index.memory_bytes()
+                + surplus.docs.heap_bytes()
+                + surplus.labels.len() * LABEL_LIST_BYTES
+                + surplus.stale.capacity() * size_of::<u32>()
         };
         self.first.memory_bytes() + self.surplus.as_deref().map_or(0, surplus_bytes)
     }
@@ -76,6 +85,33 @@ impl Vectors {
             1 => Some(&mut self.surplus_mut().index),
             _ => None,
         }
+    }
+
+    /// Adds a vector after those that `doc` has.
+    pub(crate) fn push(&mut self, doc: DocId, vector: Vector) {
+        if self.first.contains(doc) {
+            let surplus = self.surplus_mut();
+            let label = surplus.new_label(doc);
+            surplus.index.insert(label, vector);
+            surplus.labels.entry(doc).or_default().push(label);
+        } else {
+            self.first.insert(doc, vector);
+        }
+    }
+
+    pub(crate) fn has_stale(&self) -> bool {
+        self.surplus.as_ref().is_some_and(|surplus| !surplus.stale.is_empty())
+    }
+
+    /// Removes one stale vector. Returns false if there is none.
+    pub(crate) fn remove_stale(&mut self) -> bool {
+        let Some(surplus) = &mut self.surplus else { return false };
+        let Some(label) = surplus.stale.pop() else {
+            surplus.stale = Vec::new();
+            return false;
+        };
+        surplus.remove(label);
+        true
     }
 
     pub(crate) fn distance(&self, doc: DocId, query: &Vector, budget: &mut Budget) -> Result<Option<f64>> {
@@ -151,7 +187,7 @@ impl Vectors {
     fn surplus_mut(&mut self) -> &mut Surplus {
         self.surplus.get_or_insert_with(|| {
             let index = VectorIndex::new(self.params);
-            Box::new(Surplus { index, docs: Slab::default(), labels: BTreeMap::new() })
+            Box::new(Surplus { index, docs: Slab::default(), labels: BTreeMap::new(), stale: Vec::new() })
         })
     }
 
@@ -170,17 +206,36 @@ impl Surplus {
         let mut old_labels = self.labels.remove(&doc).unwrap_or_default().into_iter();
         let mut labels = Vec::new();
         for vector in vectors {
-            let label = old_labels.next().unwrap_or_else(|| self.docs.insert(doc));
+            let label = old_labels.next().unwrap_or_else(|| self.new_label(doc));
             self.index.insert(label, vector);
             labels.push(label);
         }
+        old_labels.by_ref().take(REMOVALS_PER_UPDATE_MAX).for_each(|label| self.remove(label));
         for label in old_labels {
-            self.index.remove(label);
-            self.docs.remove(label);
+            self.assign(label, NO_DOC);
+            self.stale.push(label);
         }
         if !labels.is_empty() {
             self.labels.insert(doc, labels);
         }
+    }
+
+    /// Stale vectors are replaced first, so that they never make the graph grow.
+    fn new_label(&mut self, doc: DocId) -> u32 {
+        let Some(label) = self.stale.pop() else { return self.docs.insert(doc) };
+        self.assign(label, doc);
+        label
+    }
+
+    fn assign(&mut self, label: u32, doc: DocId) {
+        if let Some(owner) = self.docs.get_mut(label) {
+            *owner = doc;
+        }
+    }
+
+    fn remove(&mut self, label: u32) {
+        self.index.remove(label);
+        self.docs.remove(label);
     }
 
     fn labels_of(&self, doc: DocId) -> &[u32] {
@@ -198,7 +253,8 @@ impl Surplus {
     }
 
     fn to_docs(&self, found: Vec<(u32, f64)>) -> impl Iterator<Item = (DocId, f64)> {
-        found.into_iter().filter_map(|(label, distance)| Some((*self.docs.get(label)?, distance)))
+        let docs = found.into_iter().filter_map(|(label, distance)| Some((*self.docs.get(label)?, distance)));
+        docs.filter(|&(doc, _)| doc != NO_DOC)
     }
 }
 

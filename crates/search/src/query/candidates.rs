@@ -5,7 +5,7 @@ use pycluster_vector::Algorithm;
 use super::matching::Evaluator;
 use super::tree::{Node, Proximity, TextFields};
 use crate::Result;
-use crate::index::{Dictionary, DocId, Entry, Point, Record, TermId};
+use crate::index::{Dictionary, DocId, Entry, Point, Posting, Record, TermId};
 
 /// A range search in a graph costs about as much as computing this many distances directly.
 const GRAPH_SEARCH_COST: usize = 2_000;
@@ -15,9 +15,21 @@ const RECORD_TEST_COST: usize = 16;
 impl Evaluator<'_> {
     /// The matching documents in ascending order.
     pub(super) fn find(&mut self, node: &Node) -> Result<Vec<DocId>> {
+        self.find_with(|this, found| this.collect(node, found))
+    }
+
+    /// The documents that have an entry in a range of keys, in ascending order.
+    pub(super) fn find_keys(&mut self, field: u16, keys: (u64, u64)) -> Result<Vec<DocId>> {
+        self.find_with(|this, found| this.collect_keys(field, keys, |_| true, found))
+    }
+
+    fn find_with(
+        &mut self,
+        collect: impl FnOnce(&mut Self, &mut DocSet) -> Result<()>,
+    ) -> Result<Vec<DocId>> {
         let mut found =
             DocSet { ids: Vec::new(), bitmap: Vec::new(), id_limit: self.index.records.id_limit() };
-        self.collect(node, &mut found)?;
+        collect(self, &mut found)?;
         self.budget.charge(found.bitmap.len() / 16)?;
         Ok(found.into_sorted())
     }
@@ -63,7 +75,7 @@ impl Evaluator<'_> {
                 }
                 found.extend(docs);
             }
-            Node::Text { fields, terms, .. } => self.collect_words(node, *fields, &terms.ids, found)?,
+            Node::Text { fields, terms, .. } => self.collect_words(*fields, &terms.ids, found)?,
             Node::Tag { field, terms } => {
                 if let Some(tags) = index.tags(*field) {
                     self.collect_postings(tags, &terms.ids, found)?;
@@ -203,23 +215,27 @@ impl Evaluator<'_> {
         Ok(sum)
     }
 
-    fn collect_words(
-        &mut self,
-        node: &Node,
-        fields: TextFields,
-        terms: &[TermId],
-        found: &mut DocSet,
-    ) -> Result<()> {
-        let words = &self.index.words;
+    fn collect_words(&mut self, fields: TextFields, terms: &[TermId], found: &mut DocSet) -> Result<()> {
+        let (index, words) = (self.index, &self.index.words);
         if self.includes_all(fields) {
             return self.collect_postings(words, terms, found);
         }
-        // Posting lists do not distinguish between TEXT fields.
-        let mut in_any_field = DocSet { ids: Vec::new(), bitmap: Vec::new(), id_limit: found.id_limit };
-        self.collect_postings(words, terms, &mut in_any_field)?;
-        found.extend(
-            self.filter(in_any_field.into_sorted(), |this, doc, record| this.matches(node, doc, record))?,
-        );
+        let is_included = |text_field: u8| fields >> text_field & 1 == 1;
+        for &term in terms {
+            for block in words.postings(term).blocks() {
+                let mut steps = 0;
+                let matches = |posting: &&Posting| match posting.summary() {
+                    Some((text_field, _)) => is_included(text_field),
+                    None => index.records.get(posting.doc).is_some_and(|record| {
+                        let occurrences = record.occurrences_of(term);
+                        steps += RECORD_TEST_COST + occurrences.len();
+                        occurrences.iter().any(|found| is_included(found.text_field()))
+                    }),
+                };
+                found.extend(block.iter().filter(matches).map(|posting| posting.doc));
+                self.budget.charge(1 + (block.len() + steps) / 16)?;
+            }
+        }
         Ok(())
     }
 
@@ -231,7 +247,7 @@ impl Evaluator<'_> {
     ) -> Result<()> {
         for block in terms.iter().flat_map(|&term| dictionary.postings(term).blocks()) {
             self.budget.charge(1 + block.len() / 16)?;
-            found.extend(block.iter().copied());
+            found.extend(block.iter().map(|posting| posting.doc));
         }
         Ok(())
     }
@@ -251,6 +267,10 @@ impl Evaluator<'_> {
     }
 }
 
+fn set_bits(bitmap: &mut [u64], docs: impl Iterator<Item = DocId>) {
+    docs.for_each(|doc| bitmap[doc as usize / 64] |= 1 << (doc % 64));
+}
+
 fn missing_keys(field: u16) -> (u64, u64) {
     (field.into(), field.into())
 }
@@ -265,12 +285,13 @@ struct DocSet {
 
 impl DocSet {
     fn extend(&mut self, docs: impl IntoIterator<Item = DocId>) {
-        self.ids.extend(docs);
-        if self.bitmap.is_empty() && self.ids.len() > self.id_limit / 32 {
-            self.bitmap = vec![0; self.id_limit.div_ceil(64)];
-        }
         if !self.bitmap.is_empty() {
-            self.ids.drain(..).for_each(|doc| self.bitmap[doc as usize / 64] |= 1 << (doc % 64));
+            return set_bits(&mut self.bitmap, docs.into_iter());
+        }
+        self.ids.extend(docs);
+        if self.ids.len() > self.id_limit / 32 {
+            self.bitmap = vec![0; self.id_limit.div_ceil(64)];
+            set_bits(&mut self.bitmap, self.ids.drain(..));
         }
     }
 

@@ -6,6 +6,7 @@
 mod added_fields;
 mod candidates;
 mod evaluate;
+mod expired_fields;
 mod explain;
 mod inspect;
 mod matching;
@@ -13,6 +14,7 @@ mod options;
 mod parser;
 mod scoring;
 mod tree;
+mod window_scoring;
 
 pub use evaluate::{Hit, Knn, Matches};
 pub(crate) use inspect::{BoundQuery, ClauseProfile};

@@ -3,7 +3,7 @@
 use super::matching::{Evaluator, first_from};
 use super::tree::Node;
 use crate::error::excerpt;
-use crate::index::{DocId, Record};
+use crate::index::{DocId, Norms, Record};
 use crate::{Error, Result};
 
 const BM25_K1: f64 = 1.2;
@@ -44,7 +44,7 @@ impl Scorer {
     }
 
     /// The inverse document frequency of a term that `count` of `total` documents contain.
-    fn idf(self, count: f64, total: f64) -> f64 {
+    pub(super) fn idf(self, count: f64, total: f64) -> f64 {
         match self {
             Self::Bm25Std | Self::Bm25StdNorm | Self::Bm25StdTanh { .. } => {
                 (1.0 + (total - count + 0.5) / (count + 0.5)).ln()
@@ -55,37 +55,51 @@ impl Scorer {
     }
 
     /// The factor for a term's weighted frequency in a document.
-    fn tf(self, frequency: f64, record: &Record, average_length: f64) -> f64 {
+    #[inline]
+    pub(super) fn tf(self, frequency: f64, norms: Norms, average_length: f64) -> f64 {
         let ratio = |value: f64, unit: f64| if unit > 0.0 { value / unit } else { value };
         match self {
             Self::Bm25Std | Self::Bm25StdNorm | Self::Bm25StdTanh { .. } => {
                 let length =
-                    if average_length > 0.0 { f64::from(record.length) / average_length } else { 1.0 };
+                    if average_length > 0.0 { f64::from(norms.length) / average_length } else { 1.0 };
                 frequency * (BM25_K1 + 1.0) / (frequency + BM25_K1 * (1.0 - BM25_B + BM25_B * length))
             }
             // Single precision reproduces the scores that redis-py's tests expect.
             Self::Bm25 => frequency / (frequency + f64::from(BM25_K1 as f32) * (0.5 + 0.5 * average_length)),
-            Self::TfIdf => ratio(frequency, record.frequency_max.into()),
-            Self::TfIdfDocNorm => ratio(frequency, record.length.into()),
+            Self::TfIdf => ratio(frequency, norms.frequency_max.into()),
+            Self::TfIdfDocNorm => ratio(frequency, norms.length.into()),
             Self::DisMax | Self::DocScore => frequency,
         }
+    }
+
+    /// Whether the score is divided by the spread of the terms.
+    pub(super) fn needs_positions(self) -> bool {
+        matches!(self, Self::Bm25 | Self::TfIdf | Self::TfIdfDocNorm)
+    }
+
+    /// The score of a document whose terms add up to `sum`. It is always finite.
+    #[inline]
+    pub(super) fn finish(self, sum: f64, norms: Norms, spread: f64) -> f64 {
+        let score = match self {
+            Self::DisMax => sum,
+            Self::DocScore => norms.score,
+            Self::Bm25Std | Self::Bm25StdNorm => sum * norms.score,
+            Self::Bm25StdTanh { factor } => (sum * norms.score / factor).tanh(),
+            Self::Bm25 | Self::TfIdf | Self::TfIdfDocNorm => sum * norms.score / spread,
+        };
+        if score.is_nan() { 0.0 } else { score.clamp(f64::MIN, f64::MAX) }
     }
 }
 
 impl Evaluator<'_> {
-    /// The score of a document that `root` matches. It is always finite.
+    /// The score of a document that `root` matches, from its record.
     pub(super) fn score(&mut self, scorer: Scorer, root: &Node, doc: DocId) -> Result<f64> {
         let Some(record) = self.index.records.get(doc) else { return Ok(0.0) };
+        let unexpired = self.without_expired_fields(record)?;
+        let record = unexpired.as_ref().unwrap_or(record);
         let sum = if scorer == Scorer::DocScore { 1.0 } else { self.node_score(scorer, root, doc, record)? };
-        let score = match scorer {
-            Scorer::DisMax => sum,
-            Scorer::Bm25Std | Scorer::Bm25StdNorm | Scorer::DocScore => sum * record.score,
-            Scorer::Bm25StdTanh { factor } => (sum * record.score / factor).tanh(),
-            Scorer::Bm25 | Scorer::TfIdf | Scorer::TfIdfDocNorm => {
-                sum * record.score / self.spread(root, doc, record)?
-            }
-        };
-        Ok(if score.is_nan() { 0.0 } else { score.clamp(f64::MIN, f64::MAX) })
+        let spread = if scorer.needs_positions() { self.spread(root, doc, record)? } else { 1.0 };
+        Ok(scorer.finish(sum, self.index.norms(doc), spread))
     }
 
     /// Returns 0 for a text node that does not match. Any other node must match.
@@ -94,11 +108,11 @@ impl Evaluator<'_> {
         let index = self.index;
         let mut sum = 0.0;
         match node {
-            Node::All => sum = scorer.tf(1.0, record, index.average_length()),
+            Node::All => sum = scorer.tf(1.0, index.norms(doc), index.average_length()),
             Node::Text { fields, terms, .. } => {
                 let term_score = |(term, frequency)| {
                     let idf = scorer.idf(index.words.postings(term).len() as f64, index.len() as f64);
-                    idf * scorer.tf(frequency, record, index.average_length())
+                    idf * scorer.tf(frequency, index.norms(doc), index.average_length())
                 };
                 let mut current = None;
                 self.for_each_occurrence(record, *fields, &terms.ids, |found| {

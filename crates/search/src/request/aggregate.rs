@@ -58,11 +58,7 @@ impl Aggregate {
         let Table { total, rows } = match rest.first() {
             Some(Step::Group(grouping)) => {
                 let mut groups = Groups::new(grouping);
-                let total = scan.for_each(meter, |hit, values, meter| {
-                    groups.add(&values, loader.position(hit), meter)?;
-                    meter.release(value::memory_bytes(&values));
-                    Ok(())
-                })?;
+                let total = loader.group(&scan.early, scan.steps, scan.width, &mut groups, meter)?;
                 Table { total, rows: groups.into_states(meter)? }
             }
             Some(Step::Sort { keys, end, .. }) => scan.first_rows(keys, *end, &late, meter)?,

@@ -1,5 +1,7 @@
 //! Turns the matches of a query on one shard into rows.
 
+mod shortcuts;
+
 use std::borrow::Cow;
 use std::time::Instant;
 
@@ -278,13 +280,11 @@ impl<'a> Loader<'a> {
             (Field::Distance(column), _) => {
                 self.matches.distance(hit, *column).map_or(Value::Missing, Value::number)
             }
-            (Field::Sortable(number), _) => {
-                match self.shard.index.sort_value(self.matches.hits[hit].doc, *number) {
-                    Some(SortValue::Number(number)) => Value::number(*number),
-                    Some(SortValue::Text(text)) => Value::Text(text.to_vec()),
-                    None => Value::Missing,
-                }
-            }
+            (Field::Sortable(number), _) => match self.sort_value(hit, *number) {
+                Some(SortValue::Number(number)) => Value::number(*number),
+                Some(SortValue::Text(text)) => Value::Text(text.to_vec()),
+                None => Value::Missing,
+            },
             (Field::Stored(stored), Some(document)) => stored.read(document, self.returns_arrays, meter)?,
             (Field::FirstJsonValue(path), Some(Document::Json(root))) => first_json_value(path, root, meter)?,
             (Field::FirstJsonValue(_) | Field::Stored(_) | Field::Absent, _) => Value::Missing,

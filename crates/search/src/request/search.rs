@@ -116,7 +116,7 @@ impl Search {
             order::compare(&left.0, &right.0, self.is_descending)
                 .then_with(|| loader.position(left.1).compare(loader.position(right.1)))
         });
-        for hit in 0..loader.hit_count() {
+        for hit in loader.contenders(&sort_field, self.is_descending, count, meter)? {
             let value = loader.value(hit, &sort_field, meter)?;
             meter.allocate(value.memory_bytes())?;
             top.push((value, hit), |(value, _)| meter.release(value.memory_bytes()));

@@ -12,3 +12,4 @@ mod queries;
 mod random;
 mod scores;
 mod support;
+mod vector_backlog;

@@ -37,6 +37,37 @@ fn bm25_agrees_with_the_formula_after_updates_and_deletes() {
     }
 }
 
+/// A query with many matches is scored from the posting lists, and one with a single match from its record.
+#[test]
+fn score_does_not_depend_on_the_number_of_matches() {
+    const WORDS: [&str; 6] = ["run", "runs", "running", "cache", "cached", "node"];
+    let mut random = Random::new(2);
+    let mut fixture =
+        Fixture::new("SCORE_FIELD s SCHEMA title TEXT WEIGHT 0.1 body TEXT raw TEXT NOSTEM WEIGHT 3 tag TAG");
+    for n in 0..1_800 {
+        let mut texts =
+            [2, 9, 2].map(|count| some(&mut random, count, |random| pick(random, &WORDS)).join(" "));
+        texts[n % 3] += &" run".repeat(if n % 100 == 0 { 300 } else { 0 });
+        let ([title, body, raw], tag, score) = (texts, (n % 2).to_string(), format!("0.{}", n % 10));
+        let fields = [("title", title), ("body", body), ("raw", raw), ("tag", tag), ("s", score)];
+        fixture.set_hash(&(n % 1_300).to_string(), &fields);
+        fixture.delete(&random.below(10_000).to_string());
+    }
+    let queries = ["*", "running", "@title|raw:runs", "run cached @tag:{1}", "ru* ~node -cache"];
+    for query in
+        queries.into_iter().chain(["(node)=>{$weight: 0.3} | cache | @tag:{0}", "(run node) | cached"])
+    {
+        for scorer in ["BM25STD", "BM25STD.TANH", "DISMAX", "DOCSCORE"] {
+            (fixture.options.scorer, fixture.options.in_keys) =
+                (Scorer::parse(scorer.as_bytes()).unwrap(), None);
+            for (key, score) in fixture.hits(query).into_iter().step_by(20) {
+                fixture.options.in_keys = Some(vec![key.clone().into()]);
+                assert_eq!(fixture.hits(query), [(key, score)], "{query} {scorer}");
+            }
+        }
+    }
+}
+
 /// The expected values are those that redis-py's test suite expects of Redis.
 #[test]
 fn scorers_return_the_same_values_as_redis() {

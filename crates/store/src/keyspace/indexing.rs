@@ -3,13 +3,14 @@
 //! Expiry and eviction update the indexes directly, so the evictor sees the memory that they release. A
 //! dropped index is freed incrementally, before any key is evicted.
 
-use pycluster_search::Definition;
+use pycluster_search::{Definition, Index};
 use pycluster_system::clock::monotonic_us;
 
 use super::space::Keyspace;
 use crate::search::{INDEXED_DB, with_document};
 
 /// Indexes include hash fields until they are deleted, so that their contents do not depend on the clock.
+/// Queries ignore the fields that have expired.
 const BEFORE_ANY_EXPIRY_MS: i64 = i64::MIN;
 
 impl Keyspace {
@@ -65,8 +66,12 @@ impl Keyspace {
     pub fn backfill_indexes(&mut self, limit_us: u64) {
         let (database, start_us) = (&self.databases[INDEXED_DB], monotonic_us());
         let has_time = || monotonic_us() - start_us < limit_us;
+        let insert_pending_vectors = |index: &mut Index| while index.insert_pending_vector() && has_time() {};
         while let Some((live, retired)) = self.search.next_to_backfill() {
-            if let Some(mut cursor) = live.begin_backfill_slice(start_us) {
+            insert_pending_vectors(&mut live.index);
+            if let Some(mut cursor) = live.begin_backfill_slice(start_us)
+                && !live.index.has_pending_vectors()
+            {
                 let (mut key_count, bytes_before) = (0, live.index.memory_bytes());
                 loop {
                     cursor = database.scan_including_hidden(cursor, 1, |entry| {
@@ -74,10 +79,11 @@ impl Keyspace {
                         let (index, key) = (&mut live.index, entry.key());
                         if index.definition().matches_key(key) && !index.contains(key) {
                             with_document(entry, BEFORE_ANY_EXPIRY_MS, |document| {
-                                index.update(key, document)
+                                index.backfill(key, document)
                             });
                         }
                     });
+                    insert_pending_vectors(&mut live.index);
                     if cursor == 0 || !has_time() {
                         break;
                     }

@@ -28,6 +28,11 @@ impl HashFields for HashView<'_> {
         self.value(field).map(Cow::Borrowed)
     }
 
+    fn expiry_ms(&self, field: &[u8]) -> Option<i64> {
+        // A packed hash has no TTLs.
+        if self.is_large() { self.field(field)?.expiry_ms } else { None }
+    }
+
     fn for_each(&self, visit: &mut dyn FnMut(&[u8], &[u8])) {
         self.fields().for_each(|field| visit(field.name, field.value));
     }
@@ -63,7 +68,17 @@ impl Documents for VisibleDocuments<'_> {
     }
 
     fn is_visible(&self, key: &[u8]) -> bool {
-        self.find(key).is_some()
+        self.find(key).is_some_and(|entry| {
+            // A hash ends with its last field.
+            entry.value_type() != ValueType::Hash || {
+                let hash = HashView::new(entry.collection(), self.now_ms);
+                !hash.may_have_expired_fields() || hash.fields().next().is_some()
+            }
+        })
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.now_ms
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>)) {

@@ -151,8 +151,9 @@ impl LiveIndex {
 
     /// Ends a slice. After the scan, it restores saved graphs while `has_time`, and then completes the backfill.
     pub(crate) fn end_backfill_slice(&mut self, has_time: &dyn Fn() -> bool, retired: &mut Vec<Index>) {
-        let completed =
-            self.backfill.take_if(|backfill| backfill.is_scanned && self.index.restore_graphs(has_time));
+        let completed = self.backfill.take_if(|backfill| {
+            backfill.is_scanned && !self.index.has_pending_vectors() && self.index.restore_graphs(has_time)
+        });
         retired.extend(completed.and_then(|backfill| backfill.previous));
     }
 

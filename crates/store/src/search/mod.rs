@@ -134,13 +134,18 @@ impl Search {
         Some((pending.min_by_key(|index| index.backfill_slices())?, &mut self.retired))
     }
 
+    /// Returns whether [`Self::free_step`] has work.
     #[inline]
     pub(crate) fn has_retired(&self) -> bool {
-        !self.retired.is_empty()
+        !self.retired.is_empty() || self.indexes.iter().any(|live| live.index.has_stale_vectors())
     }
 
-    /// Frees up to `budget` documents of retired indexes.
+    /// Frees up to `budget` documents of retired indexes, or else one vector of a removed document.
     pub fn free_step(&mut self, budget: usize) {
-        self.retired.pop_if(|index| index.free_step(budget));
+        if !self.retired.is_empty() {
+            self.retired.pop_if(|index| index.free_step(budget));
+        } else if let Some(live) = self.indexes.iter_mut().find(|live| live.index.has_stale_vectors()) {
+            live.index.remove_stale_vector();
+        }
     }
 }

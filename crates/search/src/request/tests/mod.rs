@@ -5,6 +5,7 @@ mod cursors;
 mod examples;
 mod properties;
 mod scores;
+mod shortcuts;
 
 use std::borrow::Cow;
 use std::cell::Cell;
