@@ -42,7 +42,8 @@ FT.CREATE bare PREFIX 1 tale: NOHL SCHEMA title TEXT
 def call(node: Peer, line: str) -> Any:
     """Run a command line with shell quoting, and return its reply with strings as `str`."""
     name, *args = shlex.split(line)
-    return decoded(run(node, name, *({**VECTORS, "STORY": STORY}.get(arg, arg) for arg in args)))
+    placeholders: dict[str, bytes | str] = {**VECTORS, "STORY": STORY}
+    return decoded(run(node, name, *(placeholders.get(arg, arg) for arg in args)))
 
 
 def decoded(reply: Any) -> Any:

@@ -120,10 +120,11 @@ def test_search_uses_filters_synonyms_and_markup(client: Cluster[str], products:
     assert products.syndump() == {"chai": ["drinks"], "tea": ["drinks"]}
     with pytest.raises(UsageError, match="skipinitial"):
         products.synupdate("drinks", "mate", "tea")
-    for options, title in [
+    cases: list[tuple[dict[str, Any], str]] = [
         ({"highlight": True}, "green <b>tea</b>"),
         ({"highlight": "title", "highlight_tags": ("[", "]"), "summarize": True}, "[tea]... "),
-    ]:
+    ]
+    for options, title in cases:
         assert products.search("chai", return_fields=["title"], **options).docs[0].title == title
     assert len(products.profile("tea", limited=True)["Shards"]) == len(client.primaries)
 

@@ -1,5 +1,7 @@
 """Planned steps wait for the search indexes of the node that takes over."""
 
+from typing import Any
+
 import pytest
 from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run_id
@@ -27,7 +29,7 @@ class Shard(HostHarness):
         self.advance(10_000)
         self.directives.clear()
 
-    def report_replica(self, index: int, backfill: Backfill | None, **data: object) -> None:
+    def report_replica(self, index: int, backfill: Backfill | None, **data: Any) -> None:
         self.report_state(index, upstream_run_id=run_id(0), offset=10, backfill=backfill, **data)
 
     def switch_over(self, *, is_forced: bool = False) -> Switchover:
@@ -114,6 +116,7 @@ def test_crash_failover_does_not_wait():
 
 def test_placement_does_not_count_a_replica_that_lacks_an_index():
     world = Shard(BUILDING, None)
+    assert world.host._duties.controller is not None
     layout = observe_layout(
         world.host.cluster_map, world.host._duties.controller.incarnations, ack_replicas=0
     )

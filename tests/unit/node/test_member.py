@@ -95,12 +95,16 @@ def test_member_serves_after_its_first_view() -> None:
     "change", [{"slots": ()}, {"open_slots": (OpenSlot(slot=0, peer_id=node_id(1), is_import=False),)}]
 )
 def test_cluster_slots_counts_slots_that_have_left_and_returned(change: dict[str, Any]) -> None:
+    def own_metadata() -> Any:
+        slots: Any = member.cluster_state(COUNTERS).replies.slots("")
+        return slots[0][2][3]
+
     member, view = Member(node_spec(), 1, FakeEngine(), FakeReplication(), FakeShardState()), served_view()
     member.apply(view)
-    assert member.cluster_state(COUNTERS).replies.slots("")[0][2][3] == {}
+    assert own_metadata() == {}
     member.apply(view.with_node(attrs.evolve(view.nodes[0], **change)))
     member.apply(view)
-    assert member.cluster_state(COUNTERS).replies.slots("")[0][2][3] == {"slot-departures": "1"}
+    assert own_metadata() == {"slot-departures": "1"}
 
 
 def test_replica_redirects_reads_until_it_has_synced_with_its_current_shard(
