@@ -70,6 +70,8 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     for line in _describe_consequences(cluster_map, lost):
         click.echo(line, err=True)
     if has_quorum:
+        for line in describe_reachable_hosts(cluster_map, lost):
+            click.echo(line, err=True)
         if not yes:
             click.confirm("Are these hosts permanently off?", abort=True, err=True)
         _remove_hosts(directory, lost)
@@ -147,6 +149,19 @@ def _describe_consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord
         nodes_text = f" and its nodes {', '.join(nodes)}" if nodes else ""
         lines.append(f"host {host_display_name(host)}{nodes_text} will be removed from the cluster")
     return lines
+
+
+def describe_reachable_hosts(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> list[str]:
+    """Warn about the hosts that are not fenced. This is meaningful only while the cluster has a quorum."""
+    from pycluster.bus.runner.shared_lease import host_display_name
+
+    remedy = "use `remove-host` for a running host" if cluster_map.placement.is_auto else "stop it first"
+    return [
+        f"warning: host {host_display_name(host)} was reachable a moment ago, and cannot be declared lost "
+        f"while it responds; {remedy}"
+        for host in lost
+        if not host.is_fenced
+    ]
 
 
 def _find_host(name: str, cluster_map: "ClusterMap", host_id: str) -> "HostRecord":

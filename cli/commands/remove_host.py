@@ -9,7 +9,7 @@ import click
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cli.options.common import directory_option, settings_from_options
 from pycluster.cli.slots.auto_placement import complete_state, print_preview
-from pycluster.cli.slots.host_drain import drain_hosts, preview_drain
+from pycluster.cli.slots.host_drain import drain_hosts, preview_drain, quorum_warning
 from pycluster.cli.slots.remote_placement import remote_client
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.placement.messages import DrainHosts
@@ -86,11 +86,14 @@ def remove_host(
     elif cancel:
         client.change(DrainHosts(host_ids=tuple(hosts), is_draining=False))
         click.echo("cancelled the drain; the data is balanced again in the background")
-    elif dry_run:
-        state = complete_state(client)
-        print_preview(preview_drain(state, hosts, is_forced=force), state.cluster_map)
     else:
-        preview_drain(complete_state(client), hosts, is_forced=force)
+        state = complete_state(client)
+        preview = preview_drain(state, hosts, is_forced=force)
+        if warning := quorum_warning(state.cluster_map, hosts):
+            click.echo(warning, err=True)
+        if dry_run:
+            print_preview(preview, state.cluster_map)
+            return
         drain_hosts(client, hosts, known_map)
         for name in map(host_display_name, hosts.values()):
             click.echo(f"host {name} has left the cluster; stop it with `down`, and delete its directory")

@@ -392,11 +392,19 @@ def _change_placement(
         print_notes([f"placement will be {options} once all hosts are up; check with `status`"])
         return attrs.evolve(claimed, placement=options)
 
+    from pycluster.cli.slots.auto_placement import complete_state, describe_effect
     from pycluster.cluster.placement.messages import ChangePlacement
     from pycluster.supervisor.connections.placement_requests import local_client
 
-    local_client(directory).change(ChangePlacement(replicas=options.replicas if options.is_auto else None))
+    client = local_client(directory)
+    client.change(ChangePlacement(replicas=options.replicas if options.is_auto else None))
     print_notes([f"placement is now {options}"])
+    if options.is_auto:
+        # The nodes report their memory only under automatic placement. The plan starts a few seconds later.
+        try:
+            print_notes(describe_effect(complete_state(client).layout))
+        except SupervisorError as exc:
+            print_notes([f"the effect is not known yet ({exc}); check with `status`"])
     return None
 
 

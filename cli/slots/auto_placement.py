@@ -1,14 +1,18 @@
-"""Previews and follows the plans of automatic placement, for `rebalance` and `remove-host`."""
+"""Previews and follows the plans of automatic placement, for `up`, `rebalance` and `remove-host`."""
 
 import time
 from collections.abc import Callable
 
+import attrs
 import click
 
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement import PortReplica
+from pycluster.cluster.placement.assessment import describe_weaknesses
+from pycluster.cluster.placement.layout import Layout, capacity_of
 from pycluster.cluster.placement.messages import PlacementState
-from pycluster.cluster.placement.preview import Preview
+from pycluster.cluster.placement.preview import Preview, preview_plan
+from pycluster.cluster.placement.steps import MoveSlots, Step
 from pycluster.runtime import clock
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.connections.placement_requests import PlacementClient
@@ -36,13 +40,43 @@ def complete_state(client: PlacementClient) -> PlacementState:
 
 
 def describe_steps(preview: Preview, cluster_map: ClusterMap) -> list[str]:
-    """Return one line for each step of a plan."""
+    """Return one line for each step of a plan. The slots that move between two primaries share a line."""
+    steps: dict[object, Step | PortReplica] = {}
+    for index, step in enumerate(preview.steps):
+        if isinstance(step, MoveSlots):
+            route = (step.shard.primary.node_id, step.target.primary.node_id)
+            earlier = steps.get(route)
+            slots = earlier.slots if isinstance(earlier, MoveSlots) else ()
+            steps[route] = attrs.evolve(step, slots=(*slots, *step.slots))
+        else:
+            steps[index] = step
     return [
         f"host {cluster_map.hosts_by_id[step.host_id].bus_host} starts a replica of port {step.plain_port}"
         if isinstance(step, PortReplica)
         else str(step)
-        for step in preview.steps
+        for step in steps.values()
     ]
+
+
+def describe_effect(layout: Layout) -> list[str]:
+    """Describe the shards and the capacity before and after the next plan, and the remaining weaknesses."""
+    preview = preview_plan(layout)
+    result = preview.result
+    lines = [f"the plan leads from {_describe_size(layout)} to {_describe_size(result)}"]
+    shards = [shard for shard in result.shards if shard.slots]
+    nodes_count = sum(len(shard.staying_nodes) for shard in result.shards if not shard.plain_port)
+    if preview.obstacle:
+        lines.append(f"warning: the plan will stop early: {preview.obstacle}")
+    elif len(shards) > 1 and min(len(shard.staying_nodes) for shard in shards) < result.copies <= nodes_count:
+        # The planner dissolves shards for their nodes unless the remaining shards would be too small.
+        data_mib = sum(shard.data_bytes for shard in shards) / 2**20
+        lines.append(f"warning: the data ({data_mib:.0f} MiB) does not fit with this many replicas")
+    return [*lines, *(f"after the plan, {line}" for line in describe_weaknesses(result))]
+
+
+def _describe_size(layout: Layout) -> str:
+    capacities = [capacity_of(shard.nodes) for shard in layout.shards if shard.slots]
+    return f"{pluralize(len(capacities), 'shard')} with a capacity of {sum(capacities) / 2**20:.0f} MiB"
 
 
 def print_preview(preview: Preview, cluster_map: ClusterMap) -> None:

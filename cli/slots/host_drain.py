@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection
 
 from pycluster.cli.slots.auto_placement import follow_plan
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.voters import ZONES_MIN, desired_voter_count
 from pycluster.cluster.placement.assessment import lost_redundancy
 from pycluster.cluster.placement.messages import DrainHosts, PlacementState
 from pycluster.cluster.placement.preview import Preview, preview_plan
@@ -28,6 +29,24 @@ def preview_drain(state: PlacementState, host_ids: Collection[HostId], *, is_for
     if not is_forced and (weaker := lost_redundancy(state.layout, preview.result)):
         raise InputError(f"{weaker}; join another host first, or pass --force")
     return preview
+
+
+def quorum_warning(cluster_map: ClusterMap, host_ids: Collection[HostId]) -> str:
+    """Describe the loss that the quorum would no longer survive without these hosts; empty if none."""
+    others_draining = cluster_map.draining_hosts.difference(host_ids)
+    before = [host for host in cluster_map.hosts if host.host_id not in others_draining]
+    after = [host for host in before if host.host_id not in host_ids]
+    if len({host.zone for host in after}) < ZONES_MIN <= len({host.zone for host in before}):
+        return (
+            "warning: fewer than three zones remain, so the loss of a zone can stop all writes; "
+            "run a `witness` in a third zone"
+        )
+    if desired_voter_count(len(after)) == 1 < desired_voter_count(len(before)):
+        return (
+            "warning: only one voter remains, so the loss of its host stops all writes; "
+            "run a `witness` on a third machine"
+        )
+    return ""
 
 
 def drain_hosts(

@@ -1,9 +1,9 @@
 """Describes the weaknesses of a layout: shards without the required redundancy, and unused nodes."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
-from pycluster.cluster.placement.layout import Layout, Redundancy, Shard
+from pycluster.cluster.placement.layout import Layout, Node, Redundancy, Shard
 
 
 def describe_weaknesses(layout: Layout) -> Iterator[str]:
@@ -17,12 +17,13 @@ def describe_weaknesses(layout: Layout) -> Iterator[str]:
     ]:
         yield f"{_name(colocated)} several copies on one host; join another host"
     if same_zone := [shard for shard, actual in shards if actual.zones < min(required.zones, actual.copies)]:
-        yield f"{_name(same_zone)} copies in fewer than {required.zones} zones; {_growth_hint(layout)}"
+        hint = _growth_hint(layout, same_zone[0].staying_nodes)
+        yield f"{_name(same_zone)} copies in fewer than {required.zones} zones; {hint}"
     if spares := [node for shard in layout.shards if not shard.holds_data for node in shard.staying_nodes]:
         subject = f"{spares[0].name} is" if len(spares) == 1 else f"{len(spares)} nodes are"
         yield (
             f"{subject} spare: another shard needs {layout.copies} nodes of similar size on different "
-            f"hosts{' and zones' if required.zones > 1 else ''}; {_growth_hint(layout)}"
+            f"hosts{' and zones' if required.zones > 1 else ''}; {_growth_hint(layout, spares)}"
         )
 
 
@@ -48,9 +49,14 @@ def _name(shards: list[Shard]) -> str:
     return f"{shards[0].display_name} has" if len(shards) == 1 else f"{len(shards)} shards have"
 
 
-def _growth_hint(layout: Layout) -> str:
+def _growth_hint(layout: Layout, nodes: Iterable[Node]) -> str:
+    """Name the smallest zones that a shard of these `nodes` needs in addition to their own."""
     zones = Counter(node.zone for shard in layout.shards for node in shard.staying_nodes)
-    smallest = min(sorted(zones), key=zones.__getitem__, default="")
     if len(zones) < 2:
         return "join another host"
-    return f"join a host in zone {smallest}" if smallest else "label every host with --zone"
+    covered = {node.zone for node in nodes}
+    ranked = sorted(zones, key=lambda zone: (zone in covered, zones[zone], zone))
+    needed = sorted(ranked[: max(layout.required.zones - len(covered), 1)])
+    if "" in needed:
+        return "label every host with --zone"
+    return f"join a host in {'zone' if len(needed) == 1 else 'each of the zones'} {', '.join(needed)}"

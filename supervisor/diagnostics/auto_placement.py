@@ -12,6 +12,7 @@ from pycluster.cluster.placement.assessment import describe_weaknesses
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.cluster.placement.progress import slots_to_move
 from pycluster.supervisor.connections.placement_requests import local_client
+from pycluster.supervisor.diagnostics.fault_tolerance import weakness_note
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.errors import SupervisorError
@@ -29,15 +30,18 @@ class PlacementReport:
     """The state of automatic placement.
 
     Attributes:
+        replicas_min: The fewest replicas that any shard has on reachable hosts.
         is_done: No plan is pending and no host is draining.
         draining: The addresses of the hosts that are being removed.
         has_left: This host has been removed from the cluster.
         slots_left: The number of slots that the current plan has yet to move.
         problems: The steps that have failed, and any obstacle to the plan.
-        notes: The weaknesses that remain after the last plan, and the hosts that are down.
+        notes: The weaknesses that remain after the last plan, and the hosts that are down. Each has
+            the form `problem; remedy`.
     """
 
     replicas: int
+    replicas_min: int
     is_done: bool
     draining: tuple[str, ...]
     has_left: bool = False
@@ -53,14 +57,23 @@ class PlacementReport:
         details = [f"draining {join_truncated(self.draining)}"] if self.draining else []
         details += [f"{pluralize(self.slots_left, 'slot')} to move"] if self.slots_left else []
         details += [f"waiting for {self.waits_for}"] if self.waits_for else []
+        if self.is_done and self.replicas_min < self.replicas:
+            details.append(f"not met, as a shard has {pluralize(self.replicas_min, 'reachable replica')}")
         return "; ".join((*details, *self.running)) or ("complete" if self.is_done else "in progress")
 
     def lines(self) -> list[str]:
-        """Format the report for `status`."""
+        """Format the report for `status`. A removed host has no current report."""
         if self.has_left:
-            return ["this host has been removed from the cluster; stop it and delete its directory"]
+            return []
         summary = f"automatic, {pluralize(self.replicas, 'replica')} per shard: {self.progress}"
         return [f"placement: {line}" for line in (summary, *self.problems, *self.notes)]
+
+    def findings(self) -> Iterator[Finding]:
+        """Yield the problems and the notes for `doctor`."""
+        remedy = Remedy("resolve the cause; the plan then continues by itself")
+        for problem in self.problems:
+            yield Finding(kind="plan", where="placement", problem=problem, remedy=remedy)
+        yield from map(weakness_note, self.notes)
 
 
 def placement_report(host: HostState) -> PlacementReport | None:
@@ -104,7 +117,7 @@ def describe_undrained_hosts(
     )
     if is_pod:
         yield (
-            "`kubectl scale` does not drain pods: keep their volumes, restore the number of pods, and then "
+            "`kubectl scale` does not drain pods; keep their volumes, restore the number of pods, and then "
             "lower `replicas` with `helm upgrade`"
         )
 
@@ -124,11 +137,9 @@ def report_of(state: PlacementState) -> PlacementReport:
 
 
 def check_auto_placement(host: HostState, format_cmd: CommandFormatter) -> Iterator[Finding]:
-    """Find a plan that is stuck, and shards with far more replicas than were requested."""
+    """Find a stuck plan, any remaining weaknesses, and shards with far more replicas than requested."""
     if (report := placement_report(host)) is not None:
-        remedy = Remedy("resolve the cause; the plan then continues by itself")
-        for problem in report.problems:
-            yield Finding(kind="plan", where="placement", problem=problem, remedy=remedy)
+        yield from report.findings()
     elif host.saved is not None:
         yield from check_replica_counts(host.saved.committed_map, host.config.replicas, format_cmd)
 
@@ -159,8 +170,15 @@ def check_replica_counts(
 
 def _report_of_map(cluster_map: ClusterMap) -> PlacementReport:
     draining = [host for host in cluster_map.hosts if host.host_id in cluster_map.draining_hosts]
+    reachable = {host.host_id for host in cluster_map.hosts if not host.is_fenced}
+    copies = (
+        sum(member.host_id in reachable for member in cluster_map.members_by_shard[shard.shard_id])
+        for shard in cluster_map.shards
+        if shard.holds_data
+    )
     return PlacementReport(
         replicas=cluster_map.placement.replicas,
+        replicas_min=max(min(copies, default=0) - 1, 0),
         is_done=not (draining or is_placement_pending(cluster_map)),
         draining=tuple(f"{host.bus_host}:{host.bus_port}" for host in draining),
     )

@@ -24,7 +24,13 @@ from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files
-from pycluster.supervisor.diagnostics.hosts import fenced_hosts, lease_problem
+from pycluster.supervisor.diagnostics.hosts import (
+    REMOVED_PROBLEM,
+    REMOVED_REMEDY,
+    fenced_hosts,
+    is_removed,
+    lease_problem,
+)
 from pycluster.supervisor.diagnostics.index_checks import check_indexes
 from pycluster.supervisor.diagnostics.inspection import inspect_cluster
 from pycluster.supervisor.diagnostics.process_checks import (
@@ -82,6 +88,9 @@ def run_checks(
                 remedy=restart_cluster_remedy(format_cmd),
             )
         ]
+    if config.bus_port and is_removed(directory):
+        remedy = Remedy(REMOVED_REMEDY)
+        return [Finding(kind="removed", where="this host", problem=REMOVED_PROBLEM, remedy=remedy)]
     host = HostState(directory, config)
     files = read_cluster_files(host)
     findings = [*check_files(files, format_cmd), *_check_host(directory, config, format_cmd)]

@@ -7,6 +7,7 @@ from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.controller.in_sync_set import confirms_in_another_zone
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.map.fault_tolerance import ShardRisk, effect_of_losing, hosts_by_zone
+from pycluster.cluster.map.placement_changes import is_placement_pending
 from pycluster.cluster.map.voters import ZONES_MIN
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.zones import zone_of
@@ -39,12 +40,24 @@ def describe_placement(host: HostState) -> list[str]:
     return [
         *describe_fault_tolerance(host.saved.committed_map, ack_replicas),
         *describe_single_zone(host.saved.committed_map),
-        *(f"{each.where}: {each.problem}; {each.remedy}" for each in check_placement(host)),
+        *(f"{each.where}: {each.problem}; {each.remedy}" for each in _check_losses(host)),
     ]
 
 
 def check_placement(host: HostState) -> Iterator[Finding]:
     """Report the weaknesses in the placement of a multi-host cluster."""
+    if host.saved is not None and len(host.hosts) > 1:
+        yield from map(weakness_note, describe_single_zone(host.saved.committed_map))
+    yield from _check_losses(host)
+
+
+def weakness_note(line: str) -> Finding:
+    """Convert a line of `status` of the form `problem; remedy` into a note for `doctor`."""
+    problem, _separator, remedy = line.partition("; ")
+    return _note("placement", problem, Remedy(remedy))
+
+
+def _check_losses(host: HostState) -> Iterator[Finding]:
     if (state := host.saved) is not None and len(host.hosts) > 1:
         cluster_map, settings = state.committed_map, host.config.settings
         yield from check_recorded_zone(cluster_map, state.host_id, zone_of(settings))
@@ -52,26 +65,31 @@ def check_placement(host: HostState) -> Iterator[Finding]:
 
 
 def describe_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int) -> list[str]:
-    """Describe the losses that a multi-host cluster tolerates."""
+    """Describe the losses that a multi-host cluster tolerates, beyond the hosts that are down."""
     lines = []
+    reachable = {host.host_id for host in cluster_map.hosts if not host.is_fenced}
     zones = hosts_by_zone(cluster_map)
     safe_zones = [
         zone
         for zone, hosts in zones.items()
-        if zone and effect_of_losing(cluster_map, hosts, ack_replicas).is_tolerated
+        if zone and hosts & reachable and effect_of_losing(cluster_map, hosts, ack_replicas).is_tolerated
     ]
     if safe_zones:
-        lines.append(f"can lose any one of the zones {', '.join(safe_zones)}")
+        lines.append(f"can lose {_any_of('zone', safe_zones)} {', '.join(safe_zones)}")
     safe_hosts = [
         host_display_name(host)
         for host in cluster_map.hosts
-        if effect_of_losing(cluster_map, {host.host_id}, ack_replicas).is_tolerated
+        if not host.is_fenced and effect_of_losing(cluster_map, {host.host_id}, ack_replicas).is_tolerated
     ]
-    if len(safe_hosts) == len(cluster_map.hosts):
+    if len(safe_hosts) == len(reachable):
         lines.append("can lose any one host")
     elif safe_hosts:
-        lines.append(f"can lose any one of the hosts {join_truncated(safe_hosts)}")
+        lines.append(f"can lose {_any_of('host', safe_hosts)} {join_truncated(safe_hosts)}")
     return lines
+
+
+def _any_of(noun: str, names: list[str]) -> str:
+    return noun if len(names) == 1 else f"any one of the {noun}s"
 
 
 def describe_single_zone(cluster_map: ClusterMap) -> list[str]:
@@ -130,7 +148,7 @@ def _check_loss(
             remedy = (
                 _SYNC_REMEDY
                 if risk is ShardRisk.NOT_IN_SYNC
-                else _add_replica(cluster_map, shards[0], elsewhere)
+                else _add_replica(cluster_map, shards[0], elsewhere, ack_replicas + 1)
             )
             yield _note(where, problem, remedy)
 
@@ -165,11 +183,19 @@ def _quorum_remedy(cluster_map: ClusterMap, is_zone: bool) -> Remedy:
     return Remedy("start any unreachable hosts, and wait until the cluster has reassigned its voters")
 
 
-def _add_replica(cluster_map: ClusterMap, shard: ShardRecord, where: str) -> Remedy:
+def _add_replica(cluster_map: ClusterMap, shard: ShardRecord, where: str, replicas_needed: int = 1) -> Remedy:
+    down = {host.host_id for host in cluster_map.hosts if host.is_fenced} - {*cluster_map.lost_hosts}
+    is_pending = is_placement_pending(cluster_map)
+    # A plan pauses while any node is down.
+    members = cluster_map.members if is_pending else cluster_map.members_by_shard[shard.shard_id]
+    if any(member.host_id in down for member in members):
+        return Remedy(f"start the unreachable hosts, or run `{program_name()} recover --lost HOST`")
+    if cluster_map.placement.is_auto:
+        if cluster_map.placement.replicas < replicas_needed:
+            return Remedy(f"run `{program_name()} up --placement auto --replicas {replicas_needed}`")
+        return Remedy(f"let the placement finish, or join {where}" if is_pending else f"join {where}")
     primary = cluster_map.members_by_id[shard.primary_id]
     name = primary.node_id if primary.host in WILDCARD_HOSTS else f"{primary.host}:{primary.port}"
-    if cluster_map.placement.is_auto:
-        return Remedy(f"let the placement finish, or join {where}")
     return Remedy(f"run `{program_name()} add-node --replica-of {name}` on {where}")
 
 

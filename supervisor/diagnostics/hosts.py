@@ -6,15 +6,20 @@ from typing import TYPE_CHECKING
 
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, spec_fields_from_settings
 from pycluster.runtime.bind import is_loopback
-from pycluster.supervisor.directory.bus_state import lease_error, multi_host_state
+from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state, multi_host_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import save_points_hint
 from pycluster.supervisor.wording import pluralize
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import ClusterMap
     from pycluster.supervisor.state.host import HostState
+
+REMOVED_PROBLEM = "has been removed from the cluster and serves no data"
+REMOVED_REMEDY = "stop it with `down` if it is running, and delete its directory; it can then join again"
+REMOVED_MESSAGE = f"this host {REMOVED_PROBLEM}; {REMOVED_REMEDY}"
 
 
 def multi_host_warnings(config: ClusterConfig) -> list[str]:
@@ -40,6 +45,15 @@ def lease_problem(directory: ClusterDirectory) -> str:
     need one. The bus must be running.
     """
     return lease_error(directory) or ""
+
+
+def is_removed(directory: ClusterDirectory) -> bool:
+    """Return whether this host has learned of its removal. False if its state file cannot be read."""
+    try:
+        state = load_persistent_state(directory)
+    except SupervisorError:
+        return False
+    return state.host_id not in state.committed_map.hosts_by_id
 
 
 def shutdown_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
@@ -91,6 +105,8 @@ def describe_hosts(host: "HostState", *, is_up: bool) -> list[str]:
     If the bus `is_up`, also report connection problems, the reason for any refusal of writes, and shards
     whose writes are acknowledged only on the primary's host.
     """
+    if is_removed(host.directory):
+        return [REMOVED_MESSAGE]
     if (state := host.saved) is None or len(host.hosts) == 1:
         return []
     problem = lease_problem(host.directory) if is_up else ""

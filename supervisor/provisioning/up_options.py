@@ -219,6 +219,12 @@ class UpOptions:
         for name, actual in fixed_values.items():
             requested = getattr(self, name)
             if requested not in (None, actual):
+                if name == "replicas" and placement and placement.is_auto:
+                    change = format_command(f"up --placement auto --replicas {requested}", directory.path)
+                    raise InputError(
+                        f"the cluster in {directory.path} has automatic placement with --replicas "
+                        f"{placement.replicas}; to change the number, run `{change}`"
+                    )
                 hint = " without --placement auto" if name == "replicas" else ""
                 if name == "replicas" and requested > actual:
                     add = format_command("add-node --replica-of PORT", directory.path)

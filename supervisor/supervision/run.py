@@ -212,11 +212,11 @@ class SupervisorRun:
         try:
             problem = await self._startup.wait(self._stop_requested)
             await self._startup.wait_for_proxy(self._stop_requested)
+            if self._tree.is_serving or problem or self._startup.awaited_hosts:
+                self._serving = True
+                await self._announce_startup(problem)
         except StartError as exc:
             return exc
-        if self._tree.is_serving or problem or self._startup.awaited_hosts:
-            self._serving = True
-            await self._announce_startup(problem)
         return None
 
     async def _announce_startup(self, problem: str) -> None:
@@ -233,6 +233,7 @@ class SupervisorRun:
             # The nodes already serve clients, so changes of settings must not wait for the replicas.
             self._may_sync_settings.set()
             await self._startup.wait_for_replicas(self._stop_requested)
+        await self._startup.check_membership()
         await self._password.check_at_bus(self._config)
         report = await self.report()
         self._display.show_ready(

@@ -9,7 +9,7 @@ import trio
 
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime import clock
-from pycluster.supervisor.diagnostics.hosts import lease_problem
+from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed, lease_problem
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.log_tail import last_log_message, log_size
 from pycluster.supervisor.report.report import ClusterReport
@@ -113,6 +113,11 @@ class StartupMonitor:
             stop_requested.wait,
             partial(wait_for_first_sync, self._directory, self._tree.config, node_ids),
         )
+
+    async def check_membership(self) -> None:
+        """Raise `StartError` if this host was removed from the cluster while it was down."""
+        if self._tree.config.bus_port and await trio.to_thread.run_sync(is_removed, self._directory):
+            raise StartError(REMOVED_MESSAGE)
 
     async def _wait_blocked_on_hosts(self) -> None:
         """Return once all local processes are running and only other hosts are missing."""

@@ -5,12 +5,14 @@ import pytest
 from support.layouts import even_cluster, host_nodes, with_spares
 from unit.cluster.plans import planned_cluster_map
 
+from pycluster.cli.slots.auto_placement import describe_effect, describe_steps
 from pycluster.cli.slots.host_drain import preview_drain
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
 from pycluster.cluster.placement.assessment import describe_weaknesses
 from pycluster.cluster.placement.layout import Layout
 from pycluster.cluster.placement.messages import PlacementState
-from pycluster.supervisor.diagnostics.auto_placement import check_replica_counts
+from pycluster.cluster.placement.steps import MoveSlots
+from pycluster.supervisor.diagnostics.auto_placement import PlacementReport, check_replica_counts
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.host_options import HostOptions
 from pycluster.supervisor.provisioning.placement_options import PlacementOptions
@@ -46,6 +48,39 @@ def test_spares_are_reported_with_the_zone_that_needs_a_host() -> None:
     [line] = describe_weaknesses(even_cluster(3, 2, nodes=2, zones=2))
     assert line.startswith("2 nodes are spare")
     assert line.endswith("join a host in zone z1")
+    layout = with_spares(even_cluster(3, 3, nodes=3, zones=3), host_nodes(3, 2, "z0"))
+    [line] = describe_weaknesses(layout)
+    assert line.endswith("join a host in each of the zones z1, z2")
+
+
+def test_doctor_notes_the_weaknesses_that_status_reports() -> None:
+    notes = tuple(describe_weaknesses(attrs.evolve(even_cluster(2, 2, nodes=2), copies=10)))
+    report = PlacementReport(replicas=9, replicas_min=1, is_done=True, draining=(), notes=notes)
+    summary, line = report.lines()
+    assert summary.endswith("9 replicas per shard: not met, as a shard has 1 reachable replica")
+    [finding] = report.findings()
+    assert finding.is_note
+    assert str(finding) == line.replace("; ", "; remedy: ")
+
+
+def test_more_replicas_report_the_lost_capacity_or_that_the_data_does_not_fit() -> None:
+    fits, full = (attrs.evolve(even_cluster(3, 2, nodes=2, fill=fill), copies=3) for fill in (0.1, 0.8))
+    assert describe_effect(fits) == [
+        "the plan leads from 3 shards with a capacity of 3072 MiB to 2 shards with a capacity of 2048 MiB"
+    ]
+    assert "does not fit" in describe_effect(full)[1]
+    _effect, weakness = describe_effect(attrs.evolve(fits, copies=10))
+    assert "fewer replicas than declared" in weakness
+
+
+def test_plan_lists_the_slots_that_move_between_two_primaries_once() -> None:
+    state = state_of(even_cluster(3, 2, nodes=2, fill=0.1))
+    preview = preview_drain(state, ["2"], is_forced=True)
+    moves = [step.slots_count for step in preview.steps if isinstance(step, MoveSlots)]
+    lines = describe_steps(preview, state.cluster_map)
+    counts = [int(line.split()[0]) for line in lines if "slots move" in line]
+    assert len(counts) == 2 < len(moves)
+    assert sum(counts) == sum(moves)
 
 
 def test_doctor_points_out_a_shard_with_far_more_replicas_than_requested() -> None:

@@ -4,10 +4,17 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import attrs
+import pytest
 from unit.cluster.plans import incarnation_of, planned_cluster_map, run_id
 
+from pycluster.cli.commands.recover import describe_reachable_hosts
+from pycluster.cli.slots.host_drain import quorum_warning
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
-from pycluster.supervisor.diagnostics.auto_placement import describe_undrained_hosts
+from pycluster.cluster.map.placement import Placement
+from pycluster.cluster.map.placement_changes import SetGoals, fingerprint
+from pycluster.cluster.placement.layout import Layout
+from pycluster.cluster.placement.messages import PlacementState
+from pycluster.supervisor.diagnostics.auto_placement import describe_undrained_hosts, report_of
 from pycluster.supervisor.diagnostics.fault_tolerance import (
     check_fault_tolerance,
     check_recorded_zone,
@@ -50,7 +57,7 @@ def test_three_zones_with_a_standby_tolerate_any_loss():
 
 def test_two_zones_need_a_witness():
     safe, _hosts, weakness = report(zoned_map("aab", nodes=3, in_sync=(1, 2)), 0)
-    assert safe == "can lose any one of the zones b"
+    assert safe == "can lose zone b"
     assert weakness.startswith("cannot lose zone a: the remaining voters would have no quorum")
     assert weakness.endswith("--zone NAME` in a third zone")
 
@@ -71,7 +78,7 @@ def test_member_in_the_primary_zone_prevents_a_failover_only_in_acknowledged_mod
 
 def test_sole_replica_cannot_acknowledge_writes_after_a_loss():
     lines = report(zoned_map("---", nodes=2, in_sync=(1,)), 1)
-    assert lines[0] == "can lose any one of the hosts 22222222"
+    assert lines[0] == "can lose host 22222222"
     assert [line.partition(";")[0] for line in lines[1:]] == [
         f"cannot lose host {digit * 8}: 0-16383 would have too few replicas to acknowledge writes"
         for digit in "01"
@@ -107,7 +114,43 @@ def test_fenced_host_counts_as_lost_already():
     cluster_map = zoned_map("abc", nodes=3, in_sync=(1, 2))
     hosts = (*cluster_map.hosts[:2], attrs.evolve(cluster_map.hosts[2], is_fenced=True))
     lines = report(attrs.evolve(cluster_map, hosts=hosts), 0)
-    assert [line.partition(":")[0] for line in lines[2:]] == ["cannot lose zone a", "cannot lose zone b"]
+    assert [line.partition(":")[0] for line in lines] == ["cannot lose zone a", "cannot lose zone b"]
+
+
+@pytest.mark.parametrize(
+    ("replicas", "is_fenced", "remedy"),
+    [(1, True, "start the unreachable hosts"), (0, False, "--replicas 1`"), (1, False, "remedy: join a")],
+)
+def test_remedy_awaits_no_plan_when_none_can_run(replicas: int, is_fenced: bool, remedy: str) -> None:
+    cluster_map = zoned_map("abcd" if is_fenced else "aabc", nodes=2, in_sync=(1,), voters=(0, 2, 3))
+    first, second, *others = cluster_map.hosts
+    cluster_map = attrs.evolve(
+        cluster_map,
+        hosts=(first, attrs.evolve(second, is_fenced=is_fenced), *others),
+        placement=Placement(is_auto=True, replicas=replicas),
+    )
+    cluster_map = SetGoals(planned_for=fingerprint(cluster_map), goals=None).apply(cluster_map)
+    assert remedy in str(next(check_fault_tolerance(cluster_map, 0)))
+    placement = report_of(
+        PlacementState(request_id=0, cluster_map=cluster_map, layout=Layout(copies=1, shards=()))
+    )
+    assert placement.progress == ("not met, as a shard has 0 reachable replicas" if is_fenced else "complete")
+
+
+@pytest.mark.parametrize(
+    ("zones", "leaving", "warning"),
+    [("abca", 2, "fewer than three zones"), ("abca", 3, ""), ("---", 2, "only one voter"), ("----", 3, "")],
+)
+def test_drain_warns_if_it_weakens_the_quorum(zones: str, leaving: int, warning: str) -> None:
+    text = quorum_warning(zoned_map(zones, nodes=2, in_sync=(1,)), [str(leaving) * 40])
+    assert text.removeprefix("warning: ").partition(" remain")[0] == warning
+
+
+def test_recover_warns_about_reachable_hosts_only() -> None:
+    cluster_map = zoned_map("abc", nodes=2, in_sync=(1,))
+    lost = [cluster_map.hosts[1], attrs.evolve(cluster_map.hosts[2], is_fenced=True)]
+    [line] = describe_reachable_hosts(cluster_map, lost)
+    assert "host 11111111 was reachable" in line
 
 
 def test_label_that_has_not_reached_the_map_is_reported():
