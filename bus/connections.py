@@ -112,6 +112,10 @@ class Bus:
         """The program that replaces this process once ``replacement_requested`` is set."""
         self._connections_count = 0
 
+    async def query_host(self, query: HostRequest) -> object:
+        """Return the reply from the host that a query is addressed to."""
+        return await self._queries.handle(query, None if self.peers is None else self.peers.connect)
+
     async def serve_connection(self, stream: trio.SocketStream) -> None:
         """Serve a node, the supervisor or the CLI until it disconnects or violates the protocol."""
         if self._connections_count >= CONNECTIONS_MAX:
@@ -222,8 +226,7 @@ class Bus:
                 self.replacement = message
                 self.replacement_requested.set()
             case message if isinstance(message, HostRequest):
-                call = None if self.peers is None else self.peers.connect
-                await frames.send(encode(await self._queries.handle(message, call)))
+                await frames.send(encode(await self.query_host(message)))
             case WatchSettings():
                 await stream_settings(self.runner, frames)
             case AwaitPortReplica():

@@ -16,6 +16,7 @@ import trio
 
 from pycluster.bus.certificate_care import keep_new
 from pycluster.bus.connections import Bus
+from pycluster.bus.history_replication import HistoryReplicator
 from pycluster.bus.hosts import Peers
 from pycluster.bus.plain.loading_responder import LoadingResponder
 from pycluster.bus.plain.relay import RelayRouteSender
@@ -126,6 +127,7 @@ async def serve(
             if spec.bus_port:
                 bus.peers = Peers(spec, bus.runner, bus.pubsub, bus.serve_host)
                 await tasks.start(bus.peers.run)
+                tasks.start_soon(HistoryReplicator(bus.runner, spec.directory, bus.query_host).run)
             await tasks.start(partial(trio.serve_listeners, bus.serve_connection, [listener]))
             log.info("the bus is serving %d nodes", len(host.cluster_map.members))
             task_status.started()

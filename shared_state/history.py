@@ -21,6 +21,7 @@ from pycluster.runtime.parsing.text import split_lines
 log = logging.getLogger(__name__)
 
 HISTORY_FILE_NAME = "history.jsonl"
+PENDING_FILE_NAME = "history.pending"
 LEGACY_HISTORY_FILE_NAME = "history.log"
 """The file's name in earlier releases. The file was renamed because log rotation tools deleted the
 history.
@@ -111,10 +112,10 @@ def failover_record(
         "after_run_id": change.new_primary.run_id,
         **observed,
     }
+    if len(cluster_map.hosts) > 1:
+        fields |= {"before_id": before_id, "after_id": after_id}
     if len({member.host_id for member in cluster_map.members}) > 1:
         fields |= {
-            "before_id": before_id,
-            "after_id": after_id,
             "before_at": cluster_map.display_names_by_id.get(before_id, ""),
             "after_at": cluster_map.display_names_by_id[after_id],
         }
@@ -129,7 +130,7 @@ class HistoryFile:
 
     def append(self, line: attrs.AttrsInstance) -> None:
         """Append one record, after rotating the file if it is full."""
-        text = json.dumps(attrs.asdict(line, filter=_should_serialize), ensure_ascii=False) + "\n"
+        text = to_json_line(line)
         try:
             if self.path.exists() and self.path.stat().st_size > HISTORY_BYTES_MAX:
                 self.path.replace(_rotated_path(self.path))
@@ -203,6 +204,11 @@ def parse_failover_records(lines: Iterable[str]) -> list[FailoverRecord]:
     return sorted(records, key=lambda each: each.unix_ms)
 
 
+def to_json_line(record: attrs.AttrsInstance) -> str:
+    """Serialize a record as one line, including the line break."""
+    return json.dumps(attrs.asdict(record, filter=_should_serialize), ensure_ascii=False) + "\n"
+
+
 def _should_serialize(field: "attrs.Attribute[Any]", value: object) -> bool:
     """Whether to serialize a field. The optional fields are omitted at their defaults."""
     return LATER not in field.metadata or value != field.default
@@ -212,9 +218,11 @@ def read_last_lines(path: Path, bytes_max: int) -> list[str]:
     """Return the complete lines within the last `bytes_max` bytes of a file; empty if the file does not
     exist.
     """
-    if not path.exists():
+    try:
+        file = path.open("rb")
+    except FileNotFoundError:
         return []
-    with path.open("rb") as file:
+    with file:
         begin = max(file.seek(0, os.SEEK_END) - bytes_max, 0)
         file.seek(begin)
         lines = split_lines(file.read().decode("utf-8", "replace"))

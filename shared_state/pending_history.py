@@ -10,6 +10,7 @@ import attrs
 
 from pycluster.shared_state.history import (
     HISTORY_BYTES_MAX,
+    PENDING_FILE_NAME,
     FailoverRecord,
     HistoryFile,
     parse_failover_records,
@@ -25,7 +26,7 @@ class PendingHistory:
 
     def __init__(self, history: HistoryFile) -> None:
         self._history = history
-        self._file = HistoryFile(history.path.with_suffix(".pending"))
+        self._file = HistoryFile(history.path.with_name(PENDING_FILE_NAME))
         self._pending_count = 0
 
     def begin(self, record: FailoverRecord) -> None:

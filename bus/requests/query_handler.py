@@ -25,7 +25,13 @@ from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.settings import SettingsReply, SettingsRequest, ValidateSettings
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError
-from pycluster.shared_state.history import HISTORY_FILE_NAME, read_recent_history_lines
+from pycluster.shared_state.history import (
+    HISTORY_FILE_NAME,
+    PENDING_FILE_NAME,
+    read_last_lines,
+    read_recent_history_lines,
+)
+from pycluster.shared_state.replicated_history import REPLICA_FILE_NAME
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 
 log = logging.getLogger(__name__)
@@ -101,17 +107,29 @@ class HostQueryHandler:
     ) -> HistoryReply | RestartStatus:
         """Handle a query addressed to this host. Blocks."""
         match query:
-            case HistoryRequest(bytes_max=bytes_max, with_restarts=with_restarts):
-                bytes_max = min(bytes_max, HISTORY_BYTES_MAX)
-                lines = read_recent_history_lines(self._directory / HISTORY_FILE_NAME, bytes_max)
-                if with_restarts:
-                    lines += read_recent_history_lines(self._directory / RESTARTS_FILE_NAME, bytes_max)
-                return HistoryReply(lines=tuple(lines))
+            case HistoryRequest():
+                try:
+                    return HistoryReply(lines=tuple(self._read_history(query)))
+                except OSError as exc:
+                    return HistoryReply(problem=str(exc))
             case RestartHost():
                 log.info("restarting this host at the request of another host")
                 return self._restarter.begin()
             case RestartStatusRequest():
                 return self._restarter.state()
+
+    def _read_history(self, query: HistoryRequest) -> list[str]:
+        bytes_max = min(query.bytes_max, HISTORY_BYTES_MAX)
+        lines: list[str] = []
+        if query.with_replicated and not query.waits_for_pending:
+            # Read first, because a record moves from this file to the history.
+            lines += read_last_lines(self._directory / PENDING_FILE_NAME, bytes_max)
+        lines += read_recent_history_lines(self._directory / HISTORY_FILE_NAME, bytes_max)
+        if query.with_replicated:
+            lines += read_last_lines(self._directory / REPLICA_FILE_NAME, bytes_max)
+        if query.with_restarts:
+            lines += read_recent_history_lines(self._directory / RESTARTS_FILE_NAME, bytes_max)
+        return lines
 
 
 def _error_reply(

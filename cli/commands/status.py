@@ -18,12 +18,12 @@ from pycluster.supervisor.backups.schedule import last_backup_error
 from pycluster.supervisor.diagnostics.auto_placement import placement_report
 from pycluster.supervisor.diagnostics.fault_tolerance import describe_placement
 from pycluster.supervisor.diagnostics.history import (
-    HISTORY_BYTES_MAX,
-    collect_history,
     describe_crash,
     describe_loss,
+    describe_removed_shard_losses,
     with_history,
 )
+from pycluster.supervisor.diagnostics.history_gaps import collect_recent_history
 from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, lease_problem
 from pycluster.supervisor.diagnostics.refused_clients import describe_refused_clients
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
@@ -148,8 +148,8 @@ def cluster_report(host: HostState) -> ClusterReport:
         leaving = {plan.node_id for plan in config.nodes if plan.is_leaving}
         records = [each.record for each in bus.nodes if each.record.node_id not in leaving]
         report = with_remote_nodes(report, records)
-    history = collect_history(directory, bytes_max=HISTORY_BYTES_MAX, voters_only=True)
-    known = with_history(report.all_nodes, history.failovers)
+    history, cluster_map = collect_recent_history(directory)
+    known = with_history(report.all_nodes, history.failovers, cluster_map)
     backfills = bus.backfills if bus else ()
     has_sockets = listeners_match_pids(directory.path, {node.port: node.pid for node in report.nodes})
     return attrs.evolve(
@@ -160,6 +160,9 @@ def cluster_report(host: HostState) -> ClusterReport:
         replication_stalls=tuple(map(str, bus.stalls)) if bus else (),
         index_faults=tuple(str(each) for each in backfills if each.is_fault),
         new_indexes=tuple(str(each) for each in backfills if not each.is_fault),
+        removed_shard_losses=describe_removed_shard_losses(history.failovers, cluster_map)
+        if cluster_map
+        else (),
         missing_history=history.missing,
         versions=known_versions(host),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
@@ -240,6 +243,7 @@ def status_text(
     problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
     problems += [describe_crash(node) for node in report.nodes if node.died_in]
     problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes or node.unknown_losses]
+    problems += report.removed_shard_losses
     problems += [f"lost writes may be unreported, because {each}" for each in report.missing_history]
     problems += [
         f"cache port {port} {problem}"

@@ -16,7 +16,8 @@ class HistoryRequest:
     """Requests the failover history that a host has recorded, limited to the last `bytes_max` bytes.
 
     If `with_restarts` is set, the lines about process restarts are appended. With `waits_for_pending`, the
-    host first finishes the records of recent changes, which takes up to a second.
+    host first finishes the records of recent changes, which takes up to a second. `with_replicated` adds the
+    records of other hosts and the unfinished records, so a change may appear more than once.
     """
 
     wire_name = "HistoryQuestion"
@@ -25,6 +26,7 @@ class HistoryRequest:
     bytes_max: int = attrs.field(validator=is_counter)
     with_restarts: bool = attrs.field(default=False, metadata={LATER: True})
     waits_for_pending: bool = attrs.field(default=False, metadata={LATER: True})
+    with_replicated: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @message_class

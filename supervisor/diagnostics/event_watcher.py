@@ -13,6 +13,7 @@ from pycluster.shared_state.history import (
     read_recent_history_lines,
 )
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.replicated_history import with_address
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME, parse_hangs, parse_restarts
 from pycluster.supervisor.backups.schedule import Failure, Schedule
 from pycluster.supervisor.diagnostics.events import (
@@ -23,7 +24,7 @@ from pycluster.supervisor.diagnostics.events import (
     new_primary_events,
     restart_event,
 )
-from pycluster.supervisor.diagnostics.history import query_other_hosts, with_address
+from pycluster.supervisor.diagnostics.history import query_other_hosts
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError

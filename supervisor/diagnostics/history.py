@@ -10,14 +10,17 @@ import attrs
 from pycluster.runtime import clock
 from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
+    PENDING_FILE_NAME,
     FailoverRecord,
     HistoryFile,
     parse_failover_records,
     read_history,
+    read_last_lines,
 )
 from pycluster.shared_state.history_loss import is_loss_unknown, may_have_lost_writes
 from pycluster.shared_state.pending_history import PendingHistory
 from pycluster.shared_state.proposed_history import ProposedHistory
+from pycluster.shared_state.replicated_history import merge_records, read_replicated, with_address
 from pycluster.supervisor.directory.adoption import running_bus
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -26,7 +29,7 @@ from pycluster.supervisor.report.report import NodeReport
 from pycluster.supervisor.wording import pluralize
 
 if TYPE_CHECKING:
-    from pycluster.cluster.map.cluster_map import HostRecord
+    from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
     from pycluster.cluster.messages.host_requests import HistoryReply
 
 HISTORY_BYTES_MAX = 1024 * 1024
@@ -52,8 +55,8 @@ def collect_history(
 ) -> FailoverHistory:
     """Merge the last `bytes_max` bytes of each host's failover history.
 
-    With `voters_only`, only the current voters are queried, as no other host has coordinated a recent
-    failover. A bus records a failover up to a second late, because the record includes the time of the first
+    With `voters_only`, only the current voters are queried, as they replicate the records of all
+    hosts. A bus records a failover up to a second late, because the record includes the time of the first
     write. `waits_for_pending` waits for such records.
     """
     if waits_for_pending:
@@ -61,17 +64,25 @@ def collect_history(
     path = directory.path / HISTORY_FILE_NAME
     # The next bus adds these records to the history, and may do so before the history is read.
     unfinished = [] if running_bus(directory) else _unfinished_records(HistoryFile(path))
-    own = read_history(path, bytes_max=bytes_max)
-    own += [each for each in unfinished if each not in own]
+    if not waits_for_pending:
+        unfinished += parse_failover_records(read_last_lines(directory.path / PENDING_FILE_NAME, bytes_max))
+    own = [*read_history(path, bytes_max=bytes_max), *unfinished, *read_replicated(directory.path, bytes_max)]
     if not has_other_hosts(directory):
-        return FailoverHistory(failovers=tuple(own))
+        return FailoverHistory(failovers=tuple(without_refuted(merge_records(own))))
 
     import trio
 
     from pycluster.bus.runner.shared_lease import host_display_name
 
     answers = trio.run(
-        partial(query_other_hosts, directory, bytes_max, voters_only, waits_for_pending=waits_for_pending)
+        partial(
+            query_other_hosts,
+            directory,
+            bytes_max,
+            voters_only,
+            waits_for_pending=waits_for_pending,
+            with_replicated=True,
+        )
     )
     others = [
         with_address(each, host) for host, answer in answers for each in parse_failover_records(answer.lines)
@@ -81,7 +92,7 @@ def collect_history(
         for host, answer in answers
         if answer.problem
     ]
-    failovers = sorted([*own, *others], key=lambda each: each.unix_ms)
+    failovers = merge_records([*own, *others])
     return FailoverHistory(failovers=tuple(without_refuted(failovers)), missing=tuple(missing))
 
 
@@ -130,6 +141,7 @@ async def query_other_hosts(
     voters_only: bool,
     with_restarts: bool = False,
     waits_for_pending: bool = False,
+    with_replicated: bool = False,
 ) -> "list[tuple[HostRecord, HistoryReply]]":
     """Query the other hosts for their history. Return the replies in cluster map order."""
     import trio
@@ -152,6 +164,7 @@ async def query_other_hosts(
             bytes_max=bytes_max,
             with_restarts=with_restarts,
             waits_for_pending=waits_for_pending,
+            with_replicated=with_replicated,
         )
         try:
             answer = await query_bus(directory.bus_socket, request, HistoryReply, timeout_s=BUS_TIMEOUT_S)
@@ -165,37 +178,41 @@ async def query_other_hosts(
     return [(host, answers[host.host_id]) for host in hosts]
 
 
-def with_address(failover: FailoverRecord, host: "HostRecord") -> FailoverRecord:
-    """Add the host's address to a record written while the cluster had only one host. Such a record names
-    nodes by port only.
+def with_history(
+    nodes: Sequence[NodeReport], failovers: Iterable[FailoverRecord], cluster_map: "ClusterMap | None" = None
+) -> tuple[NodeReport, ...]:
+    """Annotate the nodes with their failover history. `failovers` must be ordered oldest first.
+
+    A primary gets no promotion time if `cluster_map` shows that the record of its promotion is missing.
     """
-    if failover.after_at:
-        return failover
-    address_of = partial("{}:{}".format, host.bus_host)
-    before_at = "" if failover.before is None else address_of(failover.before)
-    return attrs.evolve(failover, before_at=before_at, after_at=address_of(failover.after))
-
-
-def with_history(nodes: Sequence[NodeReport], failovers: Iterable[FailoverRecord]) -> tuple[NodeReport, ...]:
-    """Annotate the nodes with their failover history. `failovers` must be ordered oldest first."""
     names = {node.node_id: node.name for node in nodes}
     last_promotion: dict[str, FailoverRecord] = {}
     last_crash: dict[str, FailoverRecord] = {}
     losses: dict[str, list[FailoverRecord]] = {}
+    shard_losses: dict[str, list[FailoverRecord]] = {}
     since_unix_ms = clock.unix_ms() - LOSS_REPORT_WINDOW_MS
     for each in failovers:
         before, after = _primary_names(each, names)
         named = attrs.evolve(each, before=before, after=after)
         last_promotion[after] = named
         # Lost writes belong to the shard, so they carry over to each new primary.
-        losses[after] = [] if before is None else losses.pop(before, [])
-        if may_have_lost_writes(each) and each.unix_ms >= since_unix_ms:
-            losses[after].append(named)
+        carried = [] if before is None else losses.pop(before, [])
+        new = [named] if may_have_lost_writes(each) and each.unix_ms >= since_unix_ms else []
+        if each.shard_id:
+            # The shard id also links records if the old primary was removed, or a record is missing.
+            shard_losses.setdefault(each.shard_id, []).extend(new)
+            losses[after] = [*(loss for loss in carried if not loss.shard_id), *shard_losses[each.shard_id]]
+        else:
+            losses[after] = carried + new
         if before is not None and each.command:
             last_crash[before] = named
     return tuple(
         _with_history(
-            node, last_promotion.get(node.name), last_crash.get(node.name), losses.get(node.name, ())
+            node,
+            last_promotion.get(node.name),
+            last_crash.get(node.name),
+            losses.get(node.name, ()),
+            cluster_map,
         )
         for node in nodes
     )
@@ -212,23 +229,33 @@ def _with_history(
     promotion: FailoverRecord | None,
     crash: FailoverRecord | None,
     losses: Sequence[FailoverRecord],
+    cluster_map: "ClusterMap | None",
 ) -> NodeReport:
     # The record may refer to an earlier node on the same port.
     if node.role == "primary" and promotion is not None and _plain_port_of(promotion) == node.plain_port:
-        node = attrs.evolve(
-            node, leads_since_unix_ms=promotion.unix_ms, leads_because=promotion_reason(promotion)
-        )
+        if cluster_map is None or not _is_superseded(promotion, cluster_map):
+            node = attrs.evolve(
+                node, leads_since_unix_ms=promotion.unix_ms, leads_because=promotion_reason(promotion)
+            )
         if losses:
             lost_bytes = sum(each.lost_bytes or 0 for each in losses)
             node = attrs.evolve(
                 node,
                 lost_bytes=lost_bytes,
                 unknown_losses=sum(is_loss_unknown(each) for each in losses),
-                lost_unix_ms=losses[-1].unix_ms,
+                lost_unix_ms=max(each.unix_ms for each in losses),
             )
     if crash is not None:
         node = attrs.evolve(node, died_in=crash.command.upper(), died_unix_ms=crash.unix_ms)
     return node
+
+
+def _is_superseded(promotion: FailoverRecord, cluster_map: "ClusterMap") -> bool:
+    """Return whether the map has a later primary than the record. Earlier releases record no run ids."""
+    if not promotion.after_run_id or promotion.map_version > cluster_map.version:
+        return False
+    shard = cluster_map.shards_by_id.get(promotion.shard_id)
+    return shard is None or shard.primary_run_id not in (None, promotion.after_run_id)
 
 
 def _plain_port_of(failover: FailoverRecord) -> int:
@@ -258,6 +285,27 @@ def describe_loss(node: NodeReport) -> str:
     return (
         f"{node.name} {', and '.join(losses)}, most recently at {_format_time(node.lost_unix_ms)}; "
         "run `history` for details"
+    )
+
+
+def describe_removed_shard_losses(
+    failovers: Iterable[FailoverRecord], cluster_map: "ClusterMap"
+) -> tuple[str, ...]:
+    """Describe the recent losses of shards that have since been removed, and so have no primary."""
+    since_unix_ms = clock.unix_ms() - LOSS_REPORT_WINDOW_MS
+    latest = {
+        each.shard_id: each
+        for each in failovers
+        if each.shard_id
+        and each.shard_id not in cluster_map.shards_by_id
+        and each.map_version <= cluster_map.version
+        and each.unix_ms >= since_unix_ms
+        and may_have_lost_writes(each)
+    }
+    return tuple(
+        f"the removed shard of {each.slots} may have lost writes in failovers, most recently at "
+        f"{_format_time(each.unix_ms)}; run `history` for details"
+        for each in latest.values()
     )
 
 

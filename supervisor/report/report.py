@@ -182,7 +182,8 @@ class ClusterReport:
             writes.
         index_faults: Describes the nodes that are rebuilding search indexes, or whose backfill has stalled.
         new_indexes: Describes the other nodes that are building search indexes.
-        missing_history: A message for each voter whose failover records could not be queried.
+        removed_shard_losses: Describes the recent losses of shards that no longer exist.
+        missing_history: Describes the voters that could not be queried, or the history's recent gaps.
     """
 
     cluster_id: str
@@ -204,6 +205,7 @@ class ClusterReport:
     replication_stalls: tuple[str, ...] = ()
     index_faults: tuple[str, ...] = ()
     new_indexes: tuple[str, ...] = ()
+    removed_shard_losses: tuple[str, ...] = ()
     missing_history: tuple[str, ...] = ()
     proxy_ports: tuple[ProxyPort, ...] = ()
     proxy: ProcessReport | None = None

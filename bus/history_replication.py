@@ -1,0 +1,118 @@
+"""Replicates the failover history to all hosts, so that it survives the removal or loss of a coordinator.
+
+A host fetches records only after a change of the cluster map, so an idle cluster sends nothing.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Collection
+from pathlib import Path
+
+import trio
+
+from pycluster.bus.runner.runner import HostRunner
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
+from pycluster.shared_state.replicated_history import store_replicated
+
+log = logging.getLogger(__name__)
+
+VOTER_DELAY_S = 0.1
+NON_VOTER_DELAY_S = 1.0
+"""The delays between a change and the fetch, which must not compete with the failover for CPU time."""
+FETCH_BYTES_MAX = 1024 * 1024
+CONCURRENT_FETCHES_MAX = 8
+
+
+class HistoryReplicator:
+    """Fetches the failover records of other hosts into `history.replica`.
+
+    Args:
+        runner: Provides the cluster map.
+        directory: The local cluster directory.
+        query: Sends a request to another host, and returns the reply.
+    """
+
+    def __init__(
+        self, runner: HostRunner, directory: Path, query: Callable[[HistoryRequest], Awaitable[object]]
+    ) -> None:
+        self._runner = runner
+        self._directory = directory
+        self._query = query
+        self._fetches = trio.CapacityLimiter(CONCURRENT_FETCHES_MAX)
+        self._file_lock = trio.Lock()
+        self._failed: set[HostId] = set()
+        """The hosts whose last fetch failed. The next change of a primary or a host repeats the fetch."""
+
+    async def run(self) -> None:
+        """Replicate until cancelled."""
+        host = self._runner.host
+        previous: ClusterMap | None = None
+        while True:
+            await trio.sleep(VOTER_DELAY_S if host.host_id in host.cluster_map.voters else NON_VOTER_DELAY_S)
+            current = host.cluster_map
+            sources = history_sources(previous, current, host.host_id, host.coordinator, self._failed)
+            async with trio.open_nursery() as tasks:
+                for source in sources:
+                    tasks.start_soon(self._fetch, source)
+            previous = current
+            await self._wait_for_change(current)
+
+    async def _wait_for_change(self, cluster_map: ClusterMap) -> None:
+        await self._runner.wait_until(lambda: self._runner.host.cluster_map is not cluster_map)
+
+    async def _fetch(self, source: HostRecord) -> None:
+        """Store a host's records at once, and again when they include the time of the first write."""
+        async with self._fetches:
+            for waits_for_pending in (False, True):
+                request = HistoryRequest(
+                    host_id=source.host_id,
+                    bytes_max=FETCH_BYTES_MAX,
+                    waits_for_pending=waits_for_pending,
+                    with_replicated=True,
+                )
+                if problem := await self._store(await self._query(request), source):
+                    log.info("cannot replicate the failover history of host %s: %s", source.bus_host, problem)
+                    self._failed.add(source.host_id)
+                    return
+            self._failed.discard(source.host_id)
+
+    async def _store(self, reply: object, source: HostRecord) -> str:
+        """Store the records of a reply. Return an error message, or an empty string on success."""
+        if not isinstance(reply, HistoryReply):
+            return f"the reply has the unexpected type {type(reply).__name__}"
+        if reply.lines:
+            try:
+                async with self._file_lock:
+                    await trio.to_thread.run_sync(store_replicated, self._directory, reply.lines, source)
+            except (OSError, TypeError) as exc:  # `TypeError`: a record has a damaged field
+                return str(exc)
+        return reply.problem
+
+
+def history_sources(
+    previous: ClusterMap | None,
+    current: ClusterMap,
+    own_id: HostId,
+    coordinator: HostId,
+    failed: Collection[HostId] = (),
+) -> list[HostRecord]:
+    """Return the hosts to fetch from after the map has changed. `previous` is None after the bus's start.
+
+    Only voters write records, so a voter fetches from the other voters. When the voters change, it fetches
+    from all hosts, which include the former voters. Any other host fetches from the coordinator.
+    """
+    if previous is not None and _fetch_trigger(previous) == _fetch_trigger(current):
+        return []
+    reachable = [each for each in current.hosts if each.host_id != own_id and not each.is_fenced]
+    voters = [each for each in reachable if each.host_id in current.voters]
+    if own_id not in current.voters:
+        return [each for each in voters if each.host_id == coordinator] or voters
+    if previous is None or previous.voters != current.voters:
+        return reachable
+    return [each for each in reachable if each.host_id in current.voters or each.host_id in failed]
+
+
+def _fetch_trigger(cluster_map: ClusterMap) -> object:
+    """Return the parts of a map whose change may create records, or make them reachable."""
+    fenced = [each.host_id for each in cluster_map.hosts if each.is_fenced]
+    return [each.primary for each in cluster_map.shards], cluster_map.voters, fenced
