@@ -27,6 +27,8 @@ class ShardNode:
     host: str
     is_up: bool
     target: Target = attrs.field(repr=False)
+    addresses: tuple[str, ...] = ()
+    """The `HOST:PORT` forms that identify the node, even if it is local."""
 
 
 @attrs.frozen(kw_only=True)
@@ -46,6 +48,7 @@ class Shard:
     def from_reply(cls, fields: Mapping[str, Any], config: ClusterConfig) -> Self:
         """Parse one entry of CLUSTER SHARDS. Raise `KeyError` or `ValueError` if it is invalid."""
         names = {plan.node_id: plan.name for plan in config.nodes}
+        addresses = {plan.node_id: (f"{config.public_host}:{plan.port}",) for plan in config.nodes}
         nodes = sorted(map(_as_dict, fields["nodes"]), key=lambda node: bool(node["role"] != "master"))
         if not nodes or nodes[0]["role"] != "master":
             raise ValueError(f"shard {fields['id']} has no primary")
@@ -60,6 +63,7 @@ class Shard:
                     host=node["endpoint"],
                     is_up=node["health"] == "online",
                     target=Target.for_node(config, node["endpoint"], node["port"]),
+                    addresses=(f"{node['endpoint']}:{node['port']}", *addresses.get(node["id"], ())),
                 )
                 for node in nodes
             ),
@@ -89,8 +93,12 @@ def query_shards(config: ClusterConfig) -> tuple[Shard, ...]:
 
 
 def shard_of(name: str, shards: Sequence[Shard]) -> Shard:
-    """Find a node's shard by port or node id. Raise `InputError` unless exactly one shard matches."""
-    found = [shard for shard in shards if any(name in (node.name, node.node_id) for node in shard.nodes)]
+    """Find a node's shard by port, address or id. Raise `InputError` unless exactly one shard matches."""
+    found = [
+        shard
+        for shard in shards
+        if any(name in (node.name, node.node_id, *node.addresses) for node in shard.nodes)
+    ]
     if not found and len(name) >= 8:
         found = [shard for shard in shards if any(node.node_id.startswith(name) for node in shard.nodes)]
     if len(found) != 1:

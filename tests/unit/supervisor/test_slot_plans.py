@@ -70,6 +70,10 @@ def test_shard_is_parsed_from_cluster_shards_reply() -> None:
     found = Shard.from_reply({"slots": [0, 5, 7, 7], "nodes": nodes, "id": A}, config)
     assert (found.primary, found.slots) == ("7001", compress_to_ranges([*range(6), 7]))
     assert [(node.name, node.target.port) for node in found.nodes] == [("7001", 7001), ("7000", 7000)]
+    for name in ("7000", "127.0.0.1:7000", "127.0.0.1:7001"):
+        assert shard_of(name, [found]) is found
+    with pytest.raises(InputError, match="is not a node"):
+        shard_of("127.0.0.2:7000", [found])
 
 
 def test_migrated_data_must_fit_below_maxmemory() -> None:
