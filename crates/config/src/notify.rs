@@ -50,7 +50,7 @@ const ALL_CLASSES: EventClass = EventClass::GENERIC
     .union(EventClass::MODULE);
 
 /// The letters of the classes, in CONFIG GET order.
-const CLASS_LETTERS: [(char, EventClass); 11] = [
+const CLASS_LETTERS: [(char, EventClass); 10] = [
     ('g', EventClass::GENERIC),
     ('$', EventClass::STRING),
     ('l', EventClass::LIST),
@@ -61,12 +61,15 @@ const CLASS_LETTERS: [(char, EventClass); 11] = [
     ('e', EventClass::EVICTED),
     ('t', EventClass::STREAM),
     ('d', EventClass::MODULE),
-    ('n', EventClass::NEW),
 ];
 
 /// The letters that CONFIG GET lists after the classes.
-const TRAILING_LETTERS: [(char, EventClass); 3] =
-    [('K', EventClass::KEYSPACE), ('E', EventClass::KEYEVENT), ('m', EventClass::KEY_MISS)];
+const TRAILING_LETTERS: [(char, EventClass); 4] = [
+    ('n', EventClass::NEW),
+    ('K', EventClass::KEYSPACE),
+    ('E', EventClass::KEYEVENT),
+    ('m', EventClass::KEY_MISS),
+];
 
 /// Parses a string of class letters. Returns `None` if a letter is unknown.
 pub(crate) fn from_letters(letters: &str) -> Option<EventClass> {
@@ -79,7 +82,7 @@ pub(crate) fn from_letters(letters: &str) -> Option<EventClass> {
     })
 }
 
-/// Formats the classes as CONFIG GET does. As in Redis, `n` is omitted when `A` is present.
+/// Formats the classes for CONFIG GET. Valkey omits `n` after `A`, but this text is also stored and parsed again.
 pub(crate) fn to_letters(events: EventClass) -> String {
     let mut letters = String::new();
     let shown = |(_, event): &&(char, EventClass)| events.contains(*event);
@@ -99,9 +102,10 @@ mod tests {
     #[test]
     fn notification_flags_are_formatted_in_redis_order() {
         for (given, shown) in
-            [("", ""), ("KEA", "AKE"), ("nmdteKExzhsl$g", "AKEm"), ("Kn$", "$nK"), ("mEx", "xEm")]
+            [("", ""), ("KEA", "AKE"), ("nmdteKExzhsl$g", "AnKEm"), ("Kn$", "$nK"), ("mEx", "xEm")]
         {
             assert_eq!(to_letters(from_letters(given).unwrap()), shown);
+            assert_eq!(from_letters(shown), from_letters(given));
         }
         assert_eq!(from_letters("Kq"), None);
     }
