@@ -20,7 +20,7 @@ MAY_IMPORT = {
     "supervisor": ("node", "bus", "shared_state", "cluster", "runtime"),
     "transfer": ("client", "supervisor", "node", "cluster", "runtime"),
     "chaos": ("client", "supervisor", "bus", "shared_state", "cluster", "runtime"),
-    "bench": ("client", "supervisor", "bus", "runtime"),
+    "bench": ("chaos", "client", "supervisor", "bus", "cluster", "runtime"),
     "cli": (
         "bench",
         "chaos",
