@@ -6,6 +6,9 @@ use super::recall::{DIMENSIONS, Source, recall};
 use super::*;
 use crate::InvalidGraph;
 
+/// Selects vectors by their number and their components.
+type Selection<'a> = &'a dyn Fn(usize, &[f64]) -> bool;
+
 type Model = BTreeMap<usize, Vec<f64>>;
 
 fn filled(params: VectorParams, model: &Model) -> VectorIndex {
@@ -136,7 +139,7 @@ fn recall_survives_the_repair_of_an_outdated_graph() {
         let scattered = |label: usize, _: &[f64]| label % 20 < 11;
         let on_one_side = |_: usize, numbers: &[f64]| numbers[0] < 0.2;
         let at_both_ends = |_: usize, numbers: &[f64]| numbers[0].abs() > 0.6;
-        let selections: [&dyn Fn(usize, &[f64]) -> bool; 3] = [&scattered, &on_one_side, &at_both_ends];
+        let selections: [Selection<'_>; 3] = [&scattered, &on_one_side, &at_both_ends];
         for is_kept in selections {
             let mut model = original.clone();
             model.retain(|&label, numbers| is_kept(label, numbers));
