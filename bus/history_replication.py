@@ -1,4 +1,4 @@
-"""Replicates the failover history to all hosts, so that it survives the removal or loss of a coordinator.
+"""Replicates the failover history to all voters, so that it survives the removal or loss of a coordinator.
 
 A host fetches records only after a change of the cluster map, so an idle cluster sends nothing.
 """
@@ -16,9 +16,8 @@ from pycluster.shared_state.replicated_history import store_replicated
 
 log = logging.getLogger(__name__)
 
-VOTER_DELAY_S = 0.1
-NON_VOTER_DELAY_S = 1.0
-"""The delays between a change and the fetch, which must not compete with the failover for CPU time."""
+FETCH_DELAY_S = 1.0
+"""The delay between a change and the fetch, which must not compete with failovers for CPU time."""
 FETCH_BYTES_MAX = 1024 * 1024
 CONCURRENT_FETCHES_MAX = 8
 
@@ -48,9 +47,9 @@ class HistoryReplicator:
         host = self._runner.host
         previous: ClusterMap | None = None
         while True:
-            await trio.sleep(VOTER_DELAY_S if host.host_id in host.cluster_map.voters else NON_VOTER_DELAY_S)
+            await trio.sleep(FETCH_DELAY_S)
             current = host.cluster_map
-            sources = history_sources(previous, current, host.host_id, host.coordinator, self._failed)
+            sources = history_sources(previous, current, host.host_id, self._failed)
             async with trio.open_nursery() as tasks:
                 for source in sources:
                     tasks.start_soon(self._fetch, source)
@@ -93,23 +92,23 @@ def history_sources(
     previous: ClusterMap | None,
     current: ClusterMap,
     own_id: HostId,
-    coordinator: HostId,
     failed: Collection[HostId] = (),
 ) -> list[HostRecord]:
     """Return the hosts to fetch from after the map has changed. `previous` is None after the bus's start.
 
-    Only voters write records, so a voter fetches from the other voters. When the voters change, it fetches
-    from all hosts, which include the former voters. Any other host fetches from the coordinator.
+    Only voters write records, so a voter fetches from the current and former voters. Other hosts fetch only
+    from a sole voter, because the coordinator's work per failover must not grow with the cluster.
     """
+    if own_id not in current.voters and len(current.voters) > 1:
+        return []
     if previous is not None and _fetch_trigger(previous) == _fetch_trigger(current):
         return []
     reachable = [each for each in current.hosts if each.host_id != own_id and not each.is_fenced]
-    voters = [each for each in reachable if each.host_id in current.voters]
-    if own_id not in current.voters:
-        return [each for each in voters if each.host_id == coordinator] or voters
-    if previous is None or previous.voters != current.voters:
+    if previous is None and own_id in current.voters:
+        # Any host may have been a voter while this one was down.
         return reachable
-    return [each for each in reachable if each.host_id in current.voters or each.host_id in failed]
+    writers = {*current.voters, *current.previous_voters, *(previous or current).voters, *failed}
+    return [each for each in reachable if each.host_id in writers]
 
 
 def _fetch_trigger(cluster_map: ClusterMap) -> object:

@@ -47,7 +47,7 @@ def fetch(directory: Path, *, with_replicated: bool = True) -> tuple[str, ...]:
 
 
 def sources(previous: ClusterMap | None, own_id: str, failed: Collection[str] = ()) -> set[str]:
-    return {each.host_id for each in history_sources(previous, HOSTS_MAP, own_id, A, failed)}
+    return {each.host_id for each in history_sources(previous, HOSTS_MAP, own_id, failed)}
 
 
 def test_finished_and_pending_records_reach_a_host_through_another_host(tmp_path: Path) -> None:
@@ -85,11 +85,17 @@ def test_records_are_fetched_only_after_a_relevant_change() -> None:
     before_failover = attrs.evolve(HOSTS_MAP, shards=shards)
     assert sources(before_failover, B) == {A, C}
     assert sources(before_failover, B, failed={E}) == {A, C, E}
-    assert sources(before_failover, D) == {A}
+
+
+def test_non_voter_fetches_only_from_a_sole_voter() -> None:
+    assert sources(None, D) == set()
+    sole_voter = attrs.evolve(HOSTS_MAP, voters=(A,), previous_voters=(A,))
+    assert history_sources(None, sole_voter, D) == [HOSTS[0]]
 
 
 def test_voter_fetches_from_former_voters() -> None:
-    assert sources(attrs.evolve(HOSTS_MAP, voters=(A, C, D)), B) == sources(None, B) == {A, C, D, E}
+    assert sources(attrs.evolve(HOSTS_MAP, voters=(A, C, D)), B) == {A, C, D}
+    assert sources(None, B) == {A, C, D, E}
 
 
 def test_missing_oldest_records_are_a_gap_in_a_cluster_of_hosts() -> None:
