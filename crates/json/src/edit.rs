@@ -91,7 +91,10 @@ pub fn merge(
         matches.dedup_by_key(|found| found.value.text.as_ptr());
     }
     // The value is read once for each match, even if it adds nothing.
-    if matches.len().saturating_mul(value.text.len()) > output_bytes_max(root.text.len() + value.text.len()) {
+    let read_bytes = matches.len().saturating_mul(value.text.len());
+    // A value is copied once for each match that contains it.
+    let copied_bytes: usize = matches.iter().map(|found| found.value.text.len()).sum();
+    if read_bytes.max(copied_bytes) > output_bytes_max(root.text.len() + value.text.len()) {
         return Err(EditError::TooLarge);
     }
     let depth = value.depth();

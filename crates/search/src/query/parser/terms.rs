@@ -277,7 +277,8 @@ pub(super) fn number_len(text: &[u8]) -> Option<usize> {
     text.get(end).is_none_or(|&byte| byte != b'\\' && !is_word_byte(byte)).then_some(end)
 }
 
-/// Removes each backslash that precedes punctuation or white space. Any other backslash is part of the tag.
+/// Removes each backslash, except before an ASCII letter or digit. Redis also keeps it before a non-ASCII character, but
+/// programs for release 0.4.0 may escape those.
 fn unescape_tag(mut text: &[u8]) -> Cow<'_, [u8]> {
     if !text.contains(&b'\\') {
         return Cow::Borrowed(text);
@@ -285,9 +286,7 @@ fn unescape_tag(mut text: &[u8]) -> Cow<'_, [u8]> {
     let mut tag = Vec::with_capacity(text.len());
     loop {
         let (byte, rest) = match text {
-            [b'\\', byte, rest @ ..] if byte.is_ascii_punctuation() || byte.is_ascii_whitespace() => {
-                (byte, rest)
-            }
+            [b'\\', byte, rest @ ..] if !byte.is_ascii_alphanumeric() => (byte, rest),
             [byte, rest @ ..] => (byte, rest),
             [] => return Cow::Owned(tag),
         };
