@@ -11,6 +11,9 @@ from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.heartbeat_page import HeartbeatPage, HeartbeatSample
 
+BACKGROUND_STEP_MS_MAX = 60_000
+"""The time after which one step of background work counts as an endless loop."""
+
 
 @attrs.frozen
 class ProcessExit:
@@ -49,26 +52,33 @@ class WatchedProcess:
     """Whether the process was killed for being unresponsive."""
     _last_heartbeat: HeartbeatSample | None = attrs.field(default=None, init=False)
     _cpu_ticks: int = attrs.field(default=0, init=False)
+    _progress_ms: int = attrs.field(default=0, init=False)
     _offsets: OffsetHistory = attrs.field(factory=OffsetHistory, init=False)
 
     def is_responsive(self) -> bool:
         """Return whether the process has made progress since the last check, or is idle.
 
         A process in a slow command or in slow background work counts as busy, not dead, as long as it uses
-        CPU time or waits for disk I/O.
+        CPU time or waits for disk I/O. Only a command may take longer than `BACKGROUND_STEP_MS_MAX`.
         """
         if not self.process.is_running():
             return False
         if self.page is None:
             return True
         before, self._last_heartbeat = self._last_heartbeat, self.page.read()
-        self._offsets.record(self._last_heartbeat.replication_offset, now_ms=clock.boottime_ms())
+        now_ms = clock.boottime_ms()
+        self._offsets.record(self._last_heartbeat.replication_offset, now_ms=now_ms)
         if (
             self._last_heartbeat.is_idle
             or before is None
             or before.loop_counter != self._last_heartbeat.loop_counter
         ):
+            self._progress_ms = now_ms
             return True
+        if self._last_heartbeat.command:
+            self._progress_ms = now_ms
+        elif now_ms - self._progress_ms >= BACKGROUND_STEP_MS_MAX:
+            return False
         cpu_ticks_before, self._cpu_ticks = self._cpu_ticks, self.process.cpu_ticks()
         return self._cpu_ticks != cpu_ticks_before or self.process.is_in_disk_wait()
 

@@ -69,6 +69,13 @@ def test_stopped_process_is_unresponsive(sleeping):
     assert not sleeping.watched.is_responsive()
 
 
+def test_endless_background_work_is_unresponsive(computing, monkeypatch):
+    computing.write_heartbeat(5, 0)
+    assert computing.watched.is_responsive()
+    monkeypatch.setattr("pycluster.bus.runner.watched_process.BACKGROUND_STEP_MS_MAX", 0)
+    assert not computing.watched.is_responsive()
+
+
 def test_process_stuck_in_an_event_loop_iteration_is_unresponsive(sleeping):
     sleeping.write_heartbeat(5, 1)
     assert sleeping.watched.is_responsive()
