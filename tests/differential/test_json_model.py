@@ -162,6 +162,14 @@ def test_commands_match_the_model(send: Callable[..., Any], padding_bytes: int) 
         assert send("JSON.GET", "doc") == (None if root is None else compact(root)), context
 
 
+def test_merge_refuses_to_copy_a_large_value_for_each_nested_match(send: Callable[..., Any]) -> None:
+    document = b'{"a":' * 100 + b'"%s"' % (b"x" * 1_000_000) + b"}" * 100
+    send("JSON.SET", "doc", "$", document)
+    with pytest.raises(redis.ResponseError, match="too large"):
+        send("JSON.MERGE", "doc", "$..a", '{"x":1}')
+    assert send("JSON.GET", "doc") == document
+
+
 def test_merge_patches_nested_matches_from_the_outside_in(send: Callable[..., Any]) -> None:
     rng = random.Random(0)
     for _ in range(300):

@@ -12,6 +12,7 @@ from proxy.redis_port import call, client_fields, read_until, send
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 
 INVALIDATE_ALL = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
 MESSAGE = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n"
@@ -171,6 +172,10 @@ def test_replayed_write_to_a_watched_key_aborts_the_transaction(cluster: Proxied
 def test_killed_client_is_not_restored_by_the_new_primary(
     cluster: ProxiedCluster, port: int, source: str
 ) -> None:
+    def in_sync_set() -> set[object]:
+        shards = load_cluster_map(cluster.cli.directory).shards
+        return {each for shard in shards if shard.primary_id == primary.node_id for each in shard.in_sync_set}
+
     primary = cluster.plain_primary()
     replica = cluster.wait_for_replica(primary)
     with (
@@ -187,10 +192,10 @@ def test_killed_client_is_not_restored_by_the_new_primary(
             assert node.client_kill_filter(_id=client_id) == 1
             wait_until(lambda: node.info("clients")["blocked_clients"] == 0, "the link to close")
             if source == "snapshot":
-                full_syncs = node.info("stats")["sync_full"]
+                full_syncs, before = node.info("stats")["sync_full"], in_sync_set()
                 kill_process(replica.pid)
                 wait_until(lambda: node.info("stats")["sync_full"] > full_syncs, "a full sync")
-                wait_until(lambda: node.wait(1, 100) == 1, "the replica to load the snapshot")
+                wait_until(lambda: bool(in_sync_set() - before), "the new replica to be in sync")
                 replica = cluster.wait_for_replica(primary)
             assert call(writer, "RPUSH jobs job") == call(writer, "WAIT 1 0") == b":1\r\n"
             kill_process(primary.pid)

@@ -267,3 +267,12 @@ def test_document_enters_and_leaves_a_filtered_index_and_alter_keeps_synonyms(no
 def test_command_is_refused_by_name(node: Peer, command: str, message: str) -> None:
     with pytest.raises(redis.ResponseError, match=message):
         call(node, f"FT.{command}")
+
+
+def test_non_ascii_character_of_a_tag_may_be_escaped(node: Peer) -> None:
+    call(node, "FT.CREATE towns PREFIX 1 town: SCHEMA name TAG")
+    call(node, "HSET town:1 name Zürich")
+    try:
+        assert call(node, r"FT.SEARCH towns '@name:{Z\ürich}' NOCONTENT") == [1, "town:1"]
+    finally:
+        call(node, "FT.DROPINDEX towns DD")

@@ -125,7 +125,12 @@ def test_stalled_backfill_is_reported_and_ends_the_wait_of_a_planned_step(cluste
     stall = f"{primary.name} has stopped building its search indexes at 0 %"
     with index_stalled_on(cluster, primary):
         wait_until(
-            lambda: bool(query_backfills(cluster.cli.directory, lambda each: each.is_fault)), "the stall"
+            lambda: bool(
+                query_backfills(
+                    cluster.cli.directory, lambda each: each.is_fault and each.node_id == primary.node_id
+                )
+            ),
+            "the stall",
         )
         with pytest.raises(SupervisorError, match=stall):
             wait_for_backfills(cluster.cli.directory, lambda each: each.node_id == primary.node_id, print)
