@@ -41,17 +41,11 @@ class ClusterReplies:
         view: The view, which must contain ``node_id``.
         node_id: The replying node.
         endpoint_type: How nodes are addressed in replies to clients.
-        slot_departures: How often this process has seen slots leave its shard, or open for a migration.
     """
 
     def __init__(
-        self,
-        view: ClusterView,
-        node_id: NodeId,
-        endpoint_type: EndpointType = EndpointType.IP,
-        slot_departures: int = 0,
+        self, view: ClusterView, node_id: NodeId, endpoint_type: EndpointType = EndpointType.IP
     ) -> None:
-        self._slot_departures = slot_departures
         self.view = view
         self._endpoint_type = endpoint_type
         self._me = view.node(node_id)
@@ -205,10 +199,9 @@ class ClusterReplies:
             metadata["hostname"] = node.announced.hostname
         if node.zone:
             metadata["availability-zone"] = node.zone
-        if node is self._me:
-            # These fields reveal a migration that overlaps a command for all shards. Other clients skip them.
-            counts = {"open-slots": len(node.open_slots), "slot-departures": self._slot_departures}
-            metadata |= {name: str(count) for name, count in counts.items() if count}
+        if node is self._me and node.open_slots:
+            # For clients that may not run CLUSTER NODES. Other clients skip unknown fields.
+            metadata["open-slots"] = str(len(node.open_slots))
         return [self._endpoint(node, local_address), advertised_port(node), node.node_id, metadata]
 
     def _render_shard(

@@ -27,6 +27,10 @@ POLL_INTERVAL_S = 0.1
 """How often a saving node checks whether the save is still needed."""
 RECONNECT_TIMEOUT_S = 5.0
 """How long a node whose save failed may take to connect to the new primary."""
+PROMOTIONS_MAX = 2
+"""How often a stopping node may be promoted before it saves its data instead of switching over. Nodes that
+stop together would otherwise pass the role back and forth.
+"""
 
 
 class Cluster(Protocol):
@@ -114,8 +118,9 @@ class Shutdown:
         if self._engine.is_loading:
             # Saving now would overwrite the complete files with partially loaded data.
             request = attrs.evolve(request, save=False, now=True)
+        promotions = 0
         while not self.may_exit.is_set():
-            handoff = await self._hand_off(request)
+            handoff = await self._hand_off(request, may_switch_over=promotions < PROMOTIONS_MAX)
             if handoff is _HandoffResult.ABORTED:
                 return False
             is_persisted = await self._persist(request, handoff)
@@ -129,6 +134,7 @@ class Shutdown:
                 await self._cluster.wait_for_stable_primary()
                 if handoff is _HandoffResult.PRIMARY_ELSEWHERE and self._is_primary:
                     log.info("delaying shutdown: this node is the primary again")
+                    promotions += 1
                     continue
             if not is_persisted and not self.may_exit.is_set():
                 log.error("exiting without saving: writes since the last save are lost")
@@ -152,7 +158,7 @@ class Shutdown:
     def _is_primary(self) -> bool:
         return bool(self._engine.replication()["role"] == "primary")
 
-    async def _hand_off(self, request: ShutdownRequest) -> _HandoffResult:
+    async def _hand_off(self, request: ShutdownRequest, *, may_switch_over: bool) -> _HandoffResult:
         """Switch over to a replica, or at least let the replicas catch up."""
         if self._cluster is not None and not request.now:
             await self._cluster.wait_for_stable_primary()
@@ -169,7 +175,11 @@ class Shutdown:
             with trio.CancelScope() as wait:
                 self._abortable_waits.add(wait)
                 try:
-                    problem = await self._cluster.switch_over(wait_for_sync=request.save is not False)
+                    problem = (
+                        await self._cluster.switch_over(wait_for_sync=request.save is not False)
+                        if may_switch_over
+                        else "the other nodes are shutting down too"
+                    )
                 finally:
                     self._abortable_waits.remove(wait)
             if wait.cancelled_caught:

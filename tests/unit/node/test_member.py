@@ -14,7 +14,7 @@ from unit.node.specs import node_spec
 from pycluster.cluster.messages.local import MessageError, TopologyUpdate, decode
 from pycluster.cluster.messages.published_view import PublishedView
 from pycluster.cluster.topology import EMPTY_TOPOLOGY, NO_PRIMARY_YET_ERROR, build_topology
-from pycluster.cluster.view import ClusterView, Health, LinkState, OpenSlot, Role
+from pycluster.cluster.view import ClusterView, Health, LinkState, Role
 from pycluster.node.commands.cluster_replies import LinkCounters
 from pycluster.node.member.member import FULL_COVERAGE_SETTING, Member
 from pycluster.node.replication.primary_link import PrimaryAddress
@@ -89,22 +89,6 @@ def test_member_serves_after_its_first_view() -> None:
     state = member.cluster_state(COUNTERS)
     assert (state.has_view, state.serving) == (True, True)
     assert state.replies.view == served_view()
-
-
-@pytest.mark.parametrize(
-    "change", [{"slots": ()}, {"open_slots": (OpenSlot(slot=0, peer_id=node_id(1), is_import=False),)}]
-)
-def test_cluster_slots_counts_slots_that_have_left_and_returned(change: dict[str, Any]) -> None:
-    def own_metadata() -> Any:
-        slots: Any = member.cluster_state(COUNTERS).replies.slots("")
-        return slots[0][2][3]
-
-    member, view = Member(node_spec(), 1, FakeEngine(), FakeReplication(), FakeShardState()), served_view()
-    member.apply(view)
-    assert own_metadata() == {}
-    member.apply(view.with_node(attrs.evolve(view.nodes[0], **change)))
-    member.apply(view)
-    assert own_metadata() == {"slot-departures": "1"}
 
 
 def test_replica_redirects_reads_until_it_has_synced_with_its_current_shard(

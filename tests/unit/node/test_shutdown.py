@@ -190,6 +190,13 @@ def test_replica_promoted_during_its_shutdown_saves_a_restart_file() -> None:
     assert (engine.saved, cluster.exit_notices) == (["restart.rdb"], [(42, True)])
 
 
+def test_node_that_is_promoted_after_each_switchover_saves_a_restart_file() -> None:
+    engine = FakeEngine()
+    cluster = FakeCluster(engine, problem="", on_settle=lambda: setattr(engine, "role", "primary"))
+    assert shut_down(engine, cluster)
+    assert (engine.saved, cluster.exit_notices) == (["restart.rdb"], [(42, True)])
+
+
 def test_replica_of_a_shard_without_a_primary_saves_a_restart_file() -> None:
     engine = FakeEngine(role="replica")
     assert shut_down(engine, FakeCluster(engine, has_primary=False))
