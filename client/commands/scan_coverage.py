@@ -81,29 +81,23 @@ class MigrationState:
     """A primary's evidence of migrations, which must not change during a command for the whole keyspace.
 
     Attributes:
-        ownership: None if the node refuses ``CLUSTER NODES``.
-        departures: pycluster's count of slots that have left the node, even if they have returned.
+        version: A value that changes whenever a slot leaves the node, even if the slot returns.
         has_open_slots: Whether a slot is being migrated key by key.
     """
 
-    ownership: Ownership | None
-    departures: bytes | None
-    has_open_slots: bool
+    version: Ownership | bytes | None = None
+    has_open_slots: bool = False
 
     @classmethod
-    def from_replies(cls, cluster_slots: Any, cluster_nodes: bytes | None) -> MigrationState:
-        """Parse one node's replies to ``CLUSTER SLOTS`` and ``CLUSTER NODES``."""
-        fields: dict[bytes, bytes] = {}
-        for metadata in (each for slot_range in cluster_slots for each in slot_range[2][3:4]):
-            fields.update(
-                metadata if isinstance(metadata, dict) else zip(metadata[::2], metadata[1::2], strict=True)
-            )
-        nodes = cluster_nodes or b""
-        return cls(
-            Ownership.from_cluster_nodes(nodes),
-            fields.get(b"slot-departures"),
-            b"open-slots" in fields or _OPEN_SLOT.search(nodes.decode("utf-8", "replace")) is not None,
-        )
+    def from_cluster_nodes(cls, reply: bytes) -> MigrationState:
+        """Parse a ``CLUSTER NODES`` reply."""
+        is_open = _OPEN_SLOT.search(reply.decode("utf-8", "replace")) is not None
+        return cls(Ownership.from_cluster_nodes(reply), is_open)
+
+    @classmethod
+    def from_shard_slots(cls, reply: bytes | None) -> MigrationState:
+        """Parse the reply to pycluster's ``SHARDSLOTS``, which is null while a slot is open."""
+        return cls(reply, reply is None)
 
 
 @attrs.frozen

@@ -88,28 +88,28 @@ async def _wait_for_open_slots(executor: AsyncExecutor, deadline_ms: int) -> tup
 
 async def _query_migration_states(executor: AsyncExecutor) -> _States:
     """Query every primary, because a node reports only its own migrations. No two failures are equal."""
-    slots = executor.router.slots
-    primaries, current_primary = slots.primaries(), slots.track_primaries()
-    parts = [
-        Part(
-            Request[Any](("CLUSTER", name), None, Access.IDEMPOTENT, binary=True),
-            node,
-            current_primary=current_primary,
-        )
-        for node in primaries
-        for name in ("SLOTS", "NODES")
-    ]
-    replies = await executor.execute_parts(parts, executor.options.timeout_ms)
-    return dict(zip(primaries, map(_parse_migration_state, replies[::2], replies[1::2]), strict=True))
+    states: _States = {}
+    refusing = []
+    for node, reply in await _query(executor, executor.router.slots.primaries(), "CLUSTER", "NODES"):
+        if _is_refusal(reply):
+            refusing.append(node)
+        elif isinstance(reply, bytes):
+            states[node] = MigrationState.from_cluster_nodes(reply)
+        elif isinstance(reply, Exception):
+            states[node] = reply
+    # A user may be denied CLUSTER NODES. Every user may send this command, but other servers lack it.
+    for node, reply in await _query(executor, refusing, "SHARDSLOTS") if refusing else ():
+        if not _is_refusal(reply):
+            states[node] = reply if isinstance(reply, Exception) else MigrationState.from_shard_slots(reply)
+    return states
 
 
-def _parse_migration_state(cluster_slots: Any, cluster_nodes: Any) -> MigrationState | Exception:
-    # A user may be denied CLUSTER NODES, but every client needs CLUSTER SLOTS.
-    if isinstance(cluster_nodes, ResponseError) and cluster_nodes.code in ("ERR", "NOPERM"):
-        cluster_nodes = None
-    for reply in (cluster_slots, cluster_nodes):
-        if isinstance(reply, Exception):
-            return reply
-    return MigrationState.from_replies(
-        cluster_slots, cluster_nodes if isinstance(cluster_nodes, bytes) else None
-    )
+def _is_refusal(reply: object) -> bool:
+    return isinstance(reply, ResponseError) and reply.code in ("ERR", "NOPERM")
+
+
+async def _query(executor: AsyncExecutor, nodes: Sequence[Address], *args: str) -> list[tuple[Address, Any]]:
+    request = Request[Any](args, None, Access.IDEMPOTENT, binary=True)
+    current_primary = executor.router.slots.track_primaries()
+    parts = [Part(request, node, current_primary=current_primary) for node in nodes]
+    return list(zip(nodes, await executor.execute_parts(parts, executor.options.timeout_ms), strict=True))

@@ -101,7 +101,7 @@ class ShardRecord(_Record):
     """A shard's entry in the cluster map. A shard serves either a set of slots or a plain port.
 
     Attributes:
-        config_epoch: The map version that last changed the shard's primary or slots.
+        config_epoch: The map version that last changed the shard's primary or slots, or closed a slot.
         entry_version: The map version that last changed anything in this record. A change quotes it as its
             precondition.
         primary_id: The node that is the primary, or was most recently.

@@ -159,7 +159,10 @@ class OpenSlots:
 
 @attrs.frozen(kw_only=True)
 class CloseSlots:
-    """Clear the IMPORTING or MIGRATING state of slots without changing their owner."""
+    """Clear the IMPORTING or MIGRATING state of slots without changing their owner.
+
+    The shard gets a new config epoch, which tells clients that keys may have left and returned.
+    """
 
     shard_id: ShardId
     slots: tuple[SlotRange, ...]
@@ -167,7 +170,9 @@ class CloseSlots:
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard, closed = _find_shard(draft, self.shard_id), to_bitset(self.slots)
         remaining = tuple(each for each in shard.open_slots if not closed >> each.slot & 1)
-        return with_shard(draft, attrs.evolve(shard, open_slots=remaining))
+        if remaining == shard.open_slots:
+            return draft
+        return with_shard(draft, attrs.evolve(shard, open_slots=remaining, config_epoch=draft.version))
 
 
 def _find_shard(draft: ClusterMap, shard_id: ShardId) -> ShardRecord:

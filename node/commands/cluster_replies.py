@@ -199,9 +199,6 @@ class ClusterReplies:
             metadata["hostname"] = node.announced.hostname
         if node.zone:
             metadata["availability-zone"] = node.zone
-        if node is self._me and node.open_slots:
-            # For clients that may not run CLUSTER NODES. Other clients skip unknown fields.
-            metadata["open-slots"] = str(len(node.open_slots))
         return [self._endpoint(node, local_address), advertised_port(node), node.node_id, metadata]
 
     def _render_shard(

@@ -10,7 +10,6 @@ import attrs
 from pycluster.cluster.map.cluster_map import RunId
 from pycluster.cluster.messages.cached_view import CachedView
 from pycluster.cluster.messages.local import NodeHello, NodeStats, TopologyUpdate
-from pycluster.cluster.slots import to_bitset
 from pycluster.cluster.topology import (
     EMPTY_TOPOLOGY,
     SLOTS_NOT_COVERED_ERROR,
@@ -102,7 +101,6 @@ class Member:
         self._view = CachedView(_initial_view(spec))
         self._cached_replies: ClusterReplies | None = None
         self._has_view = self._has_left = False
-        self._stable_slots = self._slot_departures = 0
         self._is_primary = False
         self._synced_shard_id: ShardId | None = None
         """The shard of which this process has been the primary or a synced replica."""
@@ -212,9 +210,7 @@ class Member:
         """
         if self._cached_replies is None:
             view = self._view.view if self._spec.plain_port else self._view.view.sharded
-            self._cached_replies = ClusterReplies(
-                view, self._spec.node_id, self._endpoint_type, self._slot_departures
-            )
+            self._cached_replies = ClusterReplies(view, self._spec.node_id, self._endpoint_type)
         return self._cached_replies
 
     def apply(self, view: ClusterView) -> None:
@@ -284,19 +280,12 @@ class Member:
         # A node that has left is alone in a shard without slots, but must keep its data.
         return attrs.evolve(topology, importing=None) if self._has_left else topology
 
-    def _count_slot_departures(self, primary: NodeRecord) -> None:
-        stable = to_bitset(primary.slots) & ~sum(1 << each.slot for each in primary.open_slots)
-        self._slot_departures += bool(self._stable_slots & ~stable)
-        self._stable_slots = stable
-
     def _apply_role(self) -> None:
         """Become a primary, become a replica or wait, according to the shard's entry in the view."""
         topology, me = self._view_topology, self._own_record
         members = self._view.shard_nodes(me.shard_id)
         primary = next((node for node in members if node.role is Role.PRIMARY), None)
         primary_run_id = None if primary is None else primary.run_id
-        if primary is not None:
-            self._count_slot_departures(primary)
         # A shard belongs to an incarnation: a restarted process owns nothing until the cluster map names the
         # new incarnation.
         is_primary = me.role is Role.PRIMARY and primary_run_id == self._spec.run_id

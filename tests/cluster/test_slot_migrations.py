@@ -27,6 +27,7 @@ def test_migrateslots_moves_keys_and_getslotmigrations_matches_valkey(up: Callab
     with redis.RedisCluster(host="127.0.0.1", port=port, decode_responses=True) as client:
         # The key hashes to slot 0.
         client.set("{3560}key", "value")
+        version = send_command(("127.0.0.1", port), "SHARDSLOTS")
         ours = migrate(port, port + 1)
         assert client.get("{3560}key") == "value"
     valkey = ValkeyCluster()
@@ -40,3 +41,4 @@ def test_migrateslots_moves_keys_and_getslotmigrations_matches_valkey(up: Callab
     assert [type(value) for value in ours.values()] == [type(value) for value in theirs.values()]
     slots = send_command(("127.0.0.1", port + 1), "CLUSTER", "SLOTS")
     assert [tuple(entry[:2]) for entry in slots] == [(0, 1), (2, 8191), (8192, 16383)]
+    assert send_command(("127.0.0.1", port), "SHARDSLOTS") not in (None, version)

@@ -90,7 +90,7 @@ fn run_plain(
         Err(_) if proxy_link::is_memcached_request(session, args) => {
             proxy_link::run_memcached(core, session, reply, args, None, prepared.is_truncated)
         }
-        Err(_) if proxy_link::is_slots_request(session, args) => proxy_link::report_slots(core, reply),
+        Err(_) if proxy_link::is_slots_request(core, session, args) => proxy_link::report_slots(core, reply),
         Err(_) if own_link::is_request(session, args) => own_link::run(core, session, reply, args),
         Err(error) => {
             reject_unresolved(core, session, reply, args, prepared.entry, error);

@@ -192,14 +192,10 @@ def test_flush_detects_a_returned_slot_without_cluster_nodes(shell: str, old: Sc
     async def scenario(client: Any) -> None:
         assert await client.flushall()
 
-    def flush(_command: list[bytes]) -> bytes:
-        old.slots = slots_reply(old.address).replace(b"*2\r\n", b"*4\r\n") + id_and_metadata
-        return OK
-
-    id_and_metadata = b"$2\r\nid\r\n*2\r\n$15\r\nslot-departures\r\n$1\r\n1\r\n"
-    old.script, old.nodes = flush, b"-NOPERM denied\r\n"
+    before, after = b"$1\r\n1\r\n", b"$1\r\n2\r\n"
+    old.script, old.nodes = reply_sequence(before, OK, after, OK, after), b"-NOPERM denied\r\n"
     shells.run(shell, scenario, old.address)
-    assert [command[0] for command in old.received] == [b"FLUSHALL"] * 2
+    assert [command[0] for command in old.received] == [b"SHARDSLOTS", b"FLUSHALL"] * 2 + [b"SHARDSLOTS"]
 
 
 @pytest.mark.parametrize("method", ["hscan", "sscan", "zscan"])

@@ -219,6 +219,7 @@ def test_closing_a_slot_keeps_its_owner():
     )
     assert [shard.slots for shard in closed.shards] == [shard.slots for shard in cluster_map.shards]
     assert not any(shard.open_slots for shard in closed.shards)
+    assert [shard.config_epoch == closed.version for shard in closed.shards] == [True, True, False]
 
 
 def test_owner_cannot_open_its_slot_for_import():

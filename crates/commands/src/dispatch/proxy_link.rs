@@ -55,9 +55,14 @@ pub(super) fn withhold_large_reply(
     }
 }
 
-/// Returns whether a request that is not in the command table queries the shard's slots.
-pub(super) fn is_slots_request(session: &Session, args: Args<'_>) -> bool {
-    session.flags.contains(SessionFlags::PROXY_LINK) && args.get(0) == SLOTS_COMMAND
+/// Returns whether a request that is not in the command table queries the shard's slots. The Python client uses this if
+/// it may not run CLUSTER NODES. It needs no permission, because redirects reveal the slots too.
+pub(super) fn is_slots_request(core: &Core, session: &Session, args: Args<'_>) -> bool {
+    args.get(0) == SLOTS_COMMAND
+        && (session.flags.contains(SessionFlags::PROXY_LINK)
+            || (core.server.identity.cluster
+                && !session.flags.contains(SessionFlags::MULTI)
+                && core.server.check_authenticated(session, None).is_ok()))
 }
 
 /// Replies with the slots whose keys a command for the whole keyspace covers on this node.
