@@ -24,7 +24,7 @@ KEYSPACE_LAYERS = (
     "keys edit extension",
     # Operations on the entire keyspace.
     "expire_fields expire expire_local snapshot_walk defragment protection memcached_state indexing",
-    "coordination_meter",
+    "coordination_meter state_fields",
 )
 KEYSPACE_ORDER = " ".join(KEYSPACE_LAYERS).split()
 # Copy-on-write is mutually recursive: the store passes removed entries and tables to the snapshot, which
