@@ -100,7 +100,6 @@ const EXAMPLE_COMMANDS: &[&str] = &[
     "FT.ALIASDEL alias",
     "FT.ALIASUPDATE other index",
     "FT.ALTER index SCHEMA ADD y TAG",
-    "FT.SYNUPDATE index group tea chai",
     "FT.CREATE other SCHEMA x TAG",
     "FT.DROPINDEX index",
     "FT.INFO index",
