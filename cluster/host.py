@@ -89,7 +89,9 @@ class Host:
         self._coordinator = self._consensus.coordinator
         first_seq = self._incarnation * SEQ_NUMBERS_PER_INCARNATION
         self._gossip = Gossip(self.host_id, first_seq, self._outbox, rng, now_ms=now_ms)
-        self._lease_holder = LeaseHolder(self.host_id, self._outbox, now_ms=now_ms)
+        self._lease_holder = LeaseHolder(
+            self.host_id, self._outbox, node_timeout_ms=rules.node_timeout_ms, now_ms=now_ms
+        )
         self._lease_grantor = LeaseGrantor(self._outbox, now_ms=now_ms)
         self._duties = CoordinatorDuties(
             self.host_id, rules, self._coordinator, self._gossip, self._outbox, now_ms=now_ms

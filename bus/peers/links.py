@@ -23,6 +23,8 @@ from pycluster.cluster.messages.peers import (
     AcceptDelta,
     CommittedDelta,
     CommittedMap,
+    LeaseReply,
+    LeaseRequest,
 )
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
@@ -87,7 +89,12 @@ class PeerLinks:
             self._tasks.start_soon(self._maintain_link, envelope.to, link)
         is_supported = link.protocol_level >= MESSAGE_SET_REVISION or envelope.fallback is None
         message = envelope.message if is_supported else envelope.fallback
-        link.queue.put(message, now_ms=clock.monotonic_ms())
+        if link.idle_stream is None or not isinstance(message, LeaseRequest | LeaseReply):
+            link.queue.put(message, now_ms=clock.monotonic_ms())
+        elif link.idle_stream.send_nowait(self._encoder.encode_message(message)):
+            # Nearly all messages of an idle cluster renew leases. Waking the task would double their cost.
+            return
+        link.idle_stream = None
         link.wakeup.set()
 
     async def _maintain_link(self, host_id: HostId, link: "_Link") -> None:
@@ -148,6 +155,8 @@ class _Link:
     def __init__(self) -> None:
         self.queue = PeerQueue()
         self.wakeup = trio.Event()
+        self.idle_stream: PeerStream | None = None
+        """The connection, while it is open and everything has been written to it."""
         self.protocol_level = 0
         """The peer's protocol level. The first release's level is assumed until the handshake reports it."""
 
@@ -173,9 +182,14 @@ async def _send_all(stream: PeerStream, link: _Link, encoder: CachingEncoder) ->
                 link.wakeup = trio.Event()
                 while (message := link.queue.take(now_ms=clock.monotonic_ms())) is not None:
                     await stream.send_encoded(encoder.encode_message(message))
+                link.idle_stream = stream
                 await link.wakeup.wait()
+                link.idle_stream = None
+                await stream.flush()
         except (FrameError, trio.BrokenResourceError) as exc:
             failure = exc
             tasks.cancel_scope.cancel()
+        finally:
+            link.idle_stream = None
     if failure is not None:
         raise failure

@@ -61,6 +61,8 @@ class PeerStream:
         self.uses_password = isinstance(handshake, ServerHandshake) and handshake.uses_password
         """Whether the peer authenticated with the password rather than the cluster secret."""
         self._send_lock = trio.Lock()
+        self._unsent = b""
+        """The signed bytes that :meth:`send_nowait` could not write. They precede every later frame."""
         self._stalls = StallDetector(stream.socket)
         self.peer = peer
         self.local_host = str(stream.socket.getsockname()[0])
@@ -94,10 +96,28 @@ class PeerStream:
             await trio.lowlevel.checkpoint_if_cancelled()
             self._stalls.record_send()
             # Sign under the lock, because MACs include a sequence number that must match the send order.
-            await self._stream.send_all(self._handshake.sign(data))
+            signed, self._unsent = self._unsent + (self._handshake.sign(data) if data else b""), b""
+            await self._stream.send_all(signed)
             self._stalls.record_send()
         finally:
             self._send_lock.release()
+
+    def send_nowait(self, data: bytes) -> bool:
+        """Start to send one encoded frame, without a pass through the event loop. No other send may be in
+        progress. If the result is False, the next send or :meth:`flush` sends the rest or raises the error.
+        """
+        assert not self._send_lock.locked(), "another send is in progress"
+        self._unsent += self._handshake.sign(data)
+        if isinstance(self._stream, trio.SocketStream):
+            self._stalls.record_send()
+            with suppress(OSError):
+                self._unsent = self._unsent[os.write(self._stream.socket.fileno(), self._unsent) :]
+        return not self._unsent
+
+    async def flush(self) -> None:
+        """Finish a frame that :meth:`send_nowait` has started."""
+        if self._unsent:
+            await self.send_encoded(b"")
 
     async def receive(self) -> dict[str, Any] | None:
         """Return the next frame, or None if the peer has closed the connection.
@@ -124,6 +144,8 @@ class PeerStream:
         raise PeerError(f"a frame was still incomplete after {FRAME_TIMEOUT_S:.0f} s")
 
     async def _receive_some(self) -> bytes:
+        if isinstance(self._stream, trio.SocketStream):
+            return await self._stalls.receive(partial(_receive_when_readable, self._stream.socket))
         receive = partial(self._stream.receive_some, RECEIVE_BYTES)
         return bytes(await self._stalls.receive(receive))
 
@@ -265,6 +287,22 @@ async def accept_peer(
             raise PeerError("the peer disconnected before authenticating") from exc
         return PeerStream(stream, handshake, handshake.client)
     raise PeerError(f"the peer did not authenticate within {HANDSHAKE_TIMEOUT_S:.0f} s")
+
+
+async def _receive_when_readable(connection: trio.socket.SocketType) -> bytes:
+    """Like `SocketStream.receive_some`, which on a mostly idle connection costs a failed system call and an
+    additional pass through the event loop.
+    """
+    while connection.fileno() >= 0:
+        await trio.lowlevel.wait_readable(connection)
+        try:
+            if connection.fileno() >= 0:
+                return os.read(connection.fileno(), RECEIVE_BYTES)
+        except BlockingIOError:
+            continue
+        except OSError as exc:
+            raise trio.BrokenResourceError(f"socket connection broken: {exc}") from exc
+    raise trio.ClosedResourceError
 
 
 async def _receive_some(stream: Connection) -> bytes:

@@ -1,6 +1,6 @@
 """Host leases: a host's primaries may accept writes only while a majority of the voters grants it a lease.
 
-A host sends a request to all voters four times a second. Once a majority has granted it, the lease lasts
+A host sends a request to the voters four times a second. Once a majority has granted it, the lease lasts
 until one second after the request was sent. Each voter honours its grant 5% longer on its own clock, to allow
 for clock drift. To replace a host's primaries, the cluster map fences the host: its lease is no longer
 renewed, and its shards fail over once a quorum has seen the last lease expire.
@@ -8,6 +8,7 @@ renewed, and its shards fail over once a quorum has seen the last lease expire.
 Grants are not persisted, so a restarted voter waits for a full grant before it reports any lease as expired.
 """
 
+from collections.abc import Sequence
 from math import inf
 
 import attrs
@@ -29,15 +30,19 @@ class LeaseHolder:
 
     Args:
         host_id: This host.
+        node_timeout_ms: How long a voter waits for a request before it reports this host as unreachable.
         now_ms: The monotonic time. Here and in all methods, it must include time spent suspended.
     """
 
-    def __init__(self, host_id: HostId, outbox: Outbox, *, now_ms: int) -> None:
+    def __init__(self, host_id: HostId, outbox: Outbox, *, node_timeout_ms: int, now_ms: int) -> None:
         self._host_id = host_id
         self._outbox = outbox
+        self._may_skip_voters = node_timeout_ms >= LEASE_DURATION_MS
         self._round = 0
         self._pending_rounds: dict[int, tuple[int, set[HostId]]] = {}
         self._last_reply_round: dict[HostId, int] = {}
+        self._awaited_rounds: dict[HostId, int] = {}
+        """The round of the last request to each voter that has not granted it."""
         self._renew_ms = now_ms
         self._until_ms = 0
 
@@ -63,16 +68,15 @@ class LeaseHolder:
         self._renew_ms = now_ms
 
     def handle_time(self, cluster_map: ClusterMap, ballot: Ballot, *, now_ms: int) -> None:
-        """Request a renewal from all voters if one is due. `ballot` is the ballot of this host's current
-        coordinator.
-        """
+        """Request a renewal if one is due. `ballot` is the ballot of this host's current coordinator."""
         if now_ms < self._renew_ms:
             return
         self._renew_ms = now_ms + RENEW_INTERVAL_MS
         self._round += 1
         self._pending_rounds[self._round] = (now_ms, set())
         self._pending_rounds.pop(self._round - PENDING_ROUNDS_MAX, None)
-        for voter in cluster_map.voters:
+        for voter in self._choose_voters(cluster_map.voters, ballot.host_id, now_ms):
+            self._awaited_rounds[voter] = self._round
             got_recent_reply = (
                 self._round - self._last_reply_round.get(voter, -PENDING_ROUNDS_MAX) <= PENDING_ROUNDS_MAX
             )
@@ -83,6 +87,19 @@ class LeaseHolder:
                 ballot_fingerprint=ballot.fingerprint,
             )
             self._outbox.send(voter, request)
+
+    def _choose_voters(self, voters: Sequence[HostId], coordinator: HostId, now_ms: int) -> Sequence[HostId]:
+        """Return the voters that receive this round's request.
+
+        Lease requests are most of a large cluster's idle load. While every voter grants them, a non-voter
+        therefore contacts only a majority: the coordinator, and the two halves of the other voters in turn.
+        """
+        is_routine = now_ms < self._until_ms and self._awaited_rounds.keys().isdisjoint(voters)
+        is_eligible = self._may_skip_voters and self._host_id not in voters and len(voters) % 2 == 1
+        if not (is_routine and is_eligible and coordinator in voters):
+            return voters
+        others = [voter for voter in voters if voter != coordinator]
+        return [coordinator, *others[self._round % 2 :: 2]]
 
     def next_deadline_ms(self) -> int:
         """Return when :meth:`handle_time` must next be called."""
@@ -101,6 +118,8 @@ class LeaseHolder:
         requested_ms, granted = pending
         if message.is_granted:
             granted.add(sender)
+            if self._awaited_rounds.get(sender) == message.round:
+                del self._awaited_rounds[sender]
             # No joint quorum is needed: changes of voters are at least one lease apart.
             if 2 * len(granted.intersection(cluster_map.voters)) > len(cluster_map.voters):
                 self._until_ms = max(self._until_ms, requested_ms + LEASE_DURATION_MS)

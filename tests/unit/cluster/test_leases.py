@@ -1,9 +1,19 @@
 """Lease expiry as the holder computes it, and the voters' reports about hosts."""
 
+from itertools import combinations, pairwise
+from types import SimpleNamespace
+
 import attrs
+import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.cluster.consensus.leases import GRANT_DURATION_MS, LEASE_DURATION_MS, LeaseGrantor, LeaseHolder
+from pycluster.cluster.consensus.leases import (
+    GRANT_DURATION_MS,
+    LEASE_DURATION_MS,
+    RENEW_INTERVAL_MS,
+    LeaseGrantor,
+    LeaseHolder,
+)
 from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.controller.host_health import HostHealth
 from pycluster.cluster.map.changes import AddHost, SetHostFenced, apply_changes
@@ -27,10 +37,51 @@ def request_lease(grantor, cluster_map, now_ms, **fields):
 
 def test_lease_is_measured_from_when_the_request_was_sent():
     cluster_map = two_hosts()
-    holder = LeaseHolder(OTHER, Outbox(), now_ms=0)
+    holder = LeaseHolder(OTHER, Outbox(), node_timeout_ms=2_000, now_ms=0)
     holder.handle_time(cluster_map, BALLOT, now_ms=0)
     holder.handle_reply(HOST_ID, LeaseReply(round=1, is_granted=True, voters_version=0), cluster_map)
     assert holder.expires_at_ms(cluster_map, cluster_map) == LEASE_DURATION_MS
+
+
+VOTERS = (HOST_ID, *(letter * 40 for letter in "cdef"))
+
+
+def renew_leases(failed, *, node_timeout_ms=2_000, host_id=OTHER, failure_ms=1_000):
+    """Return each round's recipients and remaining lease. The `failed` voters stop at `failure_ms`."""
+    hosts = (*two_hosts().hosts, *(HostRecord(host_id=voter) for voter in VOTERS[1:]))
+    cluster_map = attrs.evolve(two_hosts(), hosts=hosts, voters=VOTERS, previous_voters=VOTERS)
+    recipients = []
+    outbox = SimpleNamespace(send=lambda voter, request: recipients.append((voter, request)))
+    holder, rounds = LeaseHolder(host_id, outbox, node_timeout_ms=node_timeout_ms, now_ms=0), []
+    for now_ms in range(0, 3_000, RENEW_INTERVAL_MS):
+        holder.handle_time(cluster_map, BALLOT, now_ms=now_ms)
+        for voter, request in recipients:
+            if voter not in failed or now_ms < failure_ms:
+                reply = LeaseReply(round=request.round, is_granted=True, voters_version=0)
+                holder.handle_reply(voter, reply, cluster_map)
+        remaining_ms = holder.expires_at_ms(cluster_map, cluster_map) - now_ms
+        rounds.append(({voter for voter, _ in recipients}, remaining_ms))
+        recipients.clear()
+    return rounds
+
+
+def test_non_voter_renews_with_alternating_majorities_that_include_the_coordinator():
+    for (first, _), (second, remaining_ms) in pairwise(renew_leases(())[1:]):
+        assert (len(first), first & second, first | second) == (3, {HOST_ID}, set(VOTERS))
+        assert remaining_ms == LEASE_DURATION_MS
+
+
+@pytest.mark.parametrize("options", [{"host_id": VOTERS[1]}, {"node_timeout_ms": 500}])
+def test_voter_or_host_with_a_short_node_timeout_renews_with_all_voters(options):
+    assert all(recipients == set(VOTERS) for recipients, _ in renew_leases((), **options))
+
+
+@pytest.mark.parametrize("failure_ms", [1_000, 1_250])
+def test_failure_of_any_minority_of_voters_costs_at_most_one_renewal(failure_ms):
+    for failed in combinations(VOTERS, 2):
+        rounds = renew_leases(failed, failure_ms=failure_ms)
+        assert sum(LEASE_DURATION_MS - remaining_ms for _, remaining_ms in rounds) <= RENEW_INTERVAL_MS
+        assert rounds[-1][0] == set(VOTERS)
 
 
 def test_host_that_receives_no_replies_is_reported_unreachable():

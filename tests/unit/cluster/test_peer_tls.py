@@ -16,6 +16,7 @@ from pycluster.bus.peers import stream as peer_stream
 from pycluster.bus.peers.handshake import WRONG_SECRET, PeerError, PeerIdentity
 from pycluster.bus.peers.stream import PeerStream, accept_peer, call
 from pycluster.bus.peers.tls import NO_TLS, ONLY_TLS, UNEXPECTED_TLS, HostTls, TlsStream
+from pycluster.runtime.frames import encode_frame
 
 SECRET = "of all hosts"
 CLIENT, SERVER = (PeerIdentity(host_id=digit * 40) for digit in "ab")
@@ -72,6 +73,18 @@ async def until_refused(refused: list[str]) -> str:
         while not refused:  # noqa: ASYNC110 - there is no event for it
             await trio.sleep(0.01)
     return refused.pop()
+
+
+@pytest.mark.parametrize("uses_tls", [False, True])
+async def test_frames_sent_without_waiting_arrive_complete_and_in_order(
+    settings: dict[str, str], uses_tls: bool
+) -> None:
+    frames: list[dict[str, Any]] = [{"first": 1}, {"beyond the buffers": bytes(12 << 20)}, {"last": 3}]
+    own = settings if uses_tls else {}
+    async with echo_server(own) as (port, _), await connect(port, own) as peer, trio.open_nursery() as tasks:
+        assert [peer.send_nowait(encode_frame(each)) for each in frames] == [not uses_tls, False, False]
+        tasks.start_soon(peer.flush)
+        assert [await peer.receive() for _ in frames] == frames
 
 
 async def test_large_frames_are_encrypted_in_both_directions(
