@@ -27,6 +27,10 @@ from pycluster.cluster.view import Health, LinkState, NodeId
 FANOUT = 3
 """The number of peers to which each update is pushed."""
 ANTI_ENTROPY_INTERVAL_MS = 500
+QUIET_AFTER_MS, QUIET_INTERVAL_MS = 10_000, 2_000
+"""A host whose state has not changed for a while runs anti-entropy less often. The hosts that did receive an
+update keep the short interval, so a lost message is repaired almost as quickly.
+"""
 SEQ_OFFSET_RANGE = 2**31
 """The range of the clock-derived offset that is added to a host's first sequence number."""
 DIGEST_BYTES = 8
@@ -64,7 +68,7 @@ class Gossip:
         self._summary: tuple[GossipDigest, GossipVersionVector] | None = None
         """The digest and version vector of `_known`, cached until it changes."""
         self._seen_change_count = -1
-        self._next_anti_entropy_ms = now_ms
+        self._next_anti_entropy_ms = self._changed_ms = now_ms
         self.change_count = 0
         """Incremented for every update received about another host."""
 
@@ -106,8 +110,14 @@ class Gossip:
         if nodes.change_count != self._seen_change_count:
             self._seen_change_count = nodes.change_count
             self._publish_changes(nodes.node_states.values())
+        if self._summary is None:
+            self._changed_ms = now_ms
+            self._next_anti_entropy_ms = min(self._next_anti_entropy_ms, now_ms + ANTI_ENTROPY_INTERVAL_MS)
         if peers and now_ms >= self._next_anti_entropy_ms:
-            self._next_anti_entropy_ms = now_ms + ANTI_ENTROPY_INTERVAL_MS
+            is_quiet = now_ms - self._changed_ms >= QUIET_AFTER_MS
+            self._next_anti_entropy_ms = now_ms + (
+                QUIET_INTERVAL_MS if is_quiet else ANTI_ENTROPY_INTERVAL_MS
+            )
             digest, version_vector = self._summarize()
             self._outbox.send(self._rng.choice(peers), digest, fallback=version_vector)
 

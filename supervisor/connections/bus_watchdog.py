@@ -11,6 +11,7 @@ import trio
 
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest, MessageError, decode, encode
 from pycluster.cluster.messages.settings import SettingsRequest
+from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -48,7 +49,7 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
     while True:
         next_check = trio.current_time() + CHECK_INTERVAL_MS / 1_000
         try:
-            await query_bus_status(socket)
+            await ping_bus(socket)
         except BusUnresponsiveError:
             # Moving or deleting the directory removes the socket, but the nodes stay connected to the bus. If
             # only the socket was deleted, the next bus recreates it.
@@ -68,6 +69,11 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
             identity.send_signal(signal.SIGKILL)
             return
         await trio.sleep_until(next_check)
+
+
+async def ping_bus(socket: Path) -> None:
+    """Raise `BusUnresponsiveError` unless the bus replies. A status query would examine every shard."""
+    await query_bus(socket, VersionsQuestion(), Versions, timeout_s=CHECK_INTERVAL_MS / 1_000)
 
 
 async def query_bus_status(

@@ -3,7 +3,12 @@ import random
 import pytest
 
 from pycluster.cluster.consensus.outbox import Outbox
-from pycluster.cluster.controller.gossip import ANTI_ENTROPY_INTERVAL_MS, Gossip
+from pycluster.cluster.controller.gossip import (
+    ANTI_ENTROPY_INTERVAL_MS,
+    QUIET_AFTER_MS,
+    QUIET_INTERVAL_MS,
+    Gossip,
+)
 from pycluster.cluster.controller.node_health import NodeHealth
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.peers import GossipDigest, GossipUpdate, GossipVersionVector
@@ -18,14 +23,14 @@ class GossipHost:
     def __init__(self, host_id, *, incarnation=1, started_ms=0):
         self.host_id, self.node_id = host_id, host_id
         self.nodes = NodeHealth([self.node_id], node_timeout_ms=1_000, now_ms=0)
-        self.outbox = Outbox()
+        self.outbox, self.peers = Outbox(), [each for each in HOSTS if each != host_id]
         self.gossip = Gossip(host_id, incarnation * 2**32, self.outbox, random.Random(1), now_ms=started_ms)
 
     def start_node(self, run_id):
         self.nodes.handle_hello(Incarnation(node_id=self.node_id, run_id=run_id * 40), 1, "", 0, unix_ms=5)
 
     def poll(self, now_ms):
-        self.gossip.handle_time(self.nodes, [each for each in HOSTS if each != self.host_id], now_ms=now_ms)
+        self.gossip.handle_time(self.nodes, self.peers, now_ms=now_ms)
         return self.outbox.take_ready()
 
     def view_of(self, other):
@@ -73,6 +78,18 @@ def test_idle_hosts_send_only_periodic_digests():
     assert len(sent) == 3
     assert all(isinstance(each.message, GossipDigest) for each in sent)
     assert all(isinstance(each.fallback, GossipVersionVector) for each in sent)
+
+
+def test_anti_entropy_slows_down_until_the_next_change():
+    members, quiet_ms = [GossipHost(host_id) for host_id in HOSTS], QUIET_AFTER_MS + QUIET_INTERVAL_MS
+    for now_ms in range(0, quiet_ms, ANTI_ENTROPY_INTERVAL_MS):
+        exchange(members, now_ms)
+    rounds = range(quiet_ms, quiet_ms + 2 * QUIET_INTERVAL_MS, ANTI_ENTROPY_INTERVAL_MS)
+    assert sum(exchange(members, now_ms) for now_ms in rounds) == 2 * len(members)
+    exchange(members, rounds.stop)
+    members[0].start_node("a")
+    exchange(members, rounds.stop, is_lost=lambda message: isinstance(message, GossipUpdate))
+    assert members[0].gossip.next_deadline_ms() == rounds.stop + ANTI_ENTROPY_INTERVAL_MS
 
 
 def test_anti_entropy_repairs_a_lost_update():

@@ -131,14 +131,14 @@ async def test_bus_survives_its_directory_being_moved(
     assert identity is not None
     replies = iter([True, *[False] * 20])
 
-    async def query_status(_socket: Path) -> None:
+    async def ping(_socket: Path) -> None:
         is_responsive = next(replies, None)
         if is_responsive is None:
             scope.cancel()
         if not is_responsive:
             raise bus_watchdog.BusUnresponsiveError("no such file")
 
-    monkeypatch.setattr(bus_watchdog, "query_bus_status", query_status)
+    monkeypatch.setattr(bus_watchdog, "ping_bus", ping)
     with trio.fail_after(WAIT_TIMEOUT_S), trio.CancelScope() as scope:
         await watch_bus(identity, tmp_path / "bus.sock")
     assert scope.cancelled_caught
@@ -155,11 +155,11 @@ async def test_bus_is_killed_if_only_its_socket_was_deleted(
     assert identity is not None
     replies = iter([True])
 
-    async def query_status(_socket: Path) -> None:
+    async def ping(_socket: Path) -> None:
         if not next(replies, False):
             raise bus_watchdog.BusUnresponsiveError("no such file")
 
-    monkeypatch.setattr(bus_watchdog, "query_bus_status", query_status)
+    monkeypatch.setattr(bus_watchdog, "ping_bus", ping)
     with trio.fail_after(20):
         await watch_bus(identity, tmp_path / "bus.sock")
     assert sleeping.wait() == -signal.SIGKILL
