@@ -12,6 +12,16 @@ impl ElementType {
         blob.chunks_exact(self.size_bytes()).map(move |bytes| self.read(bytes))
     }
 
+    /// Collects [`Self::values`], with a loop that the compiler can vectorize for the most common type.
+    pub(crate) fn collect_values(self, blob: &[u8]) -> Vec<f64> {
+        match self {
+            Self::Float32 => {
+                blob.as_chunks().0.iter().map(|&bytes| f32::from_le_bytes(bytes).into()).collect()
+            }
+            _ => self.values(blob).collect(),
+        }
+    }
+
     /// The element at the start of `bytes`.
     #[inline(always)]
     fn read(self, bytes: &[u8]) -> f64 {

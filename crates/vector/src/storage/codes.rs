@@ -51,7 +51,7 @@ impl Codes {
     /// Quantize a row. For the cosine metric, the code represents the normalized vector.
     pub(super) fn encode(&self, distance: &Distance, row: &[u8]) -> Vec<u8> {
         let (elements, inverse_norm) = split_row(row);
-        let values: Vec<f64> = distance.element_type.values(elements).collect();
+        let values = distance.element_type.collect_values(elements);
         let step =
             (values.iter().fold(0.0, |max, value| value.abs().max(max)) / 127.0).max(f64::MIN_POSITIVE);
         let mut code = Vec::with_capacity(self.rows.width());

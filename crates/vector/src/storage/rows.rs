@@ -53,6 +53,8 @@ impl<T: Copy + Default> Rows<T> {
     /// Call `visit` with each of `indexes`, while the next `lookahead` rows load.
     #[inline]
     pub(crate) fn for_each_prefetched(&self, indexes: &[u32], lookahead: usize, mut visit: impl FnMut(u32)) {
+        // Most rows are in different pages. Requesting the start of each row first overlaps their TLB misses.
+        indexes.iter().for_each(|&index| prefetch(&self.get(index)[..1]));
         indexes.iter().take(lookahead).for_each(|&index| prefetch(self.get(index)));
         for (count, &index) in indexes.iter().enumerate() {
             if let Some(&ahead) = indexes.get(count + lookahead) {
