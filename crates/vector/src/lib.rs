@@ -23,6 +23,7 @@ mod vector;
 
 pub use error::{Interrupted, VectorError};
 pub use index::{Filter, VectorIndex};
+pub use kernels::prefetch;
 pub use params::{
     Algorithm, DIMENSIONS_MAX, EF_CONSTRUCTION_MAX, EF_RUNTIME_MAX, ElementType, M_MAX, M_MIN, Metric,
     VectorParams,

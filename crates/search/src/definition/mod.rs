@@ -10,7 +10,7 @@ pub use source::Source;
 pub use vector_field::{VamanaOptions, VectorField};
 
 use crate::error::excerpt;
-use crate::text::{DEFAULT_STOPWORDS, Language, lowercase};
+use crate::text::{Language, is_default_stopword, lowercase};
 use crate::{Arguments, Document, Error, Result};
 use filter::Filter;
 
@@ -145,10 +145,7 @@ impl Definition {
     pub(crate) fn is_stopword(&self, word: &[u8]) -> bool {
         match &self.stopwords {
             Some(words) => words.binary_search_by(|other| other.as_slice().cmp(word)).is_ok(),
-            None => {
-                // The first byte usually decides, so an inline comparison is faster than `memcmp`.
-                DEFAULT_STOPWORDS.binary_search_by(|other| other.bytes().cmp(word.iter().copied())).is_ok()
-            }
+            None => is_default_stopword(word),
         }
     }
 

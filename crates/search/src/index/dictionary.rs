@@ -110,8 +110,9 @@ impl Dictionary {
 
     /// Returns the hashes for [`Self::intern_hashed`], and loads the terms into the CPU cache.
     pub(super) fn prepare<'a>(&self, texts: impl Iterator<Item = &'a [u8]>) -> Vec<TermHash> {
-        let hashes: Vec<_> = texts.map(|text| self.terms.hash(text)).collect();
-        hashes.iter().for_each(|&hash| self.terms.prefetch(hash));
+        let hashes = texts.map(|text| self.terms.hash(text));
+        let hashes: Vec<_> = hashes.inspect(|&hash| self.terms.prefetch_bucket(hash)).collect();
+        hashes.iter().for_each(|&hash| self.terms.prefetch_chain(hash));
         hashes
     }
 
@@ -138,7 +139,10 @@ impl Dictionary {
     ) -> Option<TermId> {
         match self.terms.get(word)?.value.stem {
             StemCache::Unchanged => return None,
-            StemCache::Stem(id) => return Some(id),
+            StemCache::Stem(id) => {
+                self.terms.prefetch(id);
+                return Some(id);
+            }
             StemCache::Unknown | StemCache::Referenced(_) => {}
         }
         let id = stem().map(|text| self.intern(&text));
@@ -150,9 +154,10 @@ impl Dictionary {
         id
     }
 
-    /// Loads the end of a posting list into the CPU cache. The cache misses of consecutive calls overlap.
-    pub(super) fn prefetch_postings(&self, id: TermId) {
-        std::hint::black_box(self.postings(id).last());
+    /// Loads the ends of posting lists into the CPU cache. The cache misses of each pass overlap.
+    pub(super) fn prefetch_postings(&self, ids: impl Iterator<Item = TermId> + Clone) {
+        ids.clone().for_each(|id| self.postings(id).prefetch_header());
+        ids.for_each(|id| self.postings(id).prefetch_end());
     }
 
     pub(super) fn add(&mut self, id: TermId, posting: Posting) {

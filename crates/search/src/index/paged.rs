@@ -1,5 +1,7 @@
 //! An array that grows without moving its elements.
 
+use pycluster_vector::prefetch;
+
 use super::allocation_bytes;
 
 const PAGE_LEN: usize = 256;
@@ -14,6 +16,13 @@ impl<T: Copy + Default> Paged<T> {
     #[inline]
     pub(super) fn get(&self, index: usize) -> T {
         self.pages.get(index / PAGE_LEN).map_or_else(T::default, |page| page[index % PAGE_LEN])
+    }
+
+    /// Starts loading an element into the CPU cache.
+    pub(super) fn prefetch(&self, index: usize) {
+        if let Some(page) = self.pages.get(index / PAGE_LEN) {
+            prefetch(std::slice::from_ref(&page[index % PAGE_LEN]));
+        }
     }
 
     /// Sets an element, and returns its previous value.

@@ -98,6 +98,12 @@ impl Record {
         self.occurrences.chunk_by(|left, right| left.term == right.term)
     }
 
+    /// Counts the items of [`Self::terms`] without unpredictable branches.
+    pub(super) fn term_count(&self) -> usize {
+        let repeats = self.occurrences.windows(2).filter(|pair| pair[0].term == pair[1].term);
+        self.occurrences.len() - repeats.count()
+    }
+
     pub(crate) fn sort_value_bytes(&self) -> usize {
         let text_bytes = |(_, value): &(u16, SortValue)| match value {
             SortValue::Number(_) => 0,

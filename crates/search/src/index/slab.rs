@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use pycluster_vector::prefetch;
+
 const CHUNK_LEN: usize = 256;
 
 /// A table that allocates the lowest free ID. It grows by chunks, and frees a chunk when it becomes empty.
@@ -47,6 +49,14 @@ impl<T> Slab<T> {
 
     pub(crate) fn get_mut(&mut self, id: u32) -> Option<&mut T> {
         self.chunks.get_mut(id as usize / CHUNK_LEN)?.values.get_mut(id as usize % CHUNK_LEN)?.as_mut()
+    }
+
+    /// Starts loading a value into the CPU cache.
+    pub(crate) fn prefetch(&self, id: u32) {
+        let chunk = self.chunks.get(id as usize / CHUNK_LEN);
+        if let Some(slot) = chunk.and_then(|chunk| chunk.values.get(id as usize % CHUNK_LEN)) {
+            prefetch(std::slice::from_ref(slot));
+        }
     }
 
     pub(crate) fn insert(&mut self, value: T) -> u32 {

@@ -1,8 +1,9 @@
 //! An ordered set in small blocks, for posting lists and ordered indexes.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::OccupiedEntry;
 use std::ops::Bound;
+
+use pycluster_vector::prefetch;
 
 use super::allocation_bytes;
 
@@ -25,8 +26,11 @@ pub(crate) enum SortedSet<T> {
 
 #[derive(Debug)]
 pub(crate) struct Blocks<T> {
-    /// Each key is a lower bound of its block, and the first key is `T::default()`.
+    /// All blocks but the last. Each key is a lower bound of its block, and the first key is `T::default()`.
     blocks: BTreeMap<T, Vec<T>>,
+    /// The last block, which may be empty. A new document usually has the highest ID, and then needs no search.
+    tail: Vec<T>,
+    tail_key: T,
     len: usize,
     capacity: usize,
 }
@@ -35,7 +39,7 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Large(large) => large.len,
-            _ => self.inline().len(),
+            _ => self.tail().len(),
         }
     }
 
@@ -43,19 +47,28 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
         self.len() == 0
     }
 
-    /// The largest element, unless the last block is empty.
-    pub(crate) fn last(&self) -> Option<T> {
-        match self {
-            Self::Large(large) => large.blocks.last_key_value()?.1.last().copied(),
-            _ => self.inline().last().copied(),
+    /// Starts loading the memory that [`Self::prefetch_end`] reads into the CPU cache.
+    pub(crate) fn prefetch_header(&self) {
+        if let Self::Large(large) = self {
+            prefetch(std::slice::from_ref::<Blocks<T>>(large));
         }
+    }
+
+    /// Starts loading the largest element into the CPU cache.
+    pub(crate) fn prefetch_end(&self) {
+        let tail = self.tail();
+        prefetch(&tail[tail.len().saturating_sub(1)..]);
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             Self::Empty | Self::One(_) => 0,
             Self::Small(block) => allocation_bytes(block.capacity() * size_of::<T>()),
-            Self::Large(large) => large.capacity * size_of::<T>() + large.blocks.len() * BLOCK_OVERHEAD_BYTES,
+            Self::Large(large) => {
+                allocation_bytes(size_of::<Blocks<T>>())
+                    + large.capacity * size_of::<T>()
+                    + large.blocks.len() * BLOCK_OVERHEAD_BYTES
+            }
         }
     }
 
@@ -67,8 +80,8 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
             Self::Small(block) if block.len() < BLOCK_LEN_MAX => insert_into(block, value),
             Self::Small(block) => {
                 let (len, capacity) = (block.len(), block.capacity());
-                let blocks = BTreeMap::from([(T::default(), std::mem::take(block))]);
-                *self = Self::Large(Box::new(Blocks { blocks, len, capacity }));
+                let (blocks, tail, tail_key) = (BTreeMap::new(), std::mem::take(block), T::default());
+                *self = Self::Large(Box::new(Blocks { blocks, tail, tail_key, len, capacity }));
                 self.insert(value);
             }
             Self::Large(large) => large.insert(value),
@@ -88,7 +101,8 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
             Self::Large(large) => {
                 large.remove(value);
                 if large.len <= BLOCK_LEN_MAX / 4 {
-                    *self = Self::Small(large.blocks.values().flatten().copied().collect());
+                    *self =
+                        Self::Small(large.blocks.values().flatten().chain(&large.tail).copied().collect());
                 }
             }
         }
@@ -117,20 +131,19 @@ impl<T: Copy + Ord + Default> SortedSet<T> {
     /// The non-empty blocks, starting with the one where `min` belongs.
     fn blocks_from(&self, min: T) -> impl Iterator<Item = &[T]> {
         let blocks = match self {
-            Self::Large(large) => large.blocks.range(large.key_of(min)..),
+            Self::Large(large) if min < large.tail_key => large.blocks.range(large.key_of(min)..),
             _ => Default::default(),
         };
-        [self.inline()]
-            .into_iter()
-            .chain(blocks.map(|(_, block)| &block[..]))
-            .filter(|block| !block.is_empty())
+        blocks.map(|(_, block)| &block[..]).chain([self.tail()]).filter(|block| !block.is_empty())
     }
 
-    fn inline(&self) -> &[T] {
+    /// The last block, or the only one.
+    fn tail(&self) -> &[T] {
         match self {
+            Self::Empty => &[],
             Self::One(only) => std::slice::from_ref(only),
             Self::Small(block) => block,
-            Self::Empty | Self::Large(_) => &[],
+            Self::Large(large) => &large.tail,
         }
     }
 }
@@ -141,49 +154,54 @@ impl<T: Copy + Ord + Default> Blocks<T> {
     }
 
     fn insert(&mut self, value: T) {
-        // A new document usually has the highest ID, and then needs no search.
-        if let Some(block) = self.blocks.last_entry().map(OccupiedEntry::into_mut)
-            && block.len() < BLOCK_LEN_MAX
-            && block.last().is_some_and(|last| *last < value)
-        {
-            self.len += 1;
+        if value >= self.tail_key && self.tail.len() == BLOCK_LEN_MAX {
+            self.split_tail(value);
+        }
+        let block = if value >= self.tail_key {
+            &mut self.tail
+        } else {
+            let Some((_, block)) = self.blocks.range_mut(..=value).next_back() else { return };
+            block
+        };
+        if block.len() < BLOCK_LEN_MAX {
+            self.len -= block.len();
             self.capacity -= block.capacity();
             insert_into(block, value);
+            self.len += block.len();
             self.capacity += block.capacity();
-            return;
-        }
-        let Some((_, block)) = self.blocks.range_mut(..=value).next_back() else { return };
-        let Err(position) = block.binary_search(&value) else { return };
-        self.len += 1;
-        self.capacity -= block.capacity();
-        let mut upper = Vec::new();
-        if block.len() == BLOCK_LEN_MAX {
-            // Ascending insertions leave full blocks. The new block is large enough not to be merged back.
-            upper = block.split_off(if position == BLOCK_LEN_MAX {
-                BLOCK_LEN_MAX * 7 / 8
-            } else {
-                BLOCK_LEN_MAX / 2
-            });
+        } else if block.binary_search(&value).is_err() {
+            self.capacity -= block.capacity();
+            let upper = block.split_off(BLOCK_LEN_MAX / 2);
             block.shrink_to_fit();
-        }
-        insert_into(
-            if upper.first().is_some_and(|&first| first < value) { &mut upper } else { block },
-            value,
-        );
-        self.capacity += block.capacity() + upper.capacity();
-        if let Some(&first) = upper.first() {
-            self.blocks.insert(first, upper);
+            self.capacity += block.capacity() + upper.capacity();
+            self.blocks.insert(upper[0], upper);
+            self.insert(value);
         }
     }
 
+    /// Moves the start of the full tail to a new block before `value` is inserted. The tail keeps its allocation.
+    fn split_tail(&mut self, value: T) {
+        // Ascending insertions leave nearly full blocks.
+        let is_append = self.tail.last().is_some_and(|last| *last < value);
+        let count = if is_append { BLOCK_LEN_MAX * 7 / 8 } else { BLOCK_LEN_MAX / 2 };
+        let block: Vec<T> = self.tail.drain(..count).collect();
+        self.capacity += block.capacity();
+        self.blocks.insert(std::mem::replace(&mut self.tail_key, self.tail[0]), block);
+    }
+
     fn remove(&mut self, value: T) {
-        let Some((&key, block)) = self.blocks.range_mut(..=value).next_back() else { return };
+        let (key, block) = if value >= self.tail_key {
+            (None, &mut self.tail)
+        } else {
+            let Some((&key, block)) = self.blocks.range_mut(..=value).next_back() else { return };
+            (Some(key), block)
+        };
         self.len -= block.len();
         self.capacity -= block.capacity();
         remove_from(block, value);
         self.len += block.len();
         self.capacity += block.capacity();
-        if block.len() < BLOCK_LEN_MAX / 8 && key != T::default() {
+        if let Some(key) = key.filter(|_| block.len() < BLOCK_LEN_MAX / 8) {
             self.merge_into_previous(key);
         }
     }
@@ -250,5 +268,27 @@ mod tests {
         }
         model.iter().for_each(|&value| set.remove(value));
         assert!(matches!(set, SortedSet::Empty));
+    }
+
+    #[test]
+    fn set_agrees_with_a_btree_while_its_tail_fills_and_empties() {
+        let (mut set, mut model) = (SortedSet::<u32>::default(), BTreeSet::new());
+        for len in [128, 129, 100, 400, 130, 241, 240, 600, 33, 32, 300] {
+            while model.len() != len {
+                if model.len() < len {
+                    let value = model.last().map_or(0, |last| last + 1 + len as u32 % 3);
+                    model.insert(value);
+                    // The second insertion has no effect, even if the block is full.
+                    set.insert(value);
+                    set.insert(value);
+                } else {
+                    set.remove(model.pop_last().unwrap());
+                }
+                assert_eq!(set.len(), model.len());
+                assert!(set.blocks().flatten().eq(&model));
+                let min = model.last().unwrap().saturating_sub(20);
+                assert!(set.range(min, u32::MAX).flatten().eq(model.range(min..)));
+            }
+        }
     }
 }

@@ -81,10 +81,20 @@ impl<T> TermTable<T> {
         TermHash(hasher.finish() as u32)
     }
 
-    /// Reads the first term that [`Self::find`] would read. The cache misses of consecutive calls overlap.
-    pub(super) fn prefetch(&self, hash: TermHash) {
-        let first = self.buckets.get(self.bucket(hash)).id().and_then(|id| self.terms.get(id));
-        std::hint::black_box(first.map(|term| (term.hash, term.text.bytes().len())));
+    /// Starts loading the bucket that [`Self::prefetch_chain`] reads into the CPU cache.
+    pub(super) fn prefetch_bucket(&self, hash: TermHash) {
+        self.buckets.prefetch(self.bucket(hash));
+    }
+
+    /// Starts loading the first term that [`Self::find`] reads into the CPU cache.
+    pub(super) fn prefetch_chain(&self, hash: TermHash) {
+        if let Some(id) = self.buckets.get(self.bucket(hash)).id() {
+            self.prefetch(id);
+        }
+    }
+
+    pub(super) fn prefetch(&self, id: TermId) {
+        self.terms.prefetch(id);
     }
 
     pub(super) fn find(&self, text: &[u8], hash: TermHash) -> Option<TermId> {
@@ -144,10 +154,20 @@ impl<T> TermTable<T> {
         }
     }
 
+    /// Keeps each chain in ascending order of ID. Frequent terms tend to be old, so they come first.
     fn link(&mut self, id: TermId) {
         let Some(bucket) = self.terms.get(id).map(|term| self.bucket(term.hash)) else { return };
+        let (mut previous, mut next) = (None, self.buckets.get(bucket));
+        while let Some(older) = next.id().filter(|&other| other < id) {
+            previous = Some(older);
+            next = self.terms.get(older).map_or_else(Link::default, |term| term.next);
+        }
+        match previous.and_then(|previous| self.terms.get_mut(previous)) {
+            Some(previous) => previous.next = Link::to(id),
+            None => _ = self.buckets.replace(bucket, Link::to(id)),
+        }
         if let Some(term) = self.terms.get_mut(id) {
-            term.next = self.buckets.replace(bucket, Link::to(id));
+            term.next = next;
         }
     }
 }

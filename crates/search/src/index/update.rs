@@ -141,7 +141,7 @@ impl Index {
             if is_added { added.push(change) } else { removed.push(change) }
         });
         for batch in added.chunks(PREFETCHED_WORDS_MAX) {
-            batch.iter().for_each(|&(term, _)| self.words.prefetch_postings(term));
+            self.words.prefetch_postings(batch.iter().map(|&(term, _)| term));
             batch.iter().for_each(|&(term, posting)| self.words.add(term, posting));
         }
         // Removals come last, because they delete a term that has no postings.
@@ -181,7 +181,7 @@ impl Totals {
     fn of(record: &Record, norms: Norms) -> Self {
         Self {
             length: (f64::from(norms.length) * Self::LENGTH_SCALE) as u128,
-            postings: record.entries.len() + record.terms().count(),
+            postings: record.entries.len() + record.term_count(),
             occurrences: record.occurrences.len(),
             record_bytes: allocation_bytes(size_of_val(&*record.entries)),
             occurrence_bytes: allocation_bytes(size_of_val(&*record.occurrences)),

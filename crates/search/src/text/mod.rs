@@ -11,4 +11,4 @@ pub(crate) use language::is_stem;
 pub(crate) use pattern::Pattern;
 pub(crate) use summary::{Match, Summary, Tags, highlight};
 pub use synonyms::Synonyms;
-pub(crate) use tokenizer::{DEFAULT_STOPWORDS, is_word_byte, lowercase, read_word, unescape, words};
+pub(crate) use tokenizer::{is_default_stopword, is_word_byte, lowercase, read_word, unescape, words};

@@ -2,12 +2,27 @@
 
 use std::borrow::Cow;
 
-/// Sorted, for binary search.
-pub(crate) const DEFAULT_STOPWORDS: [&str; 33] = [
-    "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it", "no",
-    "not", "of", "on", "or", "such", "that", "the", "their", "then", "there", "these", "they", "this", "to",
-    "was", "will", "with",
-];
+/// True for the bytes of a word that need neither unescaping nor conversion to lower case.
+const IS_PLAIN: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0);
+    while byte < table.len() {
+        table[byte] = matches!(byte as u8, b'a'..=b'z' | b'0'..=b'9' | b'_');
+        byte += 1;
+    }
+    table
+};
+
+/// `word` must be in lower case.
+#[rustfmt::skip]
+pub(crate) fn is_default_stopword(word: &[u8]) -> bool {
+    matches!(
+        word,
+        b"a" | b"an" | b"and" | b"are" | b"as" | b"at" | b"be" | b"but" | b"by"
+            | b"for" | b"if" | b"in" | b"into" | b"is" | b"it" | b"no" | b"not" | b"of"
+            | b"on" | b"or" | b"such" | b"that" | b"the" | b"their" | b"then" | b"there" | b"these"
+            | b"they" | b"this" | b"to" | b"was" | b"will" | b"with"
+    )
+}
 
 /// True for the bytes that are part of a word without an escape.
 pub(crate) fn is_word_byte(byte: u8) -> bool {
@@ -18,13 +33,16 @@ pub(crate) fn is_word_byte(byte: u8) -> bool {
 pub(crate) fn words(mut text: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {
     std::iter::from_fn(move || {
         while !text.is_empty() {
-            let word = read_word(text);
+            let plain_len = text.iter().take_while(|&&byte| IS_PLAIN[usize::from(byte)]).count();
+            let word = &text[..plain_len + read_word(&text[plain_len..]).len()];
             text = &text[word.len().max(1)..];
-            if !word.is_empty() {
+            if word.len() > plain_len {
                 return Some(match unescape(word) {
                     Cow::Borrowed(word) => lowercase(word),
                     Cow::Owned(word) => Cow::Owned(lowercase(&word).into_owned()),
                 });
+            } else if !word.is_empty() {
+                return Some(Cow::Borrowed(word));
             }
         }
         None

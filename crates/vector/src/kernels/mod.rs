@@ -65,7 +65,7 @@ impl Kernels {
 
 /// Start loading `row` into the CPU's cache, so that the cache misses of several rows overlap.
 #[inline]
-pub(crate) fn prefetch<T>(row: &[T]) {
+pub fn prefetch<T>(row: &[T]) {
     let start = row.as_ptr().cast::<u8>();
     let misalignment = start.addr() % CACHE_LINE_BYTES;
     let line_count = (misalignment + size_of_val(row).min(PREFETCH_BYTES_MAX)).div_ceil(CACHE_LINE_BYTES);
