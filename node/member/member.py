@@ -38,6 +38,7 @@ from pycluster.shared_state.lease_page import PAGE_FILE_NAME
 log = logging.getLogger(__name__)
 
 FULL_COVERAGE_SETTING = "cluster-require-full-coverage"
+SERVE_STALE_SETTING = "replica-serve-stale-data"
 
 
 class ShardState(Protocol):
@@ -101,7 +102,7 @@ class Member:
         self._view = CachedView(_initial_view(spec))
         self._cached_replies: ClusterReplies | None = None
         self._has_view = self._has_left = False
-        self._is_primary = False
+        self._is_primary = self._overrides_stale_reads = False
         self._synced_shard_id: ShardId | None = None
         """The shard of which this process has been the primary or a synced replica."""
         self._view_topology = self._topology = EMPTY_TOPOLOGY
@@ -216,8 +217,8 @@ class Member:
     def apply(self, view: ClusterView) -> None:
         """Replace the current view with a full view from the bus, which is always the latest.
 
-        If the node is not in the view, it has left the cluster. It still redirects clients to the other
-        nodes.
+        If the node is not in the view, it has left the cluster. It keeps its data but no longer serves it,
+        and a node of the sharded keyspace redirects clients to the other nodes.
         """
         self._attach_lease_file()
         self._has_left = view.get(self._spec.node_id) is None
@@ -230,6 +231,7 @@ class Member:
         if not self._has_left:
             self._on_new_version(self._view)
         self._view_topology = self._build_topology(view)
+        self._override_stale_reads()
         self._apply_role()
 
     def update(self, update: TopologyUpdate) -> None:
@@ -237,7 +239,8 @@ class Member:
         epoch = self._view.current_epoch
         is_routing_changed = self._view.update(update)
         self._cached_replies = None
-        if self._spec.node_id in update.removed:
+        has_joined = self._has_left and any(node.node_id == self._spec.node_id for node in update.nodes)
+        if has_joined or self._spec.node_id in update.removed:
             self.apply(self._view.view)
             return
         if is_routing_changed or self._needs_full_coverage:
@@ -247,6 +250,21 @@ class Member:
             self._apply_role()
         if self._view.current_epoch != epoch:
             self._on_new_version(self._view)
+
+    @property
+    def _has_left_plain_shard(self) -> bool:
+        """Whether the node has left a plain port's shard, in which it cannot redirect clients."""
+        return self._has_left and bool(self._spec.plain_port)
+
+    def _override_stale_reads(self) -> None:
+        """Refuse reads with MASTERDOWN while the node is outside its plain port's shard."""
+        if self._has_left_plain_shard:
+            if self._engine.config_get(SERVE_STALE_SETTING)[SERVE_STALE_SETTING] == "yes":
+                self._engine.config_set({SERVE_STALE_SETTING: "no"})
+                self._overrides_stale_reads = True
+        elif self._overrides_stale_reads:
+            self._engine.config_set({SERVE_STALE_SETTING: "yes"})
+            self._overrides_stale_reads = False
 
     def _attach_lease_file(self) -> None:
         """Attach the lease file of the newly connected bus. Raises `OSError` or `EngineError`."""
@@ -277,8 +295,10 @@ class Member:
             require_full_coverage=self._needs_full_coverage,
             endpoint_type=self._endpoint_type,
         )
-        # A node that has left is alone in a shard without slots, but must keep its data.
-        return attrs.evolve(topology, importing=None) if self._has_left else topology
+        if self._has_left_plain_shard:
+            return attrs.evolve(topology, importing=None)
+        # With `replica`, the engine hides the keys of other shards from SCAN and KEYS, but keeps them.
+        return attrs.evolve(topology, replica=True) if self._has_left else topology
 
     def _apply_role(self) -> None:
         """Become a primary, become a replica or wait, according to the shard's entry in the view."""
@@ -291,6 +311,7 @@ class Member:
         is_primary = me.role is Role.PRIMARY and primary_run_id == self._spec.run_id
         if me.role is Role.PRIMARY and not is_primary:
             topology = attrs.evolve(topology, down_reason=topology.down_reason or no_primary_reason(me))
+        is_primary = is_primary and not self._has_left_plain_shard
         if is_primary:
             self._synced_shard_id = me.shard_id
         elif me.role is Role.REPLICA and self._synced_shard_id != me.shard_id:

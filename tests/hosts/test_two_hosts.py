@@ -6,7 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import psutil
-from hosts.machines import BUS_PORT, Host, wait_for_replicas, wait_for_voters
+import pytest
+import redis
+from hosts.machines import BUS_PORT, Host, connect, wait_for_replicas, wait_for_voters
 from support.command_line import pycluster
 from support.waiting import wait_until
 
@@ -46,6 +48,31 @@ def test_loss_of_the_only_voter_leaves_the_cluster_read_only(lan: Lan, hosts: tu
         "the lost host to learn of its removal",
     )
     assert second.get("key") == "after"
+
+
+@pytest.mark.extended
+def test_removed_host_serves_no_stale_data_to_connected_clients(lan: Lan, hosts: tuple[Host, ...]) -> None:
+    first, second, _ = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--plain-port", "6379")
+    second.join(first)
+    wait_for_replicas(first, 1)
+    wait_until(lambda: first.set("key", "stale") == "" and first.node().exists("key"), "the sharded key")
+    sharded, standalone = second.node(0), second.node(1)
+    wait_until(lambda: sharded.keys() == ["key"], "the replication of the key")
+    with lan.isolate(second.machine):
+        wait_until(lambda: any(host.is_fenced for host in first.cluster_map.hosts), "the fence")
+        first.cli.succeed("recover", "--lost", second.machine.address, "--yes")
+    wait_until(lambda: sharded.info("replication")["role"] == "master", "the node to learn of its removal")
+    assert sharded.readonly()
+    assert sharded.keys() == []
+    with pytest.raises(redis.ResponseError, match="no longer part of the cluster"):
+        sharded.get("key")
+    setting = "replica-serve-stale-data"
+    wait_until(lambda: standalone.config_get(setting)[setting] == "no", "the standalone node to learn of it")
+    with pytest.raises(redis.exceptions.MasterDownError):
+        standalone.get("key")
+    # The relay still forwards the plain port to its real primary.
+    assert second.machine.run(lambda: connect(second.machine.address, 6379)).role()[0] == "master"
 
 
 def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tuple[Host, ...]) -> None:

@@ -1,7 +1,8 @@
 """A fake engine that records its calls, for tests of the Python side alone."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from fnmatch import fnmatch
 from typing import TYPE_CHECKING, Any
 
 import attrs
@@ -31,12 +32,15 @@ class FakeEngine(EngineStandIn):
             "cluster-announce-port": "0",
             "cluster-preferred-endpoint-type": "ip",
             "cluster-replica-no-failover": "no",
+            "replica-serve-stale-data": "yes",
         }
     )
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        assert pattern == "cluster-*"
-        return self.settings
+        return {name: value for name, value in self.settings.items() if fnmatch(name, pattern)}
+
+    def config_set(self, settings: Mapping[str, str]) -> None:
+        self.settings.update(settings)
 
     def set_topology(
         self,

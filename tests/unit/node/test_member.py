@@ -13,10 +13,11 @@ from unit.node.specs import node_spec
 
 from pycluster.cluster.messages.local import MessageError, TopologyUpdate, decode
 from pycluster.cluster.messages.published_view import PublishedView
+from pycluster.cluster.slots import to_bitmap
 from pycluster.cluster.topology import EMPTY_TOPOLOGY, NO_PRIMARY_YET_ERROR, build_topology
 from pycluster.cluster.view import ClusterView, Health, LinkState, Role
 from pycluster.node.commands.cluster_replies import LinkCounters
-from pycluster.node.member.member import FULL_COVERAGE_SETTING, Member
+from pycluster.node.member.member import FULL_COVERAGE_SETTING, SERVE_STALE_SETTING, Member
 from pycluster.node.replication.primary_link import PrimaryAddress
 from pycluster.runtime.frames import HEADER_BYTES, decode_body
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
@@ -205,11 +206,34 @@ def test_removed_node_redirects_clients_to_the_remaining_nodes() -> None:
             member.update(update)
         else:
             member.apply(remaining_view)
-        assert engine.topologies[-1] == build_topology(remaining_view, node_id(3))
+        # A replica's topology hides the keys without deleting them.
+        assert engine.topologies[-1] == attrs.evolve(
+            build_topology(remaining_view, node_id(3)), replica=True, importing=to_bitmap(())
+        )
         assert (engine.topologies[-1].mine, engine.topologies[-1].down_reason) == (None, None)
         assert replication.primaries[-1] is None
         lines = member.cluster_state(COUNTERS).replies.nodes("").splitlines()
         assert [line.split()[2] for line in lines] == ["master", "master", "master", "myself,master"]
+
+
+@pytest.mark.parametrize("plain_port", [0, 6379])
+def test_node_serves_data_only_while_it_is_in_the_view(plain_port: int) -> None:
+    view = served_view()
+    absent = attrs.evolve(view, nodes=view.nodes[:3])
+    own = attrs.evolve(view.nodes[3], shard_id="9" * 40, role=Role.PRIMARY, plain_port=plain_port)
+    present = attrs.evolve(
+        view, version=view.version + 1, nodes=(*absent.nodes, attrs.evolve(own, run_id=run_id(3)))
+    )
+    engine, replication = FakeEngine(), FakeReplication()
+    member = Member(node_spec(3, plain_port=plain_port), 1, engine, replication, FakeShardState())
+    member.apply(absent)
+    if plain_port:
+        assert (replication.primaries[-1], engine.settings[SERVE_STALE_SETTING]) == (STANDING_BY, "no")
+    update = decode(decode_body(PublishedView(present).update_frame_since(absent)[HEADER_BYTES:]))
+    assert isinstance(update, TopologyUpdate)
+    member.update(update)
+    assert (replication.primaries[-1], engine.settings[SERVE_STALE_SETTING]) == (None, "yes")
+    assert engine.topologies[-1] == build_topology(present, node_id(3))
 
 
 def test_lease_page_is_reopened_on_each_bus_connection(tmp_path: Path) -> None:
