@@ -357,6 +357,7 @@ def up(
             *multi_host_warnings(config),
             *memory_warnings(config),
             *exposure_warnings(directory, config),
+            *up_options.replicas_warnings(directory),
         ]
         if claimed is not None or settings.keys() & {"consistency", "ack-replicas"}:
             notes += ack_replicas_warnings(config, min_replica_count(directory, config))

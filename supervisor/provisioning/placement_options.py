@@ -1,5 +1,6 @@
 """The `--placement` and `--replicas` options of `up`."""
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import attrs
@@ -7,6 +8,7 @@ import attrs
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.placement import Placement
@@ -41,3 +43,14 @@ class PlacementOptions:
 
     def __str__(self) -> str:
         return f"automatic, with --replicas {self.replicas}" if self.is_auto else "manual"
+
+
+def describe_replicas_mismatch(requested: int, placement: "Placement | None", path: Path) -> str:
+    """Describe a `--replicas` that differs from the number of automatic placement; empty if it does not."""
+    if placement is None or not placement.is_auto or requested == placement.replicas:
+        return ""
+    change = format_command(f"up --placement auto --replicas {requested}", path)
+    return (
+        f"the cluster in {path} has automatic placement with --replicas {placement.replicas}; "
+        f"to change the number, run `{change}`"
+    )

@@ -19,7 +19,7 @@ from pycluster.supervisor.hints import BIND_DEFAULT, format_command
 from pycluster.supervisor.provisioning.host_options import HostOptions, check_bus_port_conflict
 from pycluster.supervisor.provisioning.joining import JoiningHost
 from pycluster.supervisor.provisioning.machine import check_socket_group
-from pycluster.supervisor.provisioning.placement_options import PlacementOptions
+from pycluster.supervisor.provisioning.placement_options import PlacementOptions, describe_replicas_mismatch
 from pycluster.supervisor.provisioning.ports import check_port_range, with_http_ports
 from pycluster.supervisor.provisioning.proxy_ports import (
     check_proxy_targets,
@@ -219,12 +219,10 @@ class UpOptions:
         for name, actual in fixed_values.items():
             requested = getattr(self, name)
             if requested not in (None, actual):
-                if name == "replicas" and placement and placement.is_auto:
-                    change = format_command(f"up --placement auto --replicas {requested}", directory.path)
-                    raise InputError(
-                        f"the cluster in {directory.path} has automatic placement with --replicas "
-                        f"{placement.replicas}; to change the number, run `{change}`"
-                    )
+                if name == "replicas" and (
+                    mismatch := describe_replicas_mismatch(requested, placement, directory.path)
+                ):
+                    raise InputError(mismatch)
                 hint = " without --placement auto" if name == "replicas" else ""
                 if name == "replicas" and requested > actual:
                     add = format_command("add-node --replica-of PORT", directory.path)
@@ -250,6 +248,16 @@ class UpOptions:
         if self.cache or self.port_settings or self.opened_shard_ports or self.memcached_ports:
             check_maxmemory_share(changed)
         return with_http_ports(changed, self.metrics_port, self.console)
+
+    def replicas_warnings(self, directory: ClusterDirectory) -> list[str]:
+        """Warn if `--replicas` repeats the number at creation, which automatic placement has since changed.
+
+        This is no error, because the original command line must still start the host.
+        """
+        if self.replicas is None or self.placement.mode is not None:
+            return []
+        mismatch = describe_replicas_mismatch(self.replicas, saved_placement(directory), directory.path)
+        return [f"--replicas {self.replicas} has no effect: {mismatch}"] if mismatch else []
 
     def with_ports(
         self, config: ClusterConfig, remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES

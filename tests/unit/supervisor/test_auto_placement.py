@@ -1,5 +1,7 @@
 """The checks that the command line makes before automatic placement moves anything."""
 
+from pathlib import Path
+
 import attrs
 import pytest
 from support.layouts import even_cluster, host_nodes, with_spares
@@ -13,6 +15,8 @@ from pycluster.cluster.placement.layout import Layout
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.cluster.placement.steps import MoveSlots
 from pycluster.supervisor.diagnostics.auto_placement import PlacementReport, check_replica_counts
+from pycluster.supervisor.directory.bus_state import write_initial_state
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.host_options import HostOptions
 from pycluster.supervisor.provisioning.placement_options import PlacementOptions
@@ -104,3 +108,17 @@ def test_repeated_placement_options_change_nothing(
 ) -> None:
     assert options.differs_from(MANUAL_PLACEMENT) == changes_manual
     assert options.differs_from(Placement(is_auto=True, replicas=1)) == changes_auto
+
+
+def test_original_replicas_option_is_accepted_with_a_warning_after_a_change(tmp_path: Path) -> None:
+    directory, config = ClusterDirectory(tmp_path), UpOptions(nodes=6, replicas=1).new_config()
+    write_initial_state(directory, attrs.evolve(config, replicas=2), is_auto=True)
+    [warning] = UpOptions(replicas=1).replicas_warnings(directory)
+    assert warning.startswith("--replicas 1 has no effect")
+    assert "automatic placement with --replicas 2" in warning
+    for options in (
+        UpOptions(),
+        UpOptions(replicas=2),
+        UpOptions(replicas=1, placement=PlacementOptions("auto", 1)),
+    ):
+        assert options.replicas_warnings(directory) == []
