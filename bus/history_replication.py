@@ -12,7 +12,8 @@ import trio
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
-from pycluster.shared_state.replicated_history import store_replicated
+from pycluster.runtime import clock
+from pycluster.shared_state.replicated_history import store_markers, store_replicated
 
 log = logging.getLogger(__name__)
 
@@ -53,11 +54,19 @@ class HistoryReplicator:
             async with trio.open_nursery() as tasks:
                 for source in sources:
                     tasks.start_soon(self._fetch, source)
+            if _is_fetch_due(previous, current, host.host_id):
+                await self._store_markers(current)
             previous = current
             await self._wait_for_change(current)
 
     async def _wait_for_change(self, cluster_map: ClusterMap) -> None:
         await self._runner.wait_until(lambda: self._runner.host.cluster_map is not cluster_map)
+
+    async def _store_markers(self, cluster_map: ClusterMap) -> None:
+        try:
+            await trio.to_thread.run_sync(store_markers, self._directory, cluster_map, clock.unix_ms())
+        except (OSError, TypeError) as exc:  # `TypeError`: a record has a damaged field
+            log.error("cannot store the shards' markers in the failover history: %s", exc)
 
     async def _fetch(self, source: HostRecord) -> None:
         """Store a host's records at once, and again when they include the time of the first write."""
@@ -99,9 +108,7 @@ def history_sources(
     Only voters write records, so a voter fetches from the current and former voters. Other hosts fetch only
     from a sole voter, because the coordinator's work per failover must not grow with the cluster.
     """
-    if own_id not in current.voters and len(current.voters) > 1:
-        return []
-    if previous is not None and _fetch_trigger(previous) == _fetch_trigger(current):
+    if not _is_fetch_due(previous, current, own_id):
         return []
     reachable = [each for each in current.hosts if each.host_id != own_id and not each.is_fenced]
     if previous is None and own_id in current.voters:
@@ -109,6 +116,12 @@ def history_sources(
         return reachable
     writers = {*current.voters, *current.previous_voters, *(previous or current).voters, *failed}
     return [each for each in reachable if each.host_id in writers]
+
+
+def _is_fetch_due(previous: ClusterMap | None, current: ClusterMap, own_id: HostId) -> bool:
+    if own_id not in current.voters and len(current.voters) > 1:
+        return False
+    return previous is None or _fetch_trigger(previous) != _fetch_trigger(current)
 
 
 def _fetch_trigger(cluster_map: ClusterMap) -> object:

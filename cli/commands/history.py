@@ -64,7 +64,7 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
             click.echo(escape_line(line))
         if not records.failovers and not follow:
             click.echo("no failovers recorded")
-    for line in records.missing or collect_gaps(directory):
+    for line in records.missing or collect_gaps(directory, with_doubts=True):
         click.echo(escape_line(line), err=True)
     if follow:
         trio.run(_follow, watcher, records.failovers, as_json)

@@ -20,7 +20,7 @@ from pycluster.shared_state.history import (
 from pycluster.shared_state.history_loss import is_loss_unknown, may_have_lost_writes
 from pycluster.shared_state.pending_history import PendingHistory
 from pycluster.shared_state.proposed_history import ProposedHistory
-from pycluster.shared_state.replicated_history import merge_records, read_replicated, with_address
+from pycluster.shared_state.replicated_history import is_marker, merge_records, read_replicated, with_address
 from pycluster.supervisor.directory.adoption import running_bus
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -42,11 +42,12 @@ BUS_TIMEOUT_S = 6.0
 
 @attrs.frozen(kw_only=True)
 class FailoverHistory:
-    """The failover records, oldest first, and a message in `missing` for each host that could not be
-    queried.
+    """The failover records, oldest first, the shards' markers, and a message in `missing` for each host that
+    could not be queried.
     """
 
     failovers: tuple[FailoverRecord, ...]
+    markers: tuple[FailoverRecord, ...] = ()
     missing: tuple[str, ...] = ()
 
 
@@ -68,7 +69,7 @@ def collect_history(
         unfinished += parse_failover_records(read_last_lines(directory.path / PENDING_FILE_NAME, bytes_max))
     own = [*read_history(path, bytes_max=bytes_max), *unfinished, *read_replicated(directory.path, bytes_max)]
     if not has_other_hosts(directory):
-        return FailoverHistory(failovers=tuple(without_refuted(merge_records(own))))
+        return _merged_history(own)
 
     import trio
 
@@ -92,8 +93,13 @@ def collect_history(
         for host, answer in answers
         if answer.problem
     ]
-    failovers = merge_records([*own, *others])
-    return FailoverHistory(failovers=tuple(without_refuted(failovers)), missing=tuple(missing))
+    return attrs.evolve(_merged_history([*own, *others]), missing=tuple(missing))
+
+
+def _merged_history(records: Iterable[FailoverRecord]) -> FailoverHistory:
+    merged = merge_records(records)
+    failovers = without_refuted([each for each in merged if not is_marker(each)])
+    return FailoverHistory(failovers=tuple(failovers), markers=tuple(filter(is_marker, merged)))
 
 
 def without_refuted(failovers: Sequence[FailoverRecord]) -> list[FailoverRecord]:

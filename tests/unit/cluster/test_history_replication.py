@@ -18,6 +18,7 @@ from pycluster.shared_state.pending_history import PendingHistory
 from pycluster.shared_state.replicated_history import (
     RECORDS_MAX,
     read_replicated,
+    store_markers,
     store_replicated,
     with_address,
 )
@@ -109,6 +110,31 @@ def test_missing_oldest_records_are_a_gap_in_a_cluster_of_hosts() -> None:
     assert gap_count(*CHAIN, since_unix_ms=FIRST.unix_ms + 1) == 0
     assert gap_count(started, LAST, since_unix_ms=LAST.unix_ms) == 1
     assert gap_count(started, LAST, since_unix_ms=LAST.unix_ms + 1) == 0
+
+
+def test_missing_records_of_a_removed_shard_are_a_gap(tmp_path: Path) -> None:
+    voter, successor = tmp_path / "voter", tmp_path / "successor"
+    voter.mkdir()
+    successor.mkdir()
+    earlier = attrs.evolve(SHARD, primary_run_id="9" * 40, config_epoch=0)
+    store_markers(
+        voter, attrs.evolve(MAP, shards=(earlier,), members=MAP.members_by_shard[SHARD.shard_id]), 1
+    )
+    store_markers(voter, MAP, LAST.unix_ms)
+    store_replicated(successor, fetch(voter), HOSTS[0])
+    history = collect_history(ClusterDirectory(successor), bytes_max=100_000)
+    assert not history.failovers
+    without_shards = attrs.evolve(HOSTS_MAP, shards=(), members=())
+    [marker] = (each for each in history.markers if each.shard_id == SHARD.shard_id)
+
+    def gaps(*records: FailoverRecord, since_unix_ms: int = 0) -> list[str]:
+        return find_gaps(records, without_shards, [marker], since_unix_ms=since_unix_ms)
+
+    started = attrs.evolve(FIRST, before_run_id="")
+    assert gaps(started, SECOND, LAST) == gaps(since_unix_ms=LAST.unix_ms + 1) == []
+    assert len(gaps(started, SECOND)) == len(gaps(SECOND, LAST)) == 1
+    [gap] = gaps()
+    assert "a removed shard" in gap
 
 
 def test_earlier_promotion_is_not_shown_if_the_latest_record_is_missing() -> None:

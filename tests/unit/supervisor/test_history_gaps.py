@@ -6,7 +6,7 @@ import attrs
 from unit.cluster.test_history import OBSERVED, fail_over
 
 from pycluster.shared_state.history import FailoverRecord, failover_record
-from pycluster.supervisor.diagnostics.history_gaps import find_gaps
+from pycluster.supervisor.diagnostics.history_gaps import find_doubts, find_gaps
 
 CHANGE, MAP = fail_over()
 LAST = attrs.evolve(failover_record(CHANGE, MAP, **OBSERVED), unix_ms=3_000)
@@ -39,3 +39,18 @@ def test_record_of_an_earlier_release_may_fill_only_an_earlier_gap() -> None:
     unlinked = attrs.evolve(SECOND, shard_id="", map_version=0, before_run_id="", after_run_id="")
     assert gap_count(FIRST, unlinked, LAST) == 0
     assert gap_count(attrs.evolve(unlinked, unix_ms=0), FIRST, LAST) == 1
+
+
+def test_history_that_cannot_be_checked_is_doubted() -> None:
+    one_shard = attrs.evolve(
+        MAP,
+        shards=(MAP.shards_by_id[LAST.shard_id],),
+        members=MAP.members_by_shard[LAST.shard_id],
+    )
+    started = attrs.evolve(FIRST, before_run_id="")
+    assert find_doubts([started, SECOND, LAST], one_shard) == []
+    [truncated] = find_doubts([SECOND, LAST], one_shard)
+    assert truncated.startswith("the oldest records are missing")
+    unlinked = attrs.evolve(FIRST, shard_id="", map_version=0, before_run_id="", after_run_id="")
+    [unchecked] = find_doubts([unlinked, SECOND, LAST], one_shard)
+    assert "a release before 0.5.0" in unchecked
