@@ -182,6 +182,13 @@ def test_number_of_pods_scales_a_sharded_cluster(machines: Sequence[Machine], vo
     (resolver := volumes_dir / "nsswitch.conf").write_text("hosts: files\n")
     without_dns = ["sh", "-c", 'mount --bind "$0" /etc/nsswitch.conf && exec "$@"', str(resolver)]
     job = attrs.evolve(job, spec={**job.spec, "command": [*without_dns, *job.spec["command"]]})
+    # After `kubectl scale`, the pod has no DNS record, but its host has not been drained.
+    stop(processes[2])
+    records = (hosts_file := volumes_dir / "hosts").read_text()
+    hosts_file.write_text(records.replace("pycluster-2.", "deleted."))
+    assert job.run().wait() != 0
+    hosts_file.write_text(records)
+    processes[2:] = start(pods[2:])
     assert job.run().wait() == 0
     wait_until(lambda: has_shards(2), "two shards")
     stop(processes[2])

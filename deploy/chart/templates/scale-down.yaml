@@ -42,6 +42,7 @@ spec:
             - | {{- .Files.Get "files/scale_down.py" | nindent 14 }}
           env:
             - {name: REPLICAS, value: {{ .Values.replicas | quote }}}
+            - {name: DECLARED_FILE, value: /etc/pycluster/replicas}
             - {name: POD_HOSTS, value: {{ printf "%s-{}.%s-pods.%s.svc" $name $name .Release.Namespace | quote }}}
             - {name: SECRET_FILE, value: /secrets/hosts/secret}
             {{- if .Values.tls.enabled }}
@@ -51,11 +52,15 @@ spec:
             {{- end }}
           resources: {{- toYaml .Values.backup.resources | nindent 12 }}
           volumeMounts:
+            - {name: config, mountPath: /etc/pycluster, readOnly: true}
             - {name: hosts, mountPath: /secrets/hosts, readOnly: true}
             {{- if .Values.tls.enabled }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
       volumes:
+        # The hook runs before Helm updates the ConfigMap, which therefore has the previous `replicas`.
+        - name: config
+          configMap: {name: {{ $name }}, optional: true}
         - name: hosts
           secret: {secretName: {{ include "pycluster.hostsSecret" . }}}
         {{- if .Values.tls.enabled }}
