@@ -27,10 +27,6 @@ pub trait Documents {
     fn has_invisible(&self) -> bool;
     /// False for a key that has expired but is not deleted yet, or that is in a slot of another shard.
     fn is_visible(&self, key: &[u8]) -> bool;
-    /// The Unix time in milliseconds of the query. Hash fields that have expired by then count as absent.
-    fn now_ms(&self) -> i64 {
-        0
-    }
     /// Calls `visit` with the value of `key`, if it is a hash or a JSON document.
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>));
 }

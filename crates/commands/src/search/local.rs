@@ -22,6 +22,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(10);
 const INLINE_BACKFILL_US: u64 = 500;
 /// The same for a query that cannot wait, because it is in a transaction or script.
 const ATOMIC_BACKFILL_US: u64 = 100_000;
+/// The time for which a query removes expired hash fields from its index before other clients are served.
+const EXPIRY_SLICE_US: u64 = 2_000;
 
 const OTHER_DATABASE: CommandError =
     CommandError::from_static("ERR Search indexes are only available in database 0");
@@ -61,19 +63,24 @@ pub(super) fn budget(call: &Call<'_>, timeout: Option<Duration>) -> Budget {
     Budget::new(time_limit(call, timeout))
 }
 
-/// Makes the client wait if the index's backfill has just begun. If this returns true, the handler must
-/// return without a reply, and runs again later.
+/// Makes the client wait if the index's backfill has just begun, or if the index still has expired hash fields
+/// after one slice. If this returns true, the handler must return without a reply, and runs again later.
 ///
 /// # Errors
-/// Fails if there is no such index.
+/// Fails if there is no such index, or if a client that cannot wait runs out of time.
 pub(super) fn must_wait(call: &mut Call<'_>, name: &[u8]) -> Result<bool, CommandError> {
     let may_wait = call.may_block() && !call.session.is_script;
+    let expiry_limit_us = if may_wait { EXPIRY_SLICE_US } else { time_limit(call, None).as_micros() as u64 };
     let keyspace = &mut *call.keys.keyspace;
     let slice_us = if may_wait { INLINE_BACKFILL_US } else { ATOMIC_BACKFILL_US };
     let is_progressing = keyspace.search.index(name)?.delays_queries(monotonic_us())
         && call.server.continue_backfills(keyspace, slice_us);
+    let is_current = keyspace.reindex_expired_fields(name, call.now.unix_ms(), expiry_limit_us)?;
+    if !is_current && !may_wait {
+        return Err(Error::Timeout.into());
+    }
     let live = keyspace.search.index(name)?;
-    if may_wait && is_progressing && live.delays_queries(monotonic_us()) {
+    if !is_current || (may_wait && is_progressing && live.delays_queries(monotonic_us())) {
         keyspace.search.has_waiters = true;
         call.server.persistence.snapshots.add_waiter(call.session.key);
         call.session.waiting = WaitReason::Snapshot;
@@ -102,7 +109,8 @@ pub(super) fn run_request(
 
 pub(super) fn tag_values(call: &Call<'_>, name: &[u8], field: &[u8]) -> Result<Vec<Vec<u8>>, CommandError> {
     let mut budget = budget(call, None);
-    read_index(call, name, None, |index| index.tag_values(field, &mut budget))
+    let documents = VisibleDocuments::new(call.keys.keyspace, call.now.unix_ms());
+    read_index(call, name, None, |index| index.tag_values(field, &documents, &mut budget))
 }
 
 /// Calls `read` with a complete index. While an altered index is being built, its previous version answers
@@ -192,9 +200,11 @@ fn after_catalog_change(call: &mut Call<'_>) {
 /// Deletes the visible documents of an index. Each deletion is replicated, because a replica's backfill may
 /// have reached other keys.
 pub(super) fn delete_documents(call: &mut Call<'_>, name: &[u8]) -> CommandResult {
+    let now_ms = call.now.unix_ms();
+    call.keys.keyspace.reindex_expired_fields(name, now_ms, u64::MAX)?;
     let live = call.keys.keyspace.search.index(name)?;
     let keys: Vec<Vec<u8>> = if live.is_backfilling() {
-        call.keys.keyspace.keys_covered_by(live.definition())
+        call.keys.keyspace.keys_covered_by(live.definition(), now_ms)
     } else {
         live.index.keys().map(<[u8]>::to_vec).collect()
     };

@@ -1,63 +1,79 @@
-//! The expiry times of indexed hash fields.
+//! The times at which documents change because a hash field expires.
 //!
-//! A field stays in the index until the keyspace deletes it, which can be long after it has expired. Each field
-//! with a TTL therefore has an entry in the pseudo-field [`Entry::EXPIRY`], by which queries ignore it in time.
+//! The keyspace can delete a field long after it has expired. An index therefore records a deadline for each key
+//! of which it has read a field with a TTL, and the keys that are due are indexed again before a query runs.
 
-use super::{DocId, Entry, Index, Record};
-use crate::definition::FieldKind;
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-const FIELD_BITS: u32 = u16::BITS;
-/// Later times, after the year 10000, are all equal.
-const EXPIRY_MS_MAX: i64 = (1 << (u64::BITS - FIELD_BITS)) - 1;
+use super::{Index, allocation_bytes};
+use crate::HashFields;
 
-/// The value of an entry: the Unix time in milliseconds, followed by the position of the field.
-pub(super) fn expiry_key(expiry_ms: i64, field: u16) -> u64 {
-    (expiry_ms.clamp(0, EXPIRY_MS_MAX) as u64) << FIELD_BITS | u64::from(field)
-}
-
-impl Record {
-    fn expired_fields(&self, now_ms: i64) -> impl Iterator<Item = u16> {
-        let key_max = expiry_key(now_ms, u16::MAX);
-        self.values(Entry::EXPIRY).take_while(move |&key| key <= key_max).map(|key| key as u16)
-    }
-}
+/// The mean cost of a key's entries in the two trees, and of its reference counts.
+const DEADLINE_BYTES: usize = 112;
 
 impl Index {
-    /// The range of the keys of [`Entry::EXPIRY`] that have expired at `now_ms`.
-    pub(crate) fn expired_keys(now_ms: i64) -> (u64, u64) {
-        (0, expiry_key(now_ms, u16::MAX))
+    /// Returns a key that must be updated without its expired fields before a query runs at the Unix time `now_ms`.
+    pub fn due_key(&self, now_ms: i64) -> Option<Arc<[u8]>> {
+        let (deadline_ms, key) = self.deadlines.by_time.first()?;
+        (*deadline_ms <= now_ms).then(|| Arc::clone(key))
+    }
+}
+
+/// Unix times in milliseconds. A key that the filter rejects, or that fails to index, can have one too.
+#[derive(Default)]
+pub(super) struct Deadlines {
+    by_key: BTreeMap<Arc<[u8]>, i64>,
+    by_time: BTreeSet<(i64, Arc<[u8]>)>,
+    heap_bytes: usize,
+}
+
+impl Deadlines {
+    pub(super) fn set(&mut self, key: &[u8], deadline_ms: Option<i64>) {
+        let bytes = DEADLINE_BYTES + allocation_bytes(key.len());
+        if let Some((key, previous_ms)) = self.by_key.remove_entry(key) {
+            self.by_time.remove(&(previous_ms, key));
+            self.heap_bytes -= bytes;
+        }
+        if let Some(deadline_ms) = deadline_ms {
+            let key: Arc<[u8]> = key.into();
+            self.by_time.insert((deadline_ms, Arc::clone(&key)));
+            self.by_key.insert(key, deadline_ms);
+            self.heap_bytes += bytes;
+        }
     }
 
-    #[inline]
-    pub(crate) fn has_field_expired(&self, doc: DocId, field: u16, now_ms: i64) -> bool {
-        !self.expiries.is_empty()
-            && self.records.get(doc).is_some_and(|record| record.expired_fields(now_ms).any(|id| id == field))
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.heap_bytes
     }
 
-    /// The words and entries that a record would have without its expired fields, or `None` if it has none.
-    pub(crate) fn without_expired_fields(&self, record: &Record, now_ms: i64) -> Option<Record> {
-        if self.expiries.is_empty() {
-            return None;
-        }
-        record.expired_fields(now_ms).next()?;
-        let mut expired: Vec<_> = record.expired_fields(now_ms).collect();
-        expired.sort_unstable();
-        let is_expired = |field: u16| expired.binary_search(&field).is_ok();
-        let mut entries: Vec<_> =
-            record.entries.iter().copied().filter(|entry| !is_expired(entry.field)).collect();
-        let (mut text_field, mut expired_text_fields) = (0, 0_u128);
-        for (field, id) in self.definition.fields.iter().zip(0..) {
-            if field.indexes_missing && is_expired(id) {
-                entries.push(Entry { field: Entry::MISSING, value: id.into() });
-            }
-            if matches!(field.kind, FieldKind::Text { .. }) {
-                expired_text_fields |= u128::from(is_expired(id)) << text_field;
-                text_field += 1;
-            }
-        }
-        entries.sort_unstable();
-        let occurrences = record.occurrences.iter().copied();
-        let occurrences = occurrences.filter(|found| expired_text_fields >> found.text_field() & 1 == 0);
-        Some(Record { entries: entries.into(), occurrences: occurrences.collect(), ..Record::default() })
+    /// Frees up to `budget` keys. Returns true if none remains.
+    pub(super) fn free_step(&mut self, budget: usize) -> bool {
+        (0..budget).any(|_| self.by_key.pop_last().zip(self.by_time.pop_last()).is_none())
+    }
+}
+
+/// A hash that records the earliest expiry time of the fields that are read by name.
+pub(super) struct ExpiryRecorder<'a> {
+    hash: &'a dyn HashFields,
+    pub earliest_ms: Cell<Option<i64>>,
+}
+
+impl<'a> ExpiryRecorder<'a> {
+    pub(super) fn new(hash: &'a dyn HashFields) -> Self {
+        Self { hash, earliest_ms: Cell::new(None) }
+    }
+}
+
+impl HashFields for ExpiryRecorder<'_> {
+    fn get(&self, field: &[u8]) -> Option<Cow<'_, [u8]>> {
+        self.earliest_ms.set(self.earliest_ms.get().into_iter().chain(self.hash.expiry_ms(field)).min());
+        self.hash.get(field)
+    }
+
+    fn for_each(&self, visit: &mut dyn FnMut(&[u8], &[u8])) {
+        self.hash.for_each(visit);
     }
 }

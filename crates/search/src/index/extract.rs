@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use pycluster_json::{Kind, PathBudget, ValueRef};
 use pycluster_vector::{Vector, VectorParams};
 
-use super::expiry::expiry_key;
 use super::keys::{Point, number_key, parse_number};
 use super::record::{Entry, POSITION_LIMIT, SortValue};
 use super::verbatim::capitals;
@@ -50,7 +49,7 @@ pub(super) struct Extracted {
     pub strings: Vec<u8>,
     pub words: Vec<Word>,
     pub tags: Vec<Tag>,
-    /// Numbers, points, missing fields and expiry times.
+    /// Numbers, points and missing fields.
     pub entries: Vec<Entry>,
     /// Sorted by field.
     pub vectors: Vec<(u16, Vector)>,
@@ -108,11 +107,6 @@ impl FieldReader<'_> {
         let values = select(&self.field.source, document, budget)?;
         if values.is_empty() && self.field.indexes_missing {
             self.out.entries.push(Entry { field: Entry::MISSING, value: self.id.into() });
-        }
-        if let Document::Hash(hash) = document
-            && let Some(expiry_ms) = hash.expiry_ms(&self.field.source.identifier)
-        {
-            self.out.entries.push(Entry { field: Entry::EXPIRY, value: expiry_key(expiry_ms, self.id) });
         }
         self.is_verbatim = self.field.is_indexed
             && matches!(self.field.kind, FieldKind::Tag { .. } | FieldKind::Numeric)

@@ -24,6 +24,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 pub(crate) use dictionary::{Dictionary, Posting};
+use expiry::Deadlines;
 pub(crate) use keys::{Circle, Point, number_key, parse_number};
 use paged::Paged;
 pub use record::SortValue;
@@ -39,7 +40,7 @@ pub(crate) use verbatim::Verbatim;
 
 use crate::definition::{Definition, FieldKind};
 use crate::error::excerpt;
-use crate::{Budget, Error, Result};
+use crate::{Budget, Documents, Error, Result};
 
 /// Identifies a document until the next update of its index. IDs are reused.
 pub type DocId = u32;
@@ -75,8 +76,7 @@ pub struct Index {
     fields: Vec<FieldIndex>,
     /// The documents that lack an `INDEXMISSING` field, keyed by the field's position.
     missing: OrderedIndex,
-    /// The hash fields that have a TTL, ordered by their expiry time.
-    expiries: OrderedIndex,
+    deadlines: Deadlines,
     /// The documents whose vectors a backfill has not all inserted yet. Queries skip them.
     pending: BTreeMap<DocId, PendingVectors>,
     /// False if no vector field has stale vectors.
@@ -125,7 +125,7 @@ impl Index {
             words: Dictionary::default(),
             fields: fields.collect(),
             missing: SortedSet::Empty,
-            expiries: SortedSet::Empty,
+            deadlines: Deadlines::default(),
             pending: BTreeMap::new(),
             has_stale_vectors: false,
             text_weights: text_weights.collect(),
@@ -168,16 +168,29 @@ impl Index {
         Some(&values[position].1)
     }
 
-    /// The distinct values of a TAG field, in ascending order.
-    pub fn tag_values(&self, field: &[u8], budget: &mut Budget) -> Result<Vec<Vec<u8>>> {
+    /// The distinct values of a TAG field in the visible documents, in ascending order.
+    pub fn tag_values(
+        &self,
+        field: &[u8],
+        documents: &dyn Documents,
+        budget: &mut Budget,
+    ) -> Result<Vec<Vec<u8>>> {
         let unknown = || Error::invalid(format!("No such field `{}`", excerpt(field)));
         let (position, _) = self.definition.field(field).ok_or_else(unknown)?;
         let FieldIndex::Tag(tags) = &self.fields[position] else {
             return Err(Error::invalid(format!("Not a tag field: `{}`", excerpt(field))));
         };
-        tags.with_prefix(b"")
-            .map(|(tag, _)| budget.charge(1 + tag.len() / 256).map(|()| tag.to_vec()))
-            .collect()
+        let (mut values, has_invisible) = (Vec::new(), documents.has_invisible());
+        for (tag, id) in tags.with_prefix(b"") {
+            for posting in tags.postings(id).blocks().flatten() {
+                budget.charge(1 + tag.len() / 256)?;
+                if !has_invisible || documents.is_visible(self.key(posting.doc)) {
+                    values.push(tag.to_vec());
+                    break;
+                }
+            }
+        }
+        Ok(values)
     }
 
     /// An estimate of the allocated memory. Its cost does not depend on the number of documents.
@@ -192,7 +205,7 @@ impl Index {
         (0..budget).any(|_| self.records.drain_one().is_none())
             && self.key_hashes.free_blocks(budget) < budget
             && self.missing.free_blocks(budget) < budget
-            && self.expiries.free_blocks(budget) < budget
+            && self.deadlines.free_step(budget)
             && self.norms.free_step(budget)
             && self.words.free_step(budget)
             && self.fields.last_mut().is_none_or(|field| match field {
@@ -225,7 +238,7 @@ impl Index {
         }
     }
 
-    /// The entries of a numeric or geo field, or of a pseudo-field of [`Entry`], within an inclusive range of keys.
+    /// The entries of a numeric or geo field, or of [`Entry::MISSING`], within an inclusive range of keys.
     pub(crate) fn key_range(
         &self,
         field: u16,
@@ -234,7 +247,6 @@ impl Index {
         let ordered = match self.fields.get(usize::from(field)) {
             Some(FieldIndex::Ordered(ordered)) => ordered,
             Some(_) => &SortedSet::Empty,
-            None if field == Entry::EXPIRY => &self.expiries,
             None => &self.missing,
         };
         ordered.range(OrderedEntry { key: min, doc: 0 }, OrderedEntry { key: max, doc: DocId::MAX })

@@ -28,8 +28,6 @@ pub(crate) struct Entry {
 impl Entry {
     /// The pseudo-field whose values are the positions of the `INDEXMISSING` fields that a document lacks.
     pub(crate) const MISSING: u16 = u16::MAX;
-    /// The pseudo-field whose values are the expiry times of hash fields. See `expiry.rs`.
-    pub(crate) const EXPIRY: u16 = u16::MAX - 1;
 }
 
 /// A word or a stem at a position in a TEXT field.

@@ -47,7 +47,7 @@ impl Index {
     /// The values of [`IndexStats::sizes`].
     pub(super) fn sizes(&self) -> [usize; 6] {
         let mut inverted_bytes =
-            self.words.heap_bytes() + self.missing.heap_bytes() + self.expiries.heap_bytes();
+            self.words.heap_bytes() + self.missing.heap_bytes() + self.deadlines.heap_bytes();
         let mut vector_bytes = self.pending_vector_bytes();
         for field in &self.fields {
             match field {

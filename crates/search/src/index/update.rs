@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pycluster_vector::Vector;
 
+use super::expiry::ExpiryRecorder;
 use super::extract::{Extracted, Failure, Tag, Word, extract};
 use super::{
     DocId, Entry, FieldIndex, Index, Norms, Occurrence, OrderedEntry, Posting, Record, TermId, Totals,
@@ -25,8 +26,19 @@ impl Index {
         self.apply(key, extracted);
     }
 
-    /// Reads the values of a document, and records a failure.
+    /// Reads the values of a document, and records its deadline and a failure.
     pub(super) fn extract(&mut self, key: &[u8], document: Option<Document<'_>>) -> Option<Extracted> {
+        let Some(Document::Hash(hash)) = document else {
+            self.deadlines.set(key, None);
+            return self.read_values(key, document);
+        };
+        let recorder = ExpiryRecorder::new(hash);
+        let extracted = self.read_values(key, Some(Document::Hash(&recorder)));
+        self.deadlines.set(key, recorder.earliest_ms.get());
+        extracted
+    }
+
+    fn read_values(&mut self, key: &[u8], document: Option<Document<'_>>) -> Option<Extracted> {
         let document = document.filter(|document| self.definition.accepts(key, *document));
         match document.map(|document| extract(&self.definition, document)) {
             Some(Ok(extracted)) => Some(extracted),
@@ -168,7 +180,6 @@ impl Index {
             Some(FieldIndex::Tag(tags)) => return tags.remove(value as TermId, Posting::of_tag(doc)),
             Some(FieldIndex::Ordered(ordered)) => ordered,
             Some(FieldIndex::Text | FieldIndex::Vector(_)) => return,
-            None if field == Entry::EXPIRY => &mut self.expiries,
             None => &mut self.missing,
         };
         let entry = OrderedEntry { key: value, doc };

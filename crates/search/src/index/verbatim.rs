@@ -43,13 +43,13 @@ pub(super) fn capitals(text: &[u8], term: &[u8]) -> Option<u32> {
 }
 
 impl Index {
-    /// The value of the field at position `field` at the time `now_ms`, if the field is verbatim.
-    pub(crate) fn verbatim(&self, doc: DocId, field: u16, now_ms: i64) -> Option<Verbatim<'_>> {
+    /// The value of the field at position `field`, if the field is verbatim.
+    pub(crate) fn verbatim(&self, doc: DocId, field: u16) -> Option<Verbatim<'_>> {
         let record = self.records.get(doc)?;
         if record.verbatim_fields.unbounded_shr(field.into()) & 1 == 0 {
             return None;
         }
-        let value = record.values(field).next().filter(|_| !self.has_field_expired(doc, field, now_ms));
+        let value = record.values(field).next();
         Some(match (value, &self.fields[usize::from(field)]) {
             (None, _) => Verbatim::Absent,
             (Some(value), FieldIndex::Tag(tags)) => {

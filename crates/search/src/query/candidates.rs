@@ -15,21 +15,9 @@ const RECORD_TEST_COST: usize = 16;
 impl Evaluator<'_> {
     /// The matching documents in ascending order.
     pub(super) fn find(&mut self, node: &Node) -> Result<Vec<DocId>> {
-        self.find_with(|this, found| this.collect(node, found))
-    }
-
-    /// The documents that have an entry in a range of keys, in ascending order.
-    pub(super) fn find_keys(&mut self, field: u16, keys: (u64, u64)) -> Result<Vec<DocId>> {
-        self.find_with(|this, found| this.collect_keys(field, keys, |_| true, found))
-    }
-
-    fn find_with(
-        &mut self,
-        collect: impl FnOnce(&mut Self, &mut DocSet) -> Result<()>,
-    ) -> Result<Vec<DocId>> {
         let mut found =
             DocSet { ids: Vec::new(), bitmap: Vec::new(), id_limit: self.index.records.id_limit() };
-        collect(self, &mut found)?;
+        self.collect(node, &mut found)?;
         self.budget.charge(found.bitmap.len() / 16)?;
         Ok(found.into_sorted())
     }

@@ -65,7 +65,7 @@ impl Index {
         budget: &mut Budget,
     ) -> Result<Matches> {
         let Query { mut filter, knn } = parse(query, self.definition(), options)?;
-        let mut evaluator = Evaluator { index: self, budget, now_ms: documents.now_ms() };
+        let mut evaluator = Evaluator { index: self, budget };
         evaluator.bind(&mut filter, &mut 0)?;
         let among = evaluator.restrict(&filter, options.in_keys.as_deref())?;
         let mut matches = Matches::default();
@@ -134,7 +134,7 @@ impl Evaluator<'_> {
     /// The matching documents in ascending order, or `None` for all documents.
     fn restrict(&mut self, filter: &Node, keys: Option<&[Vec<u8>]>) -> Result<Option<Vec<DocId>>> {
         let Some(keys) = keys else {
-            return if filter.matches_all() { Ok(None) } else { self.find_unexpired(filter).map(Some) };
+            return if filter.matches_all() { Ok(None) } else { self.find(filter).map(Some) };
         };
         let mut docs = Vec::new();
         for key in keys {
@@ -143,7 +143,7 @@ impl Evaluator<'_> {
         }
         docs.sort_unstable();
         docs.dedup();
-        self.filter_unexpired(docs, filter).map(Some)
+        self.filter(docs, |this, doc, record| this.matches(filter, doc, record)).map(Some)
     }
 
     fn visible(&mut self, among: Option<Vec<DocId>>, documents: &dyn Documents) -> Result<Vec<DocId>> {
@@ -167,15 +167,14 @@ impl Evaluator<'_> {
     ) -> Result<Vec<(DocId, f64)>> {
         let index = self.index;
         let Some(vectors) = index.vectors(clause.field).filter(|_| k > 0) else { return Ok(Vec::new()) };
-        let (now_ms, has_invisible) = (self.now_ms, documents.has_invisible());
-        let has_vector = |doc| !index.is_pending(doc) && !index.has_field_expired(doc, clause.field, now_ms);
+        let has_invisible = documents.has_invisible();
         let mut count = k;
         for _ in 0..OPTIMISTIC_SEARCHES {
             let mut found = vectors.knn(&clause.vector, count, clause.ef, among.as_deref(), self.budget)?;
             let is_exhausted = found.len() < count;
             self.budget.charge(found.len())?;
             found.retain(|&(doc, _)| {
-                has_vector(doc) && (!has_invisible || documents.is_visible(index.key(doc)))
+                !index.is_pending(doc) && (!has_invisible || documents.is_visible(index.key(doc)))
             });
             if is_exhausted || found.len() >= k {
                 found.truncate(k);
@@ -183,8 +182,7 @@ impl Evaluator<'_> {
             }
             count = count.saturating_mul(4).saturating_add(16);
         }
-        let mut visible = self.visible(among, documents)?;
-        visible.retain(|&doc| has_vector(doc));
+        let visible = self.visible(among, documents)?;
         vectors.knn(&clause.vector, k, clause.ef, Some(&visible), self.budget)
     }
 
@@ -199,12 +197,10 @@ impl Evaluator<'_> {
     }
 
     fn set_scores(&mut self, scorer: Scorer, filter: &Node, hits: &mut [Hit]) -> Result<()> {
-        let is_scored = self.score_by_windows(scorer, filter, hits)?;
-        let expired = if is_scored { self.docs_with_expired_fields()? } else { Vec::new() };
-        if is_scored && expired.is_empty() {
+        if self.score_by_windows(scorer, filter, hits)? {
             return Ok(());
         }
-        for hit in hits.iter_mut().filter(|hit| !is_scored || expired.binary_search(&hit.doc).is_ok()) {
+        for hit in hits {
             self.budget.charge(1)?;
             hit.score = self.score(scorer, filter, hit.doc)?;
         }

@@ -41,7 +41,7 @@ impl Index {
         budget: &mut Budget,
     ) -> Result<BoundQuery<'_>> {
         let mut root = parse(query, self.definition(), options)?.filter;
-        Evaluator { index: self, budget, now_ms: 0 }.bind(&mut root, &mut 0)?;
+        Evaluator { index: self, budget }.bind(&mut root, &mut 0)?;
         Ok(BoundQuery { index: self, root })
     }
 
@@ -54,7 +54,7 @@ impl Index {
         budget: &mut Budget,
     ) -> Result<ClauseProfile> {
         let root = self.bind_query(query, options, budget)?.root;
-        Evaluator { index: self, budget, now_ms: 0 }.profile(&root, is_limited, 0)
+        Evaluator { index: self, budget }.profile(&root, is_limited, 0)
     }
 }
 
@@ -63,12 +63,7 @@ impl BoundQuery<'_> {
     pub(crate) fn matching_patterns(&self, doc: DocId, budget: &mut Budget) -> Result<Vec<&Pattern>> {
         let mut patterns = Vec::new();
         if let Some(record) = self.index.records.get(doc) {
-            Evaluator { index: self.index, budget, now_ms: 0 }.add_patterns(
-                &self.root,
-                doc,
-                record,
-                &mut patterns,
-            )?;
+            Evaluator { index: self.index, budget }.add_patterns(&self.root, doc, record, &mut patterns)?;
         }
         Ok(patterns)
     }

@@ -11,8 +11,6 @@ const POSITIONS_MAX: usize = 1 << 22;
 pub(super) struct Evaluator<'a> {
     pub index: &'a Index,
     pub budget: &'a mut Budget,
-    /// Hash fields that have expired by this Unix time count as absent.
-    pub now_ms: i64,
 }
 
 impl Evaluator<'_> {
@@ -148,9 +146,6 @@ impl Evaluator<'_> {
 
     pub(super) fn distance(&mut self, clause: &VectorClause, doc: DocId) -> Result<Option<f64>> {
         let Some(vectors) = self.index.vectors(clause.field) else { return Ok(None) };
-        if self.index.has_field_expired(doc, clause.field, self.now_ms) {
-            return Ok(None);
-        }
         vectors.distance(doc, &clause.vector, self.budget)
     }
 

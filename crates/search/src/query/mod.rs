@@ -6,7 +6,6 @@
 mod added_fields;
 mod candidates;
 mod evaluate;
-mod expired_fields;
 mod explain;
 mod inspect;
 mod matching;

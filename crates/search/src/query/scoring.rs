@@ -95,8 +95,6 @@ impl Evaluator<'_> {
     /// The score of a document that `root` matches, from its record.
     pub(super) fn score(&mut self, scorer: Scorer, root: &Node, doc: DocId) -> Result<f64> {
         let Some(record) = self.index.records.get(doc) else { return Ok(0.0) };
-        let unexpired = self.without_expired_fields(record)?;
-        let record = unexpired.as_ref().unwrap_or(record);
         let sum = if scorer == Scorer::DocScore { 1.0 } else { self.node_score(scorer, root, doc, record)? };
         let spread = if scorer.needs_positions() { self.spread(root, doc, record)? } else { 1.0 };
         Ok(scorer.finish(sum, self.index.norms(doc), spread))

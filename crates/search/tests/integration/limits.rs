@@ -100,7 +100,10 @@ fn only_queries_that_read_much_of_the_index_check_their_deadline() {
     for query in ["all @n:[0 inf] @g:[1 1 5 km] -w1 @tag:{t7}", "all w7", "@n:[7 7]"] {
         assert_eq!(run(query), Ok(1), "{query}");
     }
-    assert_eq!(fixture.index.tag_values(b"tag", &mut Budget::new(Duration::ZERO)), Err(Error::Timeout));
+    assert_eq!(
+        fixture.index.tag_values(b"tag", &fixture, &mut Budget::new(Duration::ZERO)),
+        Err(Error::Timeout)
+    );
 }
 
 #[test]

@@ -47,7 +47,10 @@ impl Simulation {
         self.check_equals_rebuilt_index();
         self.models.keys().for_each(|key| self.fixture.delete(key));
         assert!(self.fixture.index.is_empty());
-        assert_eq!(self.fixture.index.tag_values(b"tag", &mut Budget::unlimited()), Ok(Vec::new()));
+        assert_eq!(
+            self.fixture.index.tag_values(b"tag", &self.fixture, &mut Budget::unlimited()),
+            Ok(Vec::new())
+        );
     }
 
     fn write(&mut self, key_count: usize, delete_percent: usize) {
@@ -72,9 +75,12 @@ impl Simulation {
         assert_eq!(index.len(), self.models.len());
         assert!(BTreeSet::from_iter(index.keys()).into_iter().eq(self.models.keys().map(String::as_bytes)));
         assert!(self.models.keys().all(|key| index.contains(key.as_bytes())));
-        let tags: BTreeSet<_> =
-            self.models.values().flat_map(Model::tags).map(|&tag| Vec::from(tag)).collect();
-        assert_eq!(index.tag_values(b"tag", &mut Budget::unlimited()), Ok(Vec::from_iter(tags)));
+        let visible = self.models.iter().filter(|(key, _)| !self.fixture.invisible.contains(*key));
+        let tags: BTreeSet<_> = visible.flat_map(|(_, model)| model.tags()).map(|&tag| Vec::from(tag)).collect();
+        assert_eq!(
+            index.tag_values(b"tag", &self.fixture, &mut Budget::unlimited()),
+            Ok(Vec::from_iter(tags))
+        );
         for hit in self.fixture.evaluate("*").unwrap().hits {
             let expected = self.models[str::from_utf8(index.key(hit.doc)).unwrap()].first_number();
             assert_eq!(index.sort_value(hit.doc, 3), expected.map(SortValue::Number).as_ref());

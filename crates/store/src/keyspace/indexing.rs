@@ -9,8 +9,8 @@ use pycluster_system::clock::monotonic_us;
 use super::space::Keyspace;
 use crate::search::{INDEXED_DB, with_document};
 
-/// Indexes include hash fields until they are deleted, so that their contents do not depend on the clock.
-/// Queries ignore the fields that have expired.
+/// Writes and backfills also index expired hash fields, so that they need no clock. See
+/// [`Keyspace::reindex_expired_fields`].
 const BEFORE_ANY_EXPIRY_MS: i64 = i64::MIN;
 
 impl Keyspace {
@@ -33,12 +33,38 @@ impl Keyspace {
         }
     }
 
-    /// Returns the keys that a complete index with this definition would contain, or fail to index.
-    pub fn keys_covered_by(&self, definition: &Definition) -> Vec<Vec<u8>> {
+    /// Removes the hash fields that have expired at `now_ms` from the index `name`, for about `limit_us`. Returns
+    /// true if none remains. The keys are not changed, so a replica can do this too.
+    ///
+    /// # Errors
+    /// Fails if there is no such index.
+    pub fn reindex_expired_fields(
+        &mut self,
+        name: &[u8],
+        now_ms: i64,
+        limit_us: u64,
+    ) -> pycluster_search::Result<bool> {
+        let Some(index) = self.search.index_mut(name)?.complete_index_mut() else { return Ok(true) };
+        let mut start_us = None;
+        while let Some(key) = index.due_key(now_ms) {
+            let now_us = monotonic_us();
+            if now_us - *start_us.get_or_insert(now_us) > limit_us {
+                return Ok(false);
+            }
+            match self.databases[INDEXED_DB].find(&self.hasher.hash_key(&key)) {
+                Some(entry) => with_document(entry, now_ms, |document| index.update(&key, document)),
+                None => index.update(&key, None),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the keys that a complete index with this definition would contain at `now_ms`, or fail to index.
+    pub fn keys_covered_by(&self, definition: &Definition, now_ms: i64) -> Vec<Vec<u8>> {
         let (mut keys, mut cursor) = (Vec::new(), 0);
         loop {
             cursor = self.databases[INDEXED_DB].scan(cursor, usize::MAX, |entry| {
-                with_document(entry, BEFORE_ANY_EXPIRY_MS, |document| {
+                with_document(entry, now_ms, |document| {
                     let is_accepted = |document| definition.accepts(entry.key(), document);
                     if definition.matches_key(entry.key()) && document.is_some_and(is_accepted) {
                         keys.push(entry.key().to_vec());

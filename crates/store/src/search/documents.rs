@@ -14,13 +14,20 @@ use crate::keyspace::{EntryRef, Keyspace, ValueType};
 const TOUCHED_KEYS_MAX: usize = 128;
 
 /// Calls `visit` with the entry's document, or with `None` for any other type. Hash fields that have expired
-/// at `now_ms` are left out.
+/// at `now_ms` are left out, and a hash without other fields is `None` too.
 pub(crate) fn with_document(entry: EntryRef<'_>, now_ms: i64, visit: impl FnOnce(Option<Document<'_>>)) {
     match entry.value_type() {
-        ValueType::Hash => visit(Some(Document::Hash(&HashView::new(entry.collection(), now_ms)))),
+        ValueType::Hash => {
+            let hash = HashView::new(entry.collection(), now_ms);
+            visit(has_fields(&hash).then_some(Document::Hash(&hash)));
+        }
         ValueType::Extension => visit(root_of(entry.collection()).map(Document::Json)),
         _ => visit(None),
     }
+}
+
+fn has_fields(hash: &HashView<'_>) -> bool {
+    !hash.may_have_expired_fields() || hash.fields().next().is_some()
 }
 
 impl HashFields for HashView<'_> {
@@ -69,16 +76,9 @@ impl Documents for VisibleDocuments<'_> {
 
     fn is_visible(&self, key: &[u8]) -> bool {
         self.find(key).is_some_and(|entry| {
-            // A hash ends with its last field.
-            entry.value_type() != ValueType::Hash || {
-                let hash = HashView::new(entry.collection(), self.now_ms);
-                !hash.may_have_expired_fields() || hash.fields().next().is_some()
-            }
+            entry.value_type() != ValueType::Hash
+                || has_fields(&HashView::new(entry.collection(), self.now_ms))
         })
-    }
-
-    fn now_ms(&self) -> i64 {
-        self.now_ms
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>)) {

@@ -92,6 +92,14 @@ impl LiveIndex {
         self.backfill.as_ref()?.previous.as_ref()
     }
 
+    /// Returns the index that answers queries, unless a backfill is building the only one.
+    pub(crate) fn complete_index_mut(&mut self) -> Option<&mut Index> {
+        match &mut self.backfill {
+            Some(backfill) => backfill.previous.as_mut(),
+            None => Some(&mut self.index),
+        }
+    }
+
     pub(super) fn update(&mut self, key: &[u8], document: Option<Document<'_>>) {
         if self.definition().matches_key(key) {
             self.index.update(key, document);

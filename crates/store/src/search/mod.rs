@@ -35,7 +35,7 @@ pub struct Search {
     /// The indexes whose graphs the snapshot in progress has yet to write.
     unsaved_names: Vec<Vec<u8>>,
     pub cursors: Cursors,
-    /// Whether a query may be waiting for a backfill.
+    /// Whether a query may be waiting for a backfill, or for the removal of expired fields.
     pub has_waiters: bool,
 }
 
@@ -58,9 +58,18 @@ impl Search {
     /// # Errors
     /// Fails if there is none.
     pub fn index(&self, name: &[u8]) -> pycluster_search::Result<&LiveIndex> {
+        Ok(&self.indexes[self.position(name)?])
+    }
+
+    pub(crate) fn index_mut(&mut self, name: &[u8]) -> pycluster_search::Result<&mut LiveIndex> {
+        let position = self.position(name)?;
+        Ok(&mut self.indexes[position])
+    }
+
+    fn position(&self, name: &[u8]) -> pycluster_search::Result<usize> {
         let (name, _) = self.catalog.resolve(name)?;
         let position = self.indexes.binary_search_by(|index| index.name.as_slice().cmp(name));
-        Ok(&self.indexes[position.expect("every definition has an index")])
+        Ok(position.expect("every definition has an index"))
     }
 
     /// Returns whether an index has a prefix that matches the key.

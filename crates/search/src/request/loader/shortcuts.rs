@@ -56,7 +56,7 @@ impl<'a> Loader<'a> {
     ) -> Result<usize> {
         let origin = |(column, field): &(usize, Field)| Some((*column, self.indexed(field)?));
         let indexed: Option<Vec<_>> = columns.columns.iter().map(origin).collect();
-        let (mut values, mut total, now_ms) = (vec![Value::Missing; width], 0, self.shard.documents.now_ms());
+        let (mut values, mut total) = (vec![Value::Missing; width], 0);
         for hit in 0..self.hit_count() {
             if indexed.is_some() && hit.is_multiple_of(PREFETCHED_HITS) {
                 let batch = self.matches.hits[hit..].iter().take(PREFETCHED_HITS);
@@ -66,9 +66,7 @@ impl<'a> Loader<'a> {
                 values.fill(Value::Missing);
             }
             let is_read = indexed.as_ref().is_some_and(|indexed| {
-                indexed
-                    .iter()
-                    .all(|&(column, from)| self.read_indexed(hit, from, now_ms, &mut values[column]))
+                indexed.iter().all(|&(column, from)| self.read_indexed(hit, from, &mut values[column]))
             });
             if is_read {
                 meter.allocate(value::memory_bytes(&values))?;
@@ -85,11 +83,9 @@ impl<'a> Loader<'a> {
         Ok(total)
     }
 
-    /// The value of a `SORTABLE` field, unless the field has expired.
+    /// The value of a `SORTABLE` field.
     pub(super) fn sort_value(&self, hit: usize, field: usize) -> Option<&'a SortValue> {
-        let (index, doc) = (self.shard.index, self.matches.hits[hit].doc);
-        let is_expired = index.has_field_expired(doc, field as u16, self.shard.documents.now_ms());
-        index.sort_value(doc, field).filter(|_| !is_expired)
+        self.shard.index.sort_value(self.doc(hit), field)
     }
 
     fn indexed(&self, field: &Field) -> Option<Indexed> {
@@ -119,21 +115,19 @@ impl<'a> Loader<'a> {
     }
 
     /// Sets `value`, and reuses its buffer. Returns false if only the keyspace has the value.
-    fn read_indexed(&self, hit: usize, from: Indexed, now_ms: i64, value: &mut Value) -> bool {
+    fn read_indexed(&self, hit: usize, from: Indexed, value: &mut Value) -> bool {
         match from {
             Indexed::Sortable(field) => match self.sort_value(hit, field) {
                 None => *value = Value::Missing,
                 Some(SortValue::Number(number)) => *value = Value::number(*number),
                 Some(SortValue::Text(text)) => set_text(value, |out| text[..].clone_into(out)),
             },
-            Indexed::Verbatim(field) => {
-                match self.shard.index.verbatim(self.matches.hits[hit].doc, field, now_ms) {
-                    None => return false,
-                    Some(Verbatim::Absent) => *value = Value::Missing,
-                    Some(Verbatim::Number(number)) => *value = Value::number(number),
-                    Some(Verbatim::Tag(tag)) => set_text(value, |out| tag.write_to(out)),
-                }
-            }
+            Indexed::Verbatim(field) => match self.shard.index.verbatim(self.matches.hits[hit].doc, field) {
+                None => return false,
+                Some(Verbatim::Absent) => *value = Value::Missing,
+                Some(Verbatim::Number(number)) => *value = Value::number(number),
+                Some(Verbatim::Tag(tag)) => set_text(value, |out| tag.write_to(out)),
+            },
         }
         true
     }
