@@ -17,6 +17,7 @@ nav:
       - search.md
       - search-syntax.md
       - search-queries.md
+      - search-hybrid.md
       - search-text.md
       - probabilistic.md
       - vector-sets.md

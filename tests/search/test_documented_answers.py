@@ -141,6 +141,27 @@ def test_search_finds(node: Peer, query: str, numbers: str) -> None:
         ("SYNDUMP fleet", "[egret [birds waders] heron [birds] stork [waders]]"),
         ("SYNDUMP ports", "[]"),
         ("TAGVALS boats paint", "[teal]"),
+        ("SEARCH boats * SORTBY built WITHCOUNT LIMIT 0 1 NOCONTENT DIALECT 4", "[3 boat:1]"),
+        (
+            "SEARCH boats '*=>[KNN 1 @hull $v]=>{$YIELD_DISTANCE_AS: d}' PARAMS 2 v X2 RETURN 1 d DIALECT 2",
+            "[1 boat:2 [d 0]]",
+        ),
+        ("AGGREGATE ports ghent LOAD 2 depth quay", "[1 [depth [9,12] quay north]]"),
+        ("AGGREGATE ports ghent LOAD 1 quay DIALECT 3", '[1 [quay ["north","south"]]]'),
+        (
+            "AGGREGATE boats grey LOAD 1 @berth APPLY geodistance(@berth,4.48,51.92)",
+            "[1 [berth 4.48,51.92 geodistance(@berth,4.48,51.92) 0]]",
+        ),
+        (
+            "AGGREGATE boats * GROUPBY 1 @built REDUCE COUNT 0 AS n SORTBY 2 @n DESC MAX 1",
+            "[2 [built 2004 n 2]]",
+        ),
+        ("AGGREGATE boats * SORTBY 1 @seen MAX 2 LIMIT 1 1", "[3 [seen 90000]]"),
+        (
+            "AGGREGATE boats * APPLY case(@built>2000,case(@seen>1e5,1,2),3) AS c GROUPBY 1 @c",
+            "[3 [c 1] [c 2] [c 3]]",
+        ),
+        ("AGGREGATE boats * FILTER exists(@berth) FILTER strlen(@berth) LIMIT 0 0", "[2]"),
         ("EXPLAINCLI boats '@built:[1 2]'", "[NUMERIC {1.000000 <= @built <= 2.000000} ]"),
     ],
 )
@@ -193,6 +214,70 @@ def test_hybrid_filters_fuses_and_computes(node: Peer, command: str) -> None:
     assert render(rows) == "[[built 2004 next 2005] [built 1990 next 1991]]"
 
 
+def test_hybrid_names_each_score(node: Peer) -> None:
+    reply = call(
+        node,
+        "FT.HYBRID boats SEARCH otter SCORER DOCSCORE YIELD_SCORE_AS t VSIM @hull $v KNN 2 K 1 "
+        "YIELD_SCORE_AS v COMBINE RRF 4 WINDOW 50 CONSTANT 3 YIELD_SCORE_AS both SORTBY 2 both DESC "
+        "LIMIT 0 20 PARAMS 2 v X9",
+    )
+    assert render(reply[3]) == "[[t 1 v 1 both 0.5 __key boat:3]]"
+
+
+def test_explain_shows_that_a_union_binds_more_tightly_in_dialect_1(node: Peer) -> None:
+    arguments = "boats '(calm water)|(grey heron) @built:[1 2]|@built:[5 +inf]' VERBATIM"
+    plan = call(node, f"FT.EXPLAIN {arguments}")
+    assert " ".join(plan.split()) == (
+        "INTERSECT { UNION { INTERSECT { calm water } INTERSECT { grey heron } } UNION { "
+        "NUMERIC {1.000000 <= @built <= 2.000000} NUMERIC {5.000000 <= @built <= inf} } }"
+    )
+    assert call(node, f"FT.EXPLAINCLI {arguments}") == plan.split("\n")
+
+
+def test_cursor_is_read_with_another_count_and_deleted(node: Peer) -> None:
+    aggregate = "FT.AGGREGATE boats * LOAD 1 @__key WITHCURSOR COUNT 1"
+    _, cursor = call(node, aggregate)
+    rest = call(node, f"FT.CURSOR READ boats {cursor} COUNT 50")
+    assert render(rest) == "[[3 [__key boat:2] [__key boat:3]] 0]"
+    _, cursor = call(node, aggregate)
+    assert call(node, f"FT.CURSOR DEL boats {cursor}") == "OK"
+    with pytest.raises(redis.ResponseError, match="Cursor"):
+        call(node, f"FT.CURSOR DEL boats {cursor}")
+
+
+def test_index_is_created_altered_described_listed_and_dropped(node: Peer) -> None:
+    call(node, "HSET sail:1 code A-1 area 30")
+    call(node, "HSET mast:1 code B-2 area 2")
+    for option, remaining in (("", 2), ("DD", 0)):
+        call(node, "FT.CREATE rig PREFIX 2 sail: mast: SCHEMA code AS words TEXT code AS tag TAG SORTABLE")
+        assert call(node, "FT.ALTER rig SCHEMA ADD area NUMERIC SORTABLE") == "OK"
+        wait_until_indexed(node)
+        assert call(node, "FT.SEARCH rig '@words:b | @area:[30 30]' SORTBY tag NOCONTENT DIALECT 2") == [
+            2,
+            "sail:1",
+            "mast:1",
+        ]
+        reply = call(node, "FT.INFO rig")
+        info = dict(zip(reply[::2], reply[1::2], strict=True))
+        assert (info["index_name"], info["num_docs"], info["indexing"]) == ("rig", 2, 0)
+        assert render(info["attributes"][2]) == "[identifier area attribute area type NUMERIC SORTABLE UNF]"
+        assert "rig" in call(node, "FT._LIST")
+        assert call(node, f"FT.DROPINDEX rig {option}") == "OK"
+        assert "rig" not in call(node, "FT._LIST")
+        assert call(node, "EXISTS sail:1 mast:1") == remaining
+
+
+def test_alias_is_added_moved_and_deleted(node: Peer) -> None:
+    for command, total in (("ALIASADD current boats", 3), ("ALIASUPDATE current ports", 2)):
+        assert call(node, f"FT.{command}") == "OK"
+        assert call(node, "FT.SEARCH current * LIMIT 0 0") == [total]
+    with pytest.raises(redis.ResponseError, match="Alias already exists"):
+        call(node, "FT.ALIASADD current boats")
+    assert call(node, "FT.ALIASDEL current") == "OK"
+    with pytest.raises(redis.ResponseError, match="no such index"):
+        call(node, "FT.SEARCH current *")
+
+
 def test_profile_counts_the_matches_of_each_clause(node: Peer) -> None:
     def outline(clause: list[Any]) -> list[Any]:
         fields = dict(zip(clause[::2], clause[1::2], strict=True))
@@ -216,6 +301,9 @@ def test_profile_counts_the_matches_of_each_clause(node: Peer) -> None:
         ('@berth != "4.40,51.22"', "2"),
         ("!exists(@berth) || @year < 2000", "13"),
         ("@name > 1", ""),
+        ('startswith(@name, "G")', "2"),
+        ('@berth != "" || @year < 0', "12"),
+        ('!startswith(@berth, "4.40")', "2"),
     ],
 )
 def test_filter_selects_the_documents_of_an_index(node: Peer, expression: str, numbers: str) -> None:
@@ -249,6 +337,7 @@ def test_document_enters_and_leaves_a_filtered_index_and_alter_keeps_synonyms(no
         ("AGGREGATE boats * APPLY @name*2 AS x", "Could not convert the string"),
         ("AGGREGATE boats * FILTER @name>2", "Could not convert the string"),
         ("AGGREGATE boats * APPLY strlen(@built) AS x", "expected a string"),
+        ("AGGREGATE boats * APPLY upper(@berth) AS x", "consider using EXISTS if applicable for berth"),
         ("AGGREGATE boats * GROUPBY 1 @built REDUCE COLLECT 0", "reducer `COLLECT`"),
         ("HYBRID boats 3 SEARCH x VSIM @hull X1", "only two subqueries"),
         ("PROFILE boats AGGREGATE QUERY * WITHCURSOR", "does not support cursors"),

@@ -8,7 +8,7 @@ use crate::{Protocol, Reply};
 type Pairs = Vec<(&'static str, Reply)>;
 
 pub fn info_reply(name: &[u8], definition: &Definition, stats: &IndexStats, protocol: Protocol) -> Reply {
-    let options = definition.storage_hints.iter().map(|hint| Reply::Simple(hint));
+    let options = definition.storage.reported_names().into_iter().map(Reply::Simple);
     let attributes = definition.fields.iter().map(|field| attribute(field, protocol));
     let mut pairs = vec![
         ("index_name", Reply::bulk(name)),

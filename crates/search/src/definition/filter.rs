@@ -47,6 +47,10 @@ impl Filter {
         }
     }
 
+    pub(super) fn uses(&self, name: &[u8]) -> bool {
+        self.names.iter().any(|known| known == name)
+    }
+
     /// As in Redis, a document for which the expression fails does not pass.
     pub(super) fn passes(&self, definition: &Definition, key: &[u8], document: Document<'_>) -> bool {
         self.evaluate(definition, key, document, &mut Meter::new(&mut Budget::unlimited())) == Ok(true)

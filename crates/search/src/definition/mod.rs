@@ -3,6 +3,7 @@
 mod field;
 mod filter;
 mod source;
+mod storage;
 mod vector_field;
 
 pub use field::{Field, FieldKind};
@@ -13,6 +14,7 @@ use crate::error::excerpt;
 use crate::text::{Language, is_default_stopword, lowercase};
 use crate::{Arguments, Document, Error, Result};
 use filter::Filter;
+use storage::StorageOptions;
 
 const FIELDS_MAX: usize = 1_024;
 /// A word occurrence stores the ordinal of its TEXT field in seven bits.
@@ -21,8 +23,6 @@ const PREFIXES_MAX: usize = 1_024;
 const STOPWORDS_MAX: usize = 1_024;
 const DEFINITION_BYTES_MAX: usize = 1 << 20;
 
-/// Options that only save memory in Redis. They are recorded and reported, and only affect highlighting.
-const STORAGE_HINTS: [&str; 5] = ["NOFREQS", "NOFIELDS", "NOOFFSETS", "NOHL", "MAXTEXTFIELDS"];
 const UNSUPPORTED_OPTIONS: [&str; 2] = ["TEMPORARY", "PAYLOAD_FIELD"];
 
 /// The type of the keys that an index covers.
@@ -58,7 +58,7 @@ pub struct Definition {
     pub(crate) language_field: Option<Source>,
     /// Sorted and in lower case. `None` selects the default list.
     pub(crate) stopwords: Option<Vec<Vec<u8>>>,
-    pub(crate) storage_hints: Vec<&'static str>,
+    pub(crate) storage: StorageOptions,
 }
 
 impl Definition {
@@ -105,7 +105,7 @@ impl Definition {
                 args.extend([keyword.into(), source.identifier.clone()]);
             }
         }
-        args.extend(self.storage_hints.iter().map(|&hint| hint.into()));
+        args.extend(self.storage.given_names().into_iter().map(Vec::from));
         args.extend(self.skips_initial_scan.then(|| "SKIPINITIALSCAN".into()));
         args.push("SCHEMA".into());
         self.fields.iter().for_each(|field| field.write_args(&mut args));
@@ -134,11 +134,13 @@ impl Definition {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
     }
 
-    /// True if this definition equals `older`, except for any fields that were appended.
+    /// True if this definition equals `older`, except for appended fields that its filter does not use.
     pub fn extends(&self, older: &Self) -> bool {
         let mut truncated = self.clone();
         truncated.fields.truncate(older.fields.len());
+        let added = &self.fields[truncated.fields.len()..];
         truncated == *older
+            && self.filter.as_ref().is_none_or(|filter| !added.iter().any(|field| filter.uses(&field.name)))
     }
 
     /// `word` must be in lower case.
@@ -185,7 +187,7 @@ impl Definition {
             language: Language::default(),
             language_field: None,
             stopwords: None,
-            storage_hints: Vec::new(),
+            storage: StorageOptions::default(),
         };
         let (mut score_field, mut language_field) = (None, None);
         while !args.eat("SCHEMA") {
@@ -193,7 +195,7 @@ impl Definition {
                 score_field = Some(args.bytes("SCORE_FIELD")?);
             } else if args.eat("LANGUAGE_FIELD") {
                 language_field = Some(args.bytes("LANGUAGE_FIELD")?);
-            } else {
+            } else if !definition.storage.eat(args) {
                 definition.parse_option(args)?;
             }
         }
@@ -204,8 +206,6 @@ impl Definition {
         if definition.prefixes.is_empty() {
             definition.prefixes.push(Vec::new());
         }
-        definition.storage_hints.sort_unstable();
-        definition.storage_hints.dedup();
         Ok(definition)
     }
 
@@ -238,8 +238,6 @@ impl Definition {
             self.language = Language::parse(args.bytes("LANGUAGE")?)?;
         } else if args.eat("SKIPINITIALSCAN") {
             self.skips_initial_scan = true;
-        } else if let Some(hint) = STORAGE_HINTS.into_iter().find(|hint| args.eat(hint)) {
-            self.storage_hints.push(hint);
         } else if let Some(option) = UNSUPPORTED_OPTIONS.into_iter().find(|option| args.eat(option)) {
             return Err(Error::invalid(format!("The {option} option of FT.CREATE is not supported")));
         } else if args.is_empty() {

@@ -25,7 +25,7 @@ pub(crate) enum Function {
     Calendar(fn(NaiveDateTime) -> i64),
     /// Returns `None` for operands that it cannot use.
     General(fn(&Operands) -> Option<Value>),
-    /// Like `General`, but an operand that is present must have the type that is listed for it.
+    /// Like `General`, but an operand must have the type that is listed for it.
     Typed(fn(&Operands) -> Option<Value>, &'static [Type]),
 }
 
@@ -37,18 +37,15 @@ pub(crate) enum Type {
 }
 
 impl Type {
-    pub(super) fn check(self, operand: &Value) -> Result<()> {
+    pub(super) fn check(self, operand: &Value, function: &str) -> Result<()> {
         let expected = match (self, operand.operand()) {
-            (Self::Any, _)
-            | (_, Value::Missing | Value::Null)
-            | (Self::Number, Value::Number(_))
-            | (Self::Text, Value::Text(_)) => return Ok(()),
+            (Self::Any, _) | (Self::Number, Value::Number(_)) | (Self::Text, Value::Text(_)) => return Ok(()),
             (Self::Number, _) => "a number (see to_number)",
             (Self::Text, _) => "a string (see to_str)",
         };
         let found = describe(operand);
         Err(Error::invalid(format!(
-            "Invalid type for a function's argument: expected {expected}, got {found}"
+            "Invalid type for an argument of {function}(): expected {expected}, got {found}"
         )))
     }
 }
@@ -108,6 +105,7 @@ impl Function {
 
     pub(crate) fn call<'a>(
         self,
+        name: &str,
         args: &'a [Expression],
         row: &'a [Value],
         meter: &mut Meter,
@@ -118,17 +116,16 @@ impl Function {
                 return args[branch].evaluate(row, meter);
             }
             Self::Format => strings::format(args, row, meter)?,
-            Self::Split => with_operands(args, &[Type::Text; 3], row, meter, strings::split)??,
-            Self::ToNumber => to_number(&*args[0].evaluate(row, meter)?)?.map(Value::number),
+            Self::Split => with_operands(name, args, &[Type::Text; 3], row, meter, strings::split)??,
+            Self::ToNumber => Some(Value::number(to_number(&*args[0].evaluate(row, meter)?)?)),
             Self::Numeric(function) => {
-                let operand = args[0].evaluate(row, meter)?;
-                (!operand.is_absent()).then(|| Value::number(operand.as_number().map_or(f64::NAN, function)))
+                Some(Value::number(args[0].evaluate(row, meter)?.as_number().map_or(f64::NAN, function)))
             }
             Self::Calendar(function) => {
                 time::date_time(&*args[0].evaluate(row, meter)?).map(|at| Value::number(function(at) as f64))
             }
-            Self::General(function) => with_operands(args, &[], row, meter, function)?,
-            Self::Typed(function, types) => with_operands(args, types, row, meter, function)?,
+            Self::General(function) => with_operands(name, args, &[], row, meter, function)?,
+            Self::Typed(function, types) => with_operands(name, args, types, row, meter, function)?,
         };
         Ok(Cow::Owned(result.unwrap_or(Value::Null)))
     }
@@ -136,6 +133,7 @@ impl Function {
 
 /// Evaluates `args`, whose results count toward the memory limit until `function` has returned.
 fn with_operands<T>(
+    name: &str,
     args: &[Expression],
     types: &[Type],
     row: &[Value],
@@ -152,7 +150,7 @@ fn with_operands<T>(
         operands.push(operand);
     }
     meter.release(held_bytes);
-    types.iter().zip(&operands).try_for_each(|(expected, operand)| expected.check(operand))?;
+    types.iter().zip(&operands).try_for_each(|(expected, operand)| expected.check(operand, name))?;
     Ok(function(&operands))
 }
 

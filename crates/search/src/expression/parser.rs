@@ -10,6 +10,9 @@ use crate::{Error, Result};
 /// The deepest nesting of parentheses, calls and unary operators.
 const DEPTH_MAX: usize = 32;
 
+/// The number of the first [`LEVELS`] that have the logical operators and the comparisons.
+const PREDICATE_LEVELS: usize = 3;
+
 /// The left-associative operators, from the lowest precedence to the highest.
 const LEVELS: [&[(&str, Operator)]; 5] = [
     &[("||", Operator::Or)],
@@ -50,15 +53,15 @@ struct Parser<'a> {
 impl<'a> Parser<'a> {
     fn binary(&mut self, level: usize) -> Result<Expression> {
         let Some(operators) = LEVELS.get(level) else { return self.unary() };
-        let first = self.binary(level + 1)?;
+        let mut first = self.binary(level + 1)?;
         let mut rest = Vec::new();
         while let Some(&(_, operator)) = operators.iter().find(|(symbol, _)| self.eat(symbol)) {
-            let operator = match operator {
-                Operator::Equal if self.is_index_filter => Operator::PresentAndEqual,
-                Operator::NotEqual if self.is_index_filter => Operator::PresentAndNotEqual,
-                other => other,
-            };
-            rest.push((operator, self.binary(level + 1)?));
+            let mut operand = self.binary(level + 1)?;
+            if self.is_index_filter && level < PREDICATE_LEVELS {
+                first.allow_missing();
+                operand.allow_missing();
+            }
+            rest.push((operator, operand));
         }
         Ok(if rest.is_empty() { first } else { Expression::Chain(Box::new(first), rest) })
     }
@@ -98,7 +101,7 @@ impl<'a> Parser<'a> {
             if name.is_empty() {
                 return Err(self.expected("a property name"));
             }
-            return (self.resolve)(&name).map(Expression::Column);
+            return Ok(Expression::Property((self.resolve)(&name)?, name.into()));
         }
         match self.rest.first() {
             Some(&quote @ (b'"' | b'\'')) => {
@@ -145,7 +148,10 @@ impl<'a> Parser<'a> {
             }
             args.push(self.binary(0)?);
         }
-        Ok(Expression::Call(Function::find(name, args.len())?, args))
+        if name.eq_ignore_ascii_case(b"exists") {
+            args.iter_mut().for_each(Expression::allow_missing);
+        }
+        Ok(Expression::Call(Function::find(name, args.len())?, excerpt(name).into(), args))
     }
 
     fn eat(&mut self, symbol: &str) -> bool {

@@ -82,7 +82,7 @@ pub(super) fn split(args: &Operands) -> Result<Option<Value>> {
 
 pub(super) fn format(args: &[Expression], row: &[Value], meter: &mut Meter) -> Result<Option<Value>> {
     let template = args[0].evaluate(row, meter)?;
-    Type::Text.check(&template)?;
+    Type::Text.check(&template, "format")?;
     let Some(template) = template.as_text() else { return Ok(None) };
     let too_long =
         || Error::invalid(format!("The result of format() may have at most {} MiB", STRING_BYTES_MAX >> 20));

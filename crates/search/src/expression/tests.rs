@@ -45,17 +45,25 @@ fn operators_have_the_usual_precedence() {
 }
 
 #[test]
-fn absent_operands_give_null_or_false() {
+fn missing_property_is_an_error_unless_exists_guards_it() {
     check(&[
-        ("strlen(@gone)", "null"),
-        ("@gone + 1", "null"),
+        ("exists(@gone) && @gone > 1", "0"),
+        ("!exists(@gone) || @gone > 1", "1"),
+        ("case(exists(@gone), @gone, 'no')", "no"),
+    ]);
+    for text in ["@gone", "@gone + 1", "@gone != 1", "!@gone", "0 || @gone", "upper(@gone)", "exists(-@gone)"]
+    {
+        assert!(evaluate(text).unwrap_err().to_string().ends_with("EXISTS if applicable for gone"), "{text}");
+    }
+}
+
+#[test]
+fn comparisons_convert_strings_to_numbers_and_order_null_first() {
+    check(&[
         (r"@a\-b + 1", "16"),
         (r"@a\-b > 9", "1"),
         (r"@a\-b > '9'", "0"),
-        ("@gone < 1 || @gone >= 1", "0"),
-        ("@gone != 1 && @gone == NULL", "1"),
-        ("case(exists(@gone), format('%d'), 'no')", "no"),
-        ("sqrt(@gone)", "null"),
+        ("NULL < -1 && @s > NULL && NULL == NULL && NULL != 0", "1"),
     ]);
 }
 
@@ -63,16 +71,18 @@ fn absent_operands_give_null_or_false() {
 fn operands_of_the_wrong_type_are_errors_where_they_are_in_redis() {
     check(&[
         ("sqrt(@s)", "nan"),
+        ("sqrt(NULL)", "nan"),
         ("upper(@n)", "null"),
         ("day(@s)", "null"),
         ("@s == 1", "0"),
         ("0/0 < 1", "0"),
     ]);
-    for text in ["@s * 2", "-@s", "@s < 1", "1 >= @s", "to_number(@s)", "split(@s) + 1"] {
+    for text in ["@s * 2", "NULL + 1", "-@s", "@s < 1", "1 >= @s", "to_number(@s)", "split(@s) + 1"] {
         assert!(evaluate(text).unwrap_err().to_string().starts_with("Could not convert"), "{text}");
     }
     for text in [
         "strlen(@n)",
+        "strlen(NULL)",
         "substr(@n, 0, 1)",
         "substr(@s, '0', 1)",
         "contains(@s, 1)",
@@ -97,7 +107,7 @@ fn functions_compute_their_documented_results() {
         ("substr(@s, -2, -1)", "l"),
         ("substr('notes.txt', 0, -4)", "notes"),
         ("substr(@s, 1e30, -1e30)", ""),
-        ("format('%s: %s%% %s', @s, @n, @gone)", "Hello: 7% (null)"),
+        ("format('%s: %s%% %s', @s, @n, NULL)", "Hello: 7% (null)"),
         ("split('a, b,,c ')", "a|b|c"),
         ("split('_a;b_-c', ';-', '_')", "a|b|c"),
         ("to_number('1e3') + strlen(to_str(0.5))", "1003"),

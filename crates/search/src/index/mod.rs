@@ -257,6 +257,12 @@ impl Index {
         self.totals.length as f64 / Totals::LENGTH_SCALE / self.len().max(1) as f64
     }
 
+    /// The frequency with which a term is scored, given the sum of the weights of its occurrences.
+    #[inline]
+    pub(crate) fn scored_frequency(&self, weighted: f64) -> f64 {
+        if self.definition.storage.no_frequencies { 1.0 } else { weighted }
+    }
+
     fn hash(&self, key: &[u8]) -> u32 {
         self.hasher.hash_one(key) as u32
     }

@@ -2,7 +2,7 @@
 
 use super::order::SortKey;
 use super::reducer::{Reducer, generated_alias};
-use super::{Column, Grouping, NameCount, Pipeline, Source, Step};
+use super::{Column, Grouping, NameCount, Pipeline, Source, Step, Value};
 use crate::error::excerpt;
 use crate::expression::Expression;
 use crate::{Arguments, Error, Result};
@@ -18,6 +18,8 @@ pub(crate) struct Builder {
     columns: Vec<Column>,
     loads_all: bool,
     has_load: bool,
+    /// True if `LOAD` applies before all steps, wherever it stands.
+    loads_first: bool,
     steps: Vec<Step>,
     /// The names of the columns after the latest `GROUPBY`.
     group_names: Option<Vec<Vec<u8>>>,
@@ -28,6 +30,11 @@ pub(crate) struct Builder {
 }
 
 impl Builder {
+    /// Returns a builder in which `LOAD` applies before all steps, as in `FT.HYBRID`.
+    pub(crate) fn loading_first() -> Self {
+        Self { loads_first: true, ..Self::default() }
+    }
+
     /// Consumes a step if one is next.
     pub(crate) fn eat_step(&mut self, args: &mut Arguments) -> Result<bool> {
         if args.eat("LOAD") {
@@ -44,6 +51,12 @@ impl Builder {
             self.sort(args)?;
         } else if args.eat("LIMIT") {
             let (offset, count) = parse_limit(args)?;
+            // As in Redis, LIMIT replaces the MAX of the preceding SORTBY.
+            if let Some(Step::Sort { keys, end, .. }) = self.last_step_except_apply()
+                && !keys.is_empty()
+            {
+                *end = usize::MAX;
+            }
             self.limit(offset, count)?;
         } else if args.eat("GROUPBY") {
             self.group(args)?;
@@ -59,20 +72,15 @@ impl Builder {
 
     /// Adds a column to the rows of documents, or sets the source of the column with that name.
     pub(crate) fn define(&mut self, name: &[u8], source: Source) -> Result<usize> {
-        if let Some(index) = self.columns.iter().position(|column| column.name == name) {
-            self.columns[index].source = source;
-            return Ok(index);
-        }
-        check_count(self.columns.len() + 1)?;
-        self.columns.push(Column { name: name.to_vec(), source, is_needed_early: false });
-        Ok(self.columns.len() - 1)
+        let Some(index) = self.find_column(name) else { return self.add_column(name, source) };
+        self.columns[index].source = source;
+        Ok(index)
     }
 
     pub(crate) fn limit(&mut self, offset: usize, count: usize) -> Result<()> {
         let limit_end = offset.saturating_add(count);
         // The preceding sort need not order the rows that this step drops.
-        let mut earlier = self.steps.iter_mut().rev().skip_while(|step| matches!(step, Step::Apply { .. }));
-        if let Some(Step::Sort { start, end, .. }) = earlier.next() {
+        if let Some(Step::Sort { start, end, .. }) = self.last_step_except_apply() {
             *end = start.saturating_add(limit_end).min(*end);
         }
         self.push(Step::Sort { keys: Vec::new(), start: offset, end: limit_end })
@@ -98,6 +106,11 @@ impl Builder {
         }
         self.has_load = true;
         if args.eat("*") {
+            let earlier_count = if self.loads_first || self.loads_all { 0 } else { self.columns.len() };
+            for index in 0..earlier_count {
+                let name = self.columns[index].name.clone();
+                self.reload(index, &name)?;
+            }
             self.loads_all = true;
             return Ok(());
         }
@@ -113,13 +126,34 @@ impl Builder {
                 |source: &Source| matches!(source, Source::Score | Source::TextScore | Source::VectorScore);
             let score = self.columns.iter().find(|column| column.name == field && is_score(&column.source));
             let source = score.map(|column| column.source.clone()).or_else(|| reserved_source(field));
-            self.define(name, source.unwrap_or_else(|| Source::Loaded(field.to_vec())))?;
+            match (self.find_column(name), source) {
+                (Some(index), None | Some(Source::Key)) if !self.loads_first => self.reload(index, field)?,
+                (_, source) => {
+                    self.define(name, source.unwrap_or_else(|| Source::Loaded(field.to_vec())))?;
+                }
+            }
         }
         Ok(())
     }
 
+    /// Loads `field` under the name of an existing column, for the later steps only. As in Redis, a value that was
+    /// loaded or computed before stays.
+    fn reload(&mut self, index: usize, field: &[u8]) -> Result<()> {
+        if self.loads_all || self.columns[index].source != Source::Implicit {
+            return Ok(());
+        }
+        self.columns[index].source = Source::BeforeLoad(field.to_vec());
+        if self.steps.iter().any(|step| matches!(step, Step::Apply { column, .. } if *column == index)) {
+            return Ok(());
+        }
+        let name = self.columns[index].name.clone();
+        self.add_column(&name, Source::Loaded(field.to_vec()))?;
+        // Replies omit a missing value, so they contain the name only once.
+        self.push(Step::Apply { expression: Expression::Literal(Value::Missing), column: index })
+    }
+
     fn sort(&mut self, args: &mut Arguments) -> Result<()> {
-        // As in Redis, a LIMIT directly before SORTBY applies to the sorted rows.
+        // As in Redis, a LIMIT directly before SORTBY applies to the sorted rows, and MAX replaces its count.
         let limit = self.steps.pop_if(|step| step.is_limit());
         self.is_past_shard_steps = !self.steps.iter().all(Step::is_row_wise);
         let mut properties = Arguments::new(args.counted("SORTBY")?);
@@ -133,11 +167,12 @@ impl Builder {
             }
         }
         let max = if args.eat("MAX") { args.parse("MAX")? } else { 0 };
-        self.push(Step::Sort { keys, start: 0, end: if max == 0 { usize::MAX } else { max } })?;
-        match limit {
-            Some(Step::Sort { start, end, .. }) => self.limit(start, end - start),
-            _ => Ok(()),
-        }
+        let max = (max > 0).then_some(max);
+        let Some(Step::Sort { start, end, .. }) = limit else {
+            return self.push(Step::Sort { keys, start: 0, end: max.unwrap_or(usize::MAX) });
+        };
+        self.push(Step::Sort { keys, start: 0, end: usize::MAX })?;
+        self.limit(start, max.unwrap_or(end - start))
     }
 
     fn group(&mut self, args: &mut Arguments) -> Result<()> {
@@ -214,12 +249,27 @@ impl Builder {
     }
 
     fn use_column(&mut self, name: &[u8], source_if_new: Source) -> Result<usize> {
-        let index = match self.columns.iter().position(|column| column.name == name) {
+        let index = match self.find_column(name) {
             Some(index) => index,
-            None => self.define(name, source_if_new)?,
+            None => self.add_column(name, source_if_new)?,
         };
         self.columns[index].is_needed_early |= !self.is_past_shard_steps;
         Ok(index)
+    }
+
+    fn last_step_except_apply(&mut self) -> Option<&mut Step> {
+        self.steps.iter_mut().rfind(|step| !matches!(step, Step::Apply { .. }))
+    }
+
+    /// Returns the latest column with this name.
+    fn find_column(&self, name: &[u8]) -> Option<usize> {
+        self.columns.iter().rposition(|column| column.name == name)
+    }
+
+    fn add_column(&mut self, name: &[u8], source: Source) -> Result<usize> {
+        check_count(self.columns.len() + 1)?;
+        self.columns.push(Column { name: name.to_vec(), source, is_needed_early: false });
+        Ok(self.columns.len() - 1)
     }
 
     fn push(&mut self, step: Step) -> Result<()> {

@@ -54,6 +54,9 @@ pub(crate) enum Source {
     Loaded(Vec<u8>),
     /// An attribute or distance that a step uses without `LOAD`.
     Implicit,
+    /// Like `Implicit`, for a name that a later `LOAD` gives to this field. If the name is neither an attribute nor
+    /// a distance, the field is loaded early.
+    BeforeLoad(Vec<u8>),
 }
 
 #[derive(Debug)]
@@ -72,7 +75,7 @@ pub(crate) enum Step {
     Group(Grouping),
 }
 
-/// Rows, and their number before `LIMIT` and `MAX`.
+/// Rows, and their number after the latest `FILTER` or `GROUPBY`. `LIMIT` and `MAX` do not change it.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     pub total: usize,
@@ -80,6 +83,16 @@ pub(crate) struct Table {
 }
 
 impl Pipeline {
+    /// Returns whether a column gets its value from the attribute or field `name`.
+    pub(crate) fn reads(&self, name: &[u8]) -> bool {
+        self.columns.iter().any(|column| match &column.source {
+            Source::Loaded(field) => field == name,
+            Source::BeforeLoad(field) => field == name || column.name == name,
+            Source::Implicit => column.name == name,
+            _ => false,
+        })
+    }
+
     /// Splits the steps into the leading ones that handle each row separately, and the rest.
     pub(crate) fn split(&self) -> (&[Step], &[Step]) {
         self.steps.split_at(self.steps.iter().take_while(|step| step.is_row_wise()).count())
@@ -159,7 +172,9 @@ impl Table {
                 kept += 1;
             }
         }
-        self.total = self.total.saturating_sub(self.rows.len() - kept);
+        if matches!(step, Step::Filter(_)) {
+            self.total = kept;
+        }
         self.rows.truncate(kept);
         Ok(())
     }

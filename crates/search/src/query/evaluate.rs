@@ -7,6 +7,7 @@ use super::{QueryOptions, Scorer};
 use crate::document::Documents;
 use crate::error::excerpt;
 use crate::index::{Dictionary, DocId, Index};
+use crate::pipeline::order::sort_and_truncate;
 use crate::text::{Pattern, is_stem};
 use crate::{Budget, Error, Result};
 
@@ -167,6 +168,14 @@ impl Evaluator<'_> {
     ) -> Result<Vec<(DocId, f64)>> {
         let index = self.index;
         let Some(vectors) = index.vectors(clause.field).filter(|_| k > 0) else { return Ok(Vec::new()) };
+        if clause.is_exact {
+            let mut found = Vec::new();
+            for doc in self.visible(among, documents)? {
+                found.extend(self.distance(clause, doc)?.map(|distance| (doc, distance)));
+            }
+            sort_and_truncate(&mut found, k, |left, right| left.1.total_cmp(&right.1), self.budget)?;
+            return Ok(found);
+        }
         let has_invisible = documents.has_invisible();
         let mut count = k;
         for _ in 0..OPTIMISTIC_SEARCHES {

@@ -77,7 +77,7 @@ impl Evaluator<'_> {
         doc: DocId,
         record: &Record,
     ) -> Result<bool> {
-        if proximity == Proximity::default() {
+        if proximity == Proximity::default() || self.index.definition().storage.no_offsets {
             return Ok(true);
         }
         let required = children.iter().filter(|child| !matches!(child, Node::Optional(_)));

@@ -44,7 +44,7 @@ impl Scorer {
     }
 
     /// The inverse document frequency of a term that `count` of `total` documents contain.
-    pub(super) fn idf(self, count: f64, total: f64) -> f64 {
+    pub(crate) fn idf(self, count: f64, total: f64) -> f64 {
         match self {
             Self::Bm25Std | Self::Bm25StdNorm | Self::Bm25StdTanh { .. } => {
                 (1.0 + (total - count + 0.5) / (count + 0.5)).ln()
@@ -110,7 +110,11 @@ impl Evaluator<'_> {
             Node::Text { fields, terms, .. } => {
                 let term_score = |(term, frequency)| {
                     let idf = scorer.idf(index.words.postings(term).len() as f64, index.len() as f64);
-                    idf * scorer.tf(frequency, index.norms(doc), index.average_length())
+                    idf * scorer.tf(
+                        index.scored_frequency(frequency),
+                        index.norms(doc),
+                        index.average_length(),
+                    )
                 };
                 let mut current = None;
                 self.for_each_occurrence(record, *fields, &terms.ids, |found| {
@@ -150,6 +154,10 @@ impl Evaluator<'_> {
             from.iter().filter_map(|&position| Some(first_from(to, position)? - position)).min()
         };
         let lists = self.position_lists(children.iter(), doc, record)?;
+        if self.index.definition().storage.no_offsets {
+            // Without positions, Redis counts the gaps between the terms.
+            return Ok((lists.len().max(2) - 1) as f64);
+        }
         let distances = lists.windows(2).filter_map(|pair| {
             nearest_after(&pair[0], &pair[1]).into_iter().chain(nearest_after(&pair[1], &pair[0])).min()
         });

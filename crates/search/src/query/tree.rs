@@ -80,6 +80,8 @@ pub(super) struct VectorClause {
     pub distance_name: Option<Vec<u8>>,
     pub ef: Option<usize>,
     pub epsilon: Option<f64>,
+    /// `HYBRID_POLICY ADHOC_BF`: KNN computes the distance of every candidate instead of searching the graph.
+    pub is_exact: bool,
 }
 
 impl Node {

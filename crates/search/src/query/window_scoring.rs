@@ -102,8 +102,8 @@ impl Evaluator<'_> {
                         None => continue,
                     },
                 };
-                sums[(posting.doc - first) as usize] +=
-                    idf * scorer.tf(frequency, index.norms(posting.doc), average_length);
+                sums[(posting.doc - first) as usize] += idf
+                    * scorer.tf(index.scored_frequency(frequency), index.norms(posting.doc), average_length);
             }
         }
         Ok(())

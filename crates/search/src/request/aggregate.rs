@@ -13,7 +13,7 @@ use crate::pipeline::{self, Builder, Groups, Meter, Pipeline, Row, Source, Step,
 use crate::{Arguments, CursorOptions, CursorRows, Protocol, Result};
 
 pub(super) struct Aggregate {
-    pipeline: Pipeline,
+    pub pipeline: Pipeline,
     /// True if the steps that a shard would run depend on the normalised score.
     needs_merged_scores: bool,
     pub cursor: Option<CursorOptions>,

@@ -12,6 +12,7 @@ use pycluster_vector::Metric;
 use super::loader::{Loader, Shard};
 use super::options::Query;
 use super::{Partial, replies};
+use crate::error::excerpt;
 use crate::pipeline::order::Top;
 use crate::pipeline::{Meter, Pipeline, Position, Row, Source, Value};
 use crate::{Error, Reply, Result};
@@ -22,6 +23,8 @@ pub(super) const DISTANCE_NAME: &str = "__vsim_distance";
 pub(super) struct Hybrid {
     pub vector_field: Vec<u8>,
     pub vector_query: Vec<u8>,
+    /// The `FILTER` of `VSIM`, which is part of `vector_query`.
+    pub vector_filter: Option<Vec<u8>>,
     pub text_window: usize,
     pub vector_window: usize,
     pub fusion: Fusion,
@@ -51,12 +54,20 @@ impl Hybrid {
                 "The SEARCH clause of FT.HYBRID cannot contain a vector query: use VSIM",
             ));
         }
-        let vectors = Loader::evaluate(shard, &self.vector_query, &query.options, meter)?;
-        let (Some(metric), Some(distance)) =
-            (shard.vector_metric(&self.vector_field), vectors.distance_index(DISTANCE_NAME.as_bytes()))
-        else {
-            return Err(Error::invalid("VSIM needs a VECTOR field, and its FILTER must be a complete query"));
-        };
+        let metric = shard.vector_metric(&self.vector_field).ok_or_else(|| {
+            Error::invalid(format!(
+                "VSIM needs a VECTOR field, but `{}` is not one",
+                excerpt(&self.vector_field)
+            ))
+        })?;
+        let vectors =
+            Loader::evaluate(shard, &self.vector_query, &query.options, meter).map_err(|error| {
+                // A syntax error must quote the client's filter, not the generated query.
+                let filter = self.vector_filter.as_ref().filter(|_| error != Error::Timeout);
+                filter.and_then(|filter| shard.index.explain(filter, &query.options).err()).unwrap_or(error)
+            })?;
+        let distance = vectors.distance_index(DISTANCE_NAME.as_bytes());
+        let distance = distance.ok_or(Error::invalid("The FILTER of VSIM must be a complete query"))?;
         let similarity = |hit| match (metric, vectors.distance(hit, distance)) {
             (Metric::L2, distance) => 1.0 / (1.0 + distance),
             (Metric::Cosine | Metric::InnerProduct, distance) => 1.0 - distance / 2.0,

@@ -8,6 +8,7 @@ use crate::error::excerpt;
 use crate::pipeline::{Builder, Source, parse_limit};
 use crate::{Arguments, Error, Result};
 
+const DEFAULT_COUNT: usize = 10;
 const DEFAULT_K: usize = 10;
 const DEFAULT_WINDOW: usize = 20;
 const DEFAULT_FUSION: Fusion = Fusion::ReciprocalRank { constant: 60.0 };
@@ -24,6 +25,8 @@ struct VectorClause<'a> {
     radius: Option<f64>,
     epsilon: Option<f64>,
     filter: Option<&'a [u8]>,
+    /// `POLICY ADHOC`.
+    is_exact: bool,
     alias: Option<&'a [u8]>,
 }
 
@@ -45,7 +48,7 @@ pub(super) fn parse(args: &mut Arguments, query: &mut Query) -> Result<Hybrid> {
     let vector = VectorClause::parse(args)?;
     let combine = CombineClause::parse(args)?;
 
-    let mut builder = Builder::default();
+    let mut builder = Builder::loading_first();
     let aliases = [
         (text_alias, Source::TextScore),
         (vector.alias, Source::VectorScore),
@@ -55,14 +58,18 @@ pub(super) fn parse(args: &mut Arguments, query: &mut Query) -> Result<Hybrid> {
         alias.map(|alias| builder.define(alias, source)).transpose()?;
     }
     // LIMIT applies to the final rows, wherever it stands.
-    let (mut offset, mut count) = (0, 10);
+    let (mut limit, mut default_count) = (None, DEFAULT_COUNT);
     while !args.is_empty() {
         if args.eat("LIMIT") {
-            (offset, count) = parse_limit(args)?;
-        } else if !args.eat("NOSORT") && !builder.eat_step(args)? && !query.eat_option(args)? {
+            limit = Some(parse_limit(args)?);
+        } else if args.eat("NOSORT") {
+            // In Redis, the default limit belongs to the sort by score. Any order is then valid, including that one.
+            default_count = usize::MAX;
+        } else if !builder.eat_step(args)? && !query.eat_option(args)? {
             return Err(args.unknown());
         }
     }
+    let (offset, count) = limit.unwrap_or((0, default_count));
     builder.limit(offset, count)?;
     if !builder.has_load() {
         builder.define(b"__key", Source::Key)?;
@@ -83,6 +90,7 @@ pub(super) fn parse(args: &mut Arguments, query: &mut Query) -> Result<Hybrid> {
     Ok(Hybrid {
         vector_field: vector.field.to_vec(),
         vector_query: vector.to_query(parameter.unwrap_or(VECTOR_PARAMETER), vector_window),
+        vector_filter: vector.filter.map(<[u8]>::to_vec),
         text_window: combine.window,
         vector_window,
         fusion: combine.fusion,
@@ -166,11 +174,14 @@ impl<'a> VectorClause<'a> {
         self.radius.map(drop).ok_or(Error::invalid("RANGE needs the argument RADIUS"))
     }
 
-    /// `POLICY` and `BATCH_SIZE` are performance hints. The vector index chooses its own strategy.
+    /// `POLICY BATCHES` and `BATCH_SIZE` are performance hints. The vector index chooses its own strategy.
     fn parse_filter(&mut self, args: &mut Arguments<'a>) -> Result<()> {
         self.filter = Some(args.bytes("FILTER")?);
-        if args.eat("POLICY") && !["ADHOC", "ADHOC_BF", "BATCHES"].iter().any(|policy| args.eat(policy)) {
-            return Err(args.unknown());
+        if args.eat("POLICY") {
+            self.is_exact = args.eat("ADHOC") || args.eat("ADHOC_BF");
+            if !self.is_exact && !args.eat("BATCHES") {
+                return Err(args.unknown());
+            }
         }
         if args.eat("BATCH_SIZE") {
             args.parse::<usize>("BATCH_SIZE")?;
@@ -191,7 +202,8 @@ impl<'a> VectorClause<'a> {
                 .concat();
         }
         let ef_runtime = self.ef_runtime.map(|ef| format!(" EF_RUNTIME {ef}")).unwrap_or_default();
-        let (start, end) = (format!("=>[KNN {k} "), format!("{ef_runtime} AS {DISTANCE_NAME}]"));
+        let policy = if self.is_exact { " HYBRID_POLICY ADHOC_BF" } else { "" };
+        let (start, end) = (format!("=>[KNN {k} "), format!("{ef_runtime}{policy} AS {DISTANCE_NAME}]"));
         [filter.as_deref().unwrap_or(b"*"), start.as_bytes(), &field, b" $", parameter, end.as_bytes()]
             .concat()
     }

@@ -194,6 +194,9 @@ impl<'a> Loader<'a> {
                 Source::Key => Field::Key,
                 Source::Score => Field::Score,
                 Source::Loaded(field) => self.field(field, true, meter)?,
+                Source::BeforeLoad(field) => {
+                    self.property(name, false).or_else(|_| self.field(field, true, meter))?
+                }
                 Source::Implicit if pipeline.loads_all => self.field(name, true, meter)?,
                 Source::Implicit => self.property(name, false)?,
             };

@@ -1,15 +1,16 @@
 //! `HIGHLIGHT` and `SUMMARIZE`. The matching words are found in the loaded text, so the index stores no offsets.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 
 use super::loader::{Field, Loader, Shard};
 use super::options::Query;
 use super::stored::Stored;
 use crate::error::excerpt;
+use crate::index::TermId;
 use crate::pipeline::{Meter, NameCount, Row, Value};
 use crate::query::BoundQuery;
 use crate::text::{Match, Pattern, Summary, Tags, highlight, read_word, words};
-use crate::{Arguments, Definition, Error, FieldKind, KeyType, Language, Result};
+use crate::{Arguments, Definition, Error, FieldKind, Index, KeyType, Language, Result, Scorer};
 
 /// The `HIGHLIGHT` and `SUMMARIZE` options of a request, each with its `FIELDS`.
 #[derive(Default)]
@@ -24,7 +25,7 @@ type Names = Vec<Vec<u8>>;
 
 /// A [`Markup`], resolved against the schema and the query.
 pub(super) struct Marker<'a> {
-    definition: &'a Definition,
+    index: &'a Index,
     query: BoundQuery<'a>,
     targets: Vec<Target<'a>>,
 }
@@ -40,9 +41,9 @@ struct Target<'a> {
 
 /// The patterns through which one document matches.
 struct Patterns<'a> {
-    /// The number of each exact word or stem.
-    exact: HashMap<&'a [u8], usize>,
-    others: Vec<(usize, &'a Pattern)>,
+    /// Words and stems.
+    exact: HashSet<&'a [u8]>,
+    others: Vec<&'a Pattern>,
     language: Language,
 }
 
@@ -115,7 +116,7 @@ impl Markup {
             targets.push(Target { field, column, tags, summary });
         }
         let query = shard.index.bind_query(&query.text, &query.options, meter.budget)?;
-        Ok(Some(Marker { definition, query, targets }))
+        Ok(Some(Marker { index: shard.index, query, targets }))
     }
 
     fn check(
@@ -125,11 +126,10 @@ impl Markup {
         returned: &[Vec<u8>],
         meter: &mut Meter,
     ) -> Result<()> {
-        if let Some(hint) = definition.storage_hints.iter().find(|hint| ["NOHL", "NOOFFSETS"].contains(*hint))
-        {
-            return Err(Error::invalid(format!(
-                "Cannot use HIGHLIGHT/SUMMARIZE because the index has {hint}"
-            )));
+        if !definition.storage.allows_highlights() {
+            return Err(Error::invalid(
+                "Cannot use HIGHLIGHT/SUMMARIZE because the index has NOHL or NOOFFSETS",
+            ));
         }
         if definition.key_type == KeyType::Json && (returned.is_empty() || query.options.dialect >= 3) {
             return Err(Error::invalid(
@@ -140,7 +140,10 @@ impl Markup {
         for name in highlighted.chain(self.summaries.iter().flat_map(|(names, _)| names)) {
             meter.budget.charge(1 + definition.fields.len() / 32)?;
             if definition.field(name).is_none() {
-                return Err(Error::invalid(format!("Property `{}` is not in schema", excerpt(name))));
+                return Err(Error::invalid(format!(
+                    "Property `{}` is not in schema: name a field as in a query, by its alias if it has one",
+                    excerpt(name)
+                )));
             }
         }
         Ok(())
@@ -199,20 +202,19 @@ impl Marker<'_> {
     }
 
     fn patterns(&self, loader: &Loader, hit: usize, meter: &mut Meter) -> Result<Patterns<'_>> {
+        let definition = self.index.definition();
         let mut patterns =
-            Patterns { exact: HashMap::new(), others: Vec::new(), language: self.definition.language };
-        if let Some(source) = &self.definition.language_field
+            Patterns { exact: HashSet::new(), others: Vec::new(), language: definition.language };
+        if let Some(source) = &definition.language_field
             && let Value::Text(name) = loader.value(hit, &Field::Stored(Stored::at(source, false)), meter)?
         {
             patterns.language = Language::parse(&name).unwrap_or(patterns.language);
         }
-        for (number, pattern) in
-            self.query.matching_patterns(loader.doc(hit), meter.budget)?.into_iter().enumerate()
-        {
+        for pattern in self.query.matching_patterns(loader.doc(hit), meter.budget)? {
             if let Pattern::Exact(term) = pattern {
-                patterns.exact.insert(term, number);
+                patterns.exact.insert(term);
             } else {
-                patterns.others.push((number, pattern));
+                patterns.others.push(pattern);
             }
         }
         Ok(patterns)
@@ -232,10 +234,12 @@ impl Marker<'_> {
             at += bytes.len().max(1);
             meter.budget.charge(1 + bytes.len() / 4)?;
             let word = words(&text[bytes.clone()]).next();
-            let Some(word) = word.filter(|word| !self.definition.is_stopword(word)) else { continue };
-            if let Some(pattern) = patterns.find(&word, is_stemmed, meter)? {
+            let Some(word) = word.filter(|word| !self.index.definition().is_stopword(word)) else { continue };
+            if let Some(term) = patterns.find(&word, is_stemmed, self.index, meter)? {
+                let count = self.index.words.postings(term).len().max(1);
+                let rarity = Scorer::TfIdf.idf(count as f64, self.index.len() as f64) as u32;
                 meter.allocate(size_of::<Match>())?;
-                matches.push(Match { bytes, position, pattern });
+                matches.push(Match { bytes, position, term, rarity });
             }
             position += 1;
         }
@@ -244,19 +248,25 @@ impl Marker<'_> {
 }
 
 impl Patterns<'_> {
-    /// Returns the number of a pattern that matches a word.
-    fn find(&self, word: &[u8], is_stemmed: bool, meter: &mut Meter) -> Result<Option<usize>> {
-        let by_stem = || self.exact.get(&self.language.distinct_stem_term(word)?[..]).filter(|_| is_stemmed);
-        if let Some(&number) = by_stem().or_else(|| self.exact.get(word)) {
-            return Ok(Some(number));
+    /// Returns the term through which a word matches: the word itself, or else its stem.
+    fn find(
+        &self,
+        word: &[u8],
+        is_stemmed: bool,
+        index: &Index,
+        meter: &mut Meter,
+    ) -> Result<Option<TermId>> {
+        if self.exact.contains(word) {
+            return Ok(index.words.find(word));
         }
-        for &(number, pattern) in &self.others {
+        for pattern in &self.others {
             meter.budget.charge(pattern.cost(word))?;
             if pattern.matches(word) {
-                return Ok(Some(number));
+                return Ok(index.words.find(word));
             }
         }
-        Ok(None)
+        let stem = if is_stemmed { self.language.distinct_stem_term(word) } else { None };
+        Ok(stem.filter(|stem| self.exact.contains(&stem[..])).and_then(|stem| index.words.find(&stem)))
     }
 }
 

@@ -27,7 +27,8 @@ pub use partial::Partial;
 
 use crate::pipeline::Meter;
 use crate::{
-    Arguments, Budget, CursorOptions, CursorRows, Documents, Error, Index, Protocol, Reply, Result, Synonyms,
+    Arguments, Budget, CursorOptions, CursorRows, Documents, Error, Field, Index, Protocol, Reply, Result,
+    Synonyms,
 };
 use aggregate::Aggregate;
 use hybrid::Hybrid;
@@ -108,9 +109,20 @@ impl Request {
         }
     }
 
-    /// Returns whether the query searches a field that `index` has in addition to those of `older`.
+    /// Returns whether the request searches a field that `index` has in addition to those of `older`, or loads one
+    /// by a name that `older` cannot resolve.
     pub fn searches_added_field(&self, index: &Index, older: &Index) -> Result<bool> {
-        index.definition().searches_added_field(older.definition(), &self.query.text, &self.query.options)
+        let (definition, older) = (index.definition(), older.definition());
+        let is_loaded = |field: &Field| {
+            (field.name != field.source.identifier || field.source.path().is_some())
+                && match &self.plan {
+                    Plan::Search(search) => search.returns(&field.name),
+                    Plan::Aggregate(aggregate) => aggregate.pipeline.reads(&field.name),
+                    Plan::Hybrid(hybrid) => hybrid.pipeline.reads(&field.name),
+                }
+        };
+        Ok(definition.fields.iter().skip(older.fields.len()).any(is_loaded)
+            || definition.searches_added_field(older, &self.query.text, &self.query.options)?)
     }
 
     /// Returns the text of `FT.EXPLAIN`.

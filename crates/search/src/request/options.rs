@@ -9,9 +9,11 @@ use crate::{Arguments, Error, Language, QueryOptions, Result, Scorer};
 /// The most `FILTER` and `GEOFILTER` options of one `FT.SEARCH`.
 const FILTERS_MAX: usize = 256;
 
-/// Options of Redis that are not implemented, or only for `FT.SEARCH`.
-const UNSUPPORTED: [&str; 8] =
-    ["EXPANDER", "EXPLAINSCORE", "FORMAT", "HIGHLIGHT", "PAYLOAD", "SUMMARIZE", "WITHPAYLOADS", "WITHSCHEMA"];
+/// Options of Redis that are not implemented.
+const UNSUPPORTED: [&str; 6] =
+    ["EXPANDER", "EXPLAINSCORE", "FORMAT", "PAYLOAD", "WITHPAYLOADS", "WITHSCHEMA"];
+/// `FT.SEARCH` consumes these options before the shared ones.
+const ONLY_IN_SEARCH: [&str; 2] = ["HIGHLIGHT", "SUMMARIZE"];
 
 pub(super) struct Query {
     pub text: Vec<u8>,
@@ -62,6 +64,10 @@ impl Query {
             // The count is always exact.
         } else if let Some(option) = UNSUPPORTED.iter().find(|option| args.eat(option)) {
             return Err(Error::invalid(format!("The option {option} is not supported")));
+        } else if let Some(option) = ONLY_IN_SEARCH.iter().find(|option| args.eat(option)) {
+            return Err(Error::invalid(format!(
+                "The option {option} is not supported by this command: use FT.SEARCH"
+            )));
         } else {
             return self.eat_scorer(args);
         }

@@ -167,6 +167,10 @@ impl Search {
         (!self.has_no_content).then_some((self.offset, self.count))
     }
 
+    pub(super) fn returns(&self, field: &[u8]) -> bool {
+        self.fields.iter().any(|other| other == field)
+    }
+
     pub(super) fn is_content(&self, column: usize) -> bool {
         column < self.fields.len()
     }

@@ -16,8 +16,10 @@ pub(crate) struct Match {
     pub bytes: Range<usize>,
     /// The number of earlier words other than stopwords.
     pub position: usize,
-    /// Equal for the matches of the same pattern.
-    pub pattern: usize,
+    /// Identifies the word or the stem that matches.
+    pub term: u32,
+    /// The inverse document frequency of that term.
+    pub rarity: u32,
 }
 
 /// The strings before and after each match.
@@ -48,12 +50,13 @@ pub(crate) fn highlight(text: &[u8], range: Range<usize>, matches: &[Match], tag
 }
 
 impl Summary {
-    /// Returns the fragments with the most distinct matches, in the order of the text.
+    /// Returns the fragments whose distinct terms have the highest total rarity, in the order of the text.
     pub(crate) fn fragments(&self, text: &[u8], matches: &[Match], tags: &Tags) -> Vec<u8> {
         let mut fragments: Vec<_> =
             matches.chunk_by(|left, right| right.position - left.position <= FRAGMENT_GAP_MAX).collect();
         fragments.sort_by_cached_key(|fragment| {
-            Reverse(fragment.iter().map(|found| found.pattern).collect::<HashSet<_>>().len())
+            let terms: HashSet<_> = fragment.iter().map(|found| (found.term, found.rarity)).collect();
+            Reverse(terms.into_iter().map(|(_, rarity)| rarity).sum::<u32>())
         });
         fragments.truncate(self.fragment_count);
         fragments.sort_unstable_by_key(|fragment| fragment[0].position);

@@ -76,7 +76,8 @@ impl Simulation {
         assert!(BTreeSet::from_iter(index.keys()).into_iter().eq(self.models.keys().map(String::as_bytes)));
         assert!(self.models.keys().all(|key| index.contains(key.as_bytes())));
         let visible = self.models.iter().filter(|(key, _)| !self.fixture.invisible.contains(*key));
-        let tags: BTreeSet<_> = visible.flat_map(|(_, model)| model.tags()).map(|&tag| Vec::from(tag)).collect();
+        let tags: BTreeSet<_> =
+            visible.flat_map(|(_, model)| model.tags()).map(|&tag| Vec::from(tag)).collect();
         assert_eq!(
             index.tag_values(b"tag", &self.fixture, &mut Budget::unlimited()),
             Ok(Vec::from_iter(tags))

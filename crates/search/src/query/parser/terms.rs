@@ -69,7 +69,10 @@ impl<'a> Parser<'a> {
     }
 
     fn text_operand(&mut self, scope: Scope) -> Clause {
-        let fields = self.default_fields & scope.unwrap_or(TextFields::MAX);
+        let mut fields = self.default_fields & scope.unwrap_or(TextFields::MAX);
+        if fields != 0 && self.definition.storage.no_fields {
+            fields = TextFields::MAX;
+        }
         if let Some(pattern) = self.wildcard(false)? {
             return Ok(Some(text_node(fields, pattern, false)));
         }

@@ -61,13 +61,14 @@ impl<'a> Parser<'a> {
             clause.ef = Some(attribute.parse(|ef| (1..=EF_RUNTIME_MAX).contains(ef))?);
         } else if attribute.is("EPSILON") {
             clause.epsilon = Some(attribute.parse(|epsilon| (0.0..f64::INFINITY).contains(epsilon))?);
+        } else if attribute.is("HYBRID_POLICY") {
+            is_one_of(&["BATCHES", "ADHOC_BF"]).then_some(()).ok_or_else(|| attribute.invalid_value())?;
+            clause.is_exact = is_one_of(&["ADHOC_BF"]);
         } else if attribute.is("BATCH_SIZE") || attribute.is("SEARCH_BUFFER_CAPACITY") {
             // This attribute and the following ones tune Redis's search strategy. They are only validated.
             attribute.parse(|&size: &u64| size > 0)?;
         } else if attribute.is("SHARD_K_RATIO") {
             attribute.parse(|&ratio: &f64| ratio > 0.0 && ratio <= 1.0)?;
-        } else if attribute.is("HYBRID_POLICY") {
-            is_one_of(&["BATCHES", "ADHOC_BF"]).then_some(()).ok_or_else(|| attribute.invalid_value())?;
         } else if attribute.is("USE_SEARCH_HISTORY") {
             is_one_of(&["ON", "OFF", "AUTO"]).then_some(()).ok_or_else(|| attribute.invalid_value())?;
         } else {
@@ -89,6 +90,13 @@ impl<'a> Parser<'a> {
         let vector = vector_field.params.decode(self.uncounted_param()?);
         let vector = vector
             .map_err(|error| Error::invalid(format!("Error parsing vector similarity query: {error}")))?;
-        Ok(VectorClause { field: position, vector, distance_name: None, ef: None, epsilon: None })
+        Ok(VectorClause {
+            field: position,
+            vector,
+            distance_name: None,
+            ef: None,
+            epsilon: None,
+            is_exact: false,
+        })
     }
 }

@@ -43,7 +43,7 @@ fn knn_selects_the_nearest_of_all_shards_before_other_steps() {
             (&format!("SEARCH {knn} RETURN 1 d"), "[:2 p:9 {d=0.0625} p:10 {d=0.5625}]"),
             (&format!("SEARCH {knn} NOCONTENT SORTBY price LIMIT 0 1"), "[:2 p:9]"),
             (&format!("SEARCH {knn} NOCONTENT SORTBY d DESC LIMIT 0 1"), "[:2 p:10]"),
-            (&format!("AGGREGATE {knn} FILTER `@price < 100`"), "[:1 {d=0.0625 price=30}]"),
+            (&format!("AGGREGATE {knn} FILTER exists(@price)"), "[:1 {d=0.0625 price=30}]"),
             (
                 &format!("AGGREGATE {knn} GROUPBY 1 @color REDUCE AVG 1 d AS mean"),
                 "[:1 {color=red mean=0.3125}]",
@@ -99,7 +99,7 @@ fn aggregate_runs_its_steps_in_order() {
             ("AGGREGATE shoes", "[:2 {} {}]"),
             ("AGGREGATE dress ADDSCORES SCORER DOCSCORE", "[:1 {__score=1}]"),
             (
-                "AGGREGATE * APPLY @price/3 AS third FILTER `@third > 3`",
+                "AGGREGATE * FILTER exists(@price) APPLY @price/3 AS third FILTER `@third > 3`",
                 "[:2 {price=10 third=3.33333333333} {price=30 third=10}]",
             ),
             (
@@ -107,12 +107,15 @@ fn aggregate_runs_its_steps_in_order() {
                 "[:4 {k=p:9 color=red price=30} {k=p:1 color=red price=10}]",
             ),
             ("AGGREGATE * LIMIT 1 1 SORTBY 1 @price", "[:4 {price=10}]"),
+            ("AGGREGATE * SORTBY 1 @price MAX 1 LIMIT 1 2", "[:4 {price=10} {price=30}]"),
+            ("AGGREGATE * LIMIT 1 2 SORTBY 1 @price MAX 1", "[:4 {price=10}]"),
+            ("AGGREGATE * SORTBY 1 @price LIMIT 0 2 FILTER @price>5", "[:1 {price=10}]"),
             (
                 "AGGREGATE * SORTBY 1 @price MAX 2 GROUPBY 0 REDUCE SUM 1 @price",
                 "[:1 {__generated_aliassumprice=12.5}]",
             ),
             (
-                "AGGREGATE * LOAD 1 sizes APPLY split(@sizes) AS size GROUPBY 1 @size REDUCE COUNT 0 AS n",
+                "AGGREGATE * LOAD 1 sizes APPLY case(exists(@sizes),split(@sizes),NULL) AS size GROUPBY 1 @size REDUCE COUNT 0 AS n",
                 "[:3 {size=38 n=1} {size=39 n=2} {size=nil n=2}]",
             ),
             (
@@ -125,7 +128,7 @@ fn aggregate_runs_its_steps_in_order() {
 
 #[test]
 fn nan_sorts_after_numbers_and_before_absent_values_in_both_directions() {
-    let root = "AGGREGATE * APPLY sqrt(@price-5) AS r APPLY floor(@r) AS r";
+    let root = "AGGREGATE * APPLY case(exists(@price),floor(sqrt(@price-5)),NULL) AS r";
     let sorted = |direction| format!("{root} SORTBY 2 @r {direction} APPLY 0 AS price");
     let mean = "AGGREGATE * GROUPBY 1 @title REDUCE AVG 1 @price AS m SORTBY 2 @m DESC MAX 1";
     check(
@@ -174,6 +177,27 @@ fn search_sorts_a_json_array_by_its_first_value() {
             assert_eq!(reply, "[:4 d b a c]", "{field} in dialect {dialect}");
         }
     }
+}
+
+#[test]
+fn load_affects_only_later_steps() {
+    let mut cluster = Cluster::new("SCHEMA t TAG SORTABLE", 2);
+    cluster.set(0, "k1", "t Teal other 1");
+    cluster.set(1, "k2", "t azure other 2");
+    check(
+        &cluster,
+        &[
+            ("AGGREGATE * FILTER @t=='teal' LOAD 1 @t", "[:1 {t=Teal}]"),
+            ("AGGREGATE * FILTER @t=='teal' LOAD *", "[:1 {other=1 t=Teal}]"),
+            ("AGGREGATE * FILTER @t=='teal' LOAD 1 @t GROUPBY 1 @t", "[:1 {t=Teal}]"),
+            ("AGGREGATE * SORTBY 1 @t LOAD 1 @t", "[:2 {t=azure} {t=Teal}]"),
+            ("AGGREGATE * LOAD 1 @t SORTBY 1 @t", "[:2 {t=Teal} {t=azure}]"),
+            ("AGGREGATE @t:{teal} APPLY @t AS was LOAD 3 other AS t", "[:1 {was=teal t=1}]"),
+            ("AGGREGATE @t:{teal} APPLY strlen(@t) AS t LOAD 1 @t", "[:1 {t=4}]"),
+            ("AGGREGATE @t:{teal} LOAD 6 other AS x t AS x", "[:1 {x=1}]"),
+            ("AGGREGATE * FILTER @other>1 LOAD 1 other", "[:1 {other=2}]"),
+        ],
+    );
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod bad_input;
 mod cursors;
 mod examples;
+mod options;
 mod properties;
 mod scores;
 mod shortcuts;

@@ -63,9 +63,9 @@ const SEARCH_OPTIONS: [&str; 7] = [
 
 /// Each step leaves the properties `t` and `n`, so that steps combine freely.
 pub(super) const STEPS: [&str; 18] = [
-    "FILTER `@n > -2`",
+    "FILTER `exists(@n) && @n > -2`",
     "FILTER `@t != 't0' || !exists(@n)`",
-    "APPLY `@n * @n % 7` AS n",
+    "APPLY `case(exists(@n), @n * @n % 7, NULL)` AS n",
     "APPLY `split(format('%s,x', @t))` AS t",
     "SORTBY 2 @n DESC",
     "SORTBY 1 @t MAX 12",
@@ -80,7 +80,7 @@ pub(super) const STEPS: [&str; 18] = [
     "GROUPBY 1 @n REDUCE RANDOM_SAMPLE 2 @t 3 AS t",
     "GROUPBY 1 @n REDUCE TOLIST 1 @t AS t REDUCE COUNT_DISTINCT 1 @t",
     "GROUPBY 0 REDUCE FIRST_VALUE 4 @t BY @n DESC AS t REDUCE COUNT 0 AS n",
-    "APPLY `case(@n, @t, 'none')` AS t",
+    "APPLY `case(exists(@n) && @n, @t, 'none')` AS t",
 ];
 
 const HYBRID_CLAUSES: [&str; 4] = [
@@ -120,7 +120,7 @@ proptest! {
         let request = [
             "SEARCH * SORTBY n DESC",
             "SEARCH `*=>[KNN 45 @v $q AS d]` SORTBY t RETURN 2 d n",
-            "AGGREGATE * LOAD 2 __key t FILTER `@n != 0` SORTBY 1 @n APPLY upper(@t) AS u",
+            "AGGREGATE * LOAD 2 __key t FILTER `!exists(@n) || @n != 0` SORTBY 1 @n APPLY upper(@t) AS u",
             "AGGREGATE `*=>[KNN 45 @v $q AS d]` LOAD *",
         ][which];
         let reply = |offset, count| {
@@ -153,7 +153,7 @@ proptest! {
             format!("{{t=t{tag} c={count} f={first} s={sum} m={min} q={median} d={}}}", sorted.len())
         });
         let line = format!(
-            "AGGREGATE * FILTER @n>={least} GROUPBY 1 @t REDUCE COUNT 0 AS c REDUCE FIRST_VALUE 1 n AS f \
+            "AGGREGATE * FILTER exists(@n)&&@n>={least} GROUPBY 1 @t REDUCE COUNT 0 AS c REDUCE FIRST_VALUE 1 n AS f \
              REDUCE SUM 1 n AS s REDUCE MIN 1 n AS m REDUCE QUANTILE 2 n 0.5 AS q REDUCE COUNT_DISTINCT 1 n AS d \
              SORTBY 2 @c DESC"
         );
