@@ -12,9 +12,10 @@ from search_bench import corpus
 from search_bench.corpus import COMMON_WORD, Document
 from search_bench.node import Command, Node, running_node, time_restart
 from search_bench.peers import Hnswlib, Tantivy, cpu_s
+from search_bench.rolling_restart import search_during_restart
 
 TEXT_ROWS = ("ingest", "top-ten", "groupby", "text-restart")
-VECTOR_ROWS = ("vector-ingest", "restart")
+VECTOR_ROWS = ("vector-ingest", "restart", "rolling-restart")
 NAMES = (*TEXT_ROWS, *VECTOR_ROWS)
 
 QUERY_ROUNDS, QUERIES_PER_ROUND = 9, 5
@@ -79,12 +80,17 @@ def _vector_rows(names: Set[str], documents: Sequence[Document], directory: Path
         if peer is not None:
             label = f"ingest with vectors, relative to {bounds[VECTOR_BATCHES // 10]:,} documents"
             _report(label, f"{_growth(ours_s)}, hnswlib {_growth(theirs_s)}")
-        if "restart" not in names:
+        if names.isdisjoint(("restart", "rolling-restart")):
             return
         node.connection.run([("SAVE",)])
     parameters = ("PARAMS", 2, "query", vectors[0].tobytes(), "DIALECT", 2)
     nearest = ("FT.SEARCH", "bench", "*=>[KNN 10 @vector $query]", "NOCONTENT", *parameters)
-    _report_restart("restart until search works", time_restart(directory, core, nearest, 10))
+    if "restart" in names:
+        _report_restart("restart until search works", time_restart(directory, core, nearest, 10))
+    if "rolling-restart" in names:
+        result = search_during_restart(directory / "dump.rdb", nearest, 10)
+        label = "failed searches during a rolling restart"
+        _report(label, f"{result.failures} of {result.searches} ({result.seconds:.0f} s elapsed)")
 
 
 def _compare(label: str, node: Node, query: Command, peer_query: Callable[[], int]) -> None:

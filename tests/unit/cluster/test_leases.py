@@ -1,7 +1,6 @@
 """Lease expiry as the holder computes it, and the voters' reports about hosts."""
 
 from itertools import combinations, pairwise
-from types import SimpleNamespace
 
 import attrs
 import pytest
@@ -50,18 +49,17 @@ def renew_leases(failed, *, node_timeout_ms=2_000, host_id=OTHER, failure_ms=1_0
     """Return each round's recipients and remaining lease. The `failed` voters stop at `failure_ms`."""
     hosts = (*two_hosts().hosts, *(HostRecord(host_id=voter) for voter in VOTERS[1:]))
     cluster_map = attrs.evolve(two_hosts(), hosts=hosts, voters=VOTERS, previous_voters=VOTERS)
-    recipients = []
-    outbox = SimpleNamespace(send=lambda voter, request: recipients.append((voter, request)))
+    outbox = Outbox()
     holder, rounds = LeaseHolder(host_id, outbox, node_timeout_ms=node_timeout_ms, now_ms=0), []
     for now_ms in range(0, 3_000, RENEW_INTERVAL_MS):
         holder.handle_time(cluster_map, BALLOT, now_ms=now_ms)
-        for voter, request in recipients:
+        recipients = {each.to: each.message for each in outbox.take_ready()}
+        for voter, request in recipients.items():
+            assert isinstance(request, LeaseRequest)
             if voter not in failed or now_ms < failure_ms:
                 reply = LeaseReply(round=request.round, is_granted=True, voters_version=0)
                 holder.handle_reply(voter, reply, cluster_map)
-        remaining_ms = holder.expires_at_ms(cluster_map, cluster_map) - now_ms
-        rounds.append(({voter for voter, _ in recipients}, remaining_ms))
-        recipients.clear()
+        rounds.append((set(recipients), (holder.expires_at_ms(cluster_map, cluster_map) or 0) - now_ms))
     return rounds
 
 
