@@ -58,8 +58,9 @@ class WatchedProcess:
     def is_responsive(self) -> bool:
         """Return whether the process has made progress since the last check, or is idle.
 
-        A process in a slow command or in slow background work counts as busy, not dead, as long as it uses
-        CPU time or waits for disk I/O. Only a command may take longer than `BACKGROUND_STEP_MS_MAX`.
+        A process in a slow command or in slow background work counts as busy, not dead, as long as its main
+        thread uses CPU time or any thread waits for disk I/O, because the main thread may wait for a file's
+        writer. Only a command may take longer than `BACKGROUND_STEP_MS_MAX`.
         """
         if not self.process.is_running():
             return False
@@ -80,7 +81,7 @@ class WatchedProcess:
         elif now_ms - self._progress_ms >= BACKGROUND_STEP_MS_MAX:
             return False
         cpu_ticks_before, self._cpu_ticks = self._cpu_ticks, self.process.cpu_ticks()
-        return self._cpu_ticks != cpu_ticks_before or self.process.is_in_disk_wait()
+        return self._cpu_ticks != cpu_ticks_before or self.process.has_thread_in_disk_wait()
 
     def read_heartbeat(self) -> HeartbeatSample | None:
         """Return the latest heartbeat. It remains readable after the process exits, until :meth:`close`."""

@@ -95,13 +95,21 @@ class ProcessIdentity:
             return 0, 0
         return int(ran_ns) // 1_000_000, int(waited_ns) // 1_000_000
 
+    def has_thread_in_disk_wait(self) -> bool:
+        """Return whether any thread is in uninterruptible sleep."""
+        try:
+            threads = [each.name for each in Path(f"/proc/{self.pid}/task").iterdir()]
+        except (FileNotFoundError, ProcessLookupError):
+            return False
+        return any(_stat_fields(f"{self.pid}/task/{thread}")[:1] == [b"D"] for thread in threads)
+
     def is_runnable(self) -> bool:
         """Return whether the process is running or runnable (state R)."""
         return _state_and_start_ticks(self.pid)[0] == b"R"
 
     def cpu_ticks(self) -> int:
-        """Return the user plus system CPU time in clock ticks, or 0 if the process does not exist."""
-        fields = _stat_fields(self.pid)
+        """Return the main thread's CPU time in clock ticks, or 0 if the process does not exist."""
+        fields = _stat_fields(f"{self.pid}/task/{self.pid}")
         return int(fields[11]) + int(fields[12]) if fields else 0
 
     async def wait_for_exit(self) -> None:
@@ -174,11 +182,11 @@ def _state_and_start_ticks(pid: int) -> tuple[bytes, int]:
     return (fields[0], int(fields[19])) if fields else (b"", 0)
 
 
-def _stat_fields(pid: int) -> list[bytes]:
-    """Return the fields of ``/proc/PID/stat`` after the command name, or [] if the process does not exist."""
+def _stat_fields(task: int | str) -> list[bytes]:
+    """Return the fields of ``/proc/TASK/stat`` after the command name, or [] if the task does not exist."""
     try:
         # Avoid pathlib, which would double the cost: the bus checks every node several times per second.
-        with open(f"/proc/{pid}/stat", "rb") as file:  # noqa: PTH123
+        with open(f"/proc/{task}/stat", "rb") as file:  # noqa: PTH123
             stat = file.read()
     except (FileNotFoundError, ProcessLookupError):
         return []

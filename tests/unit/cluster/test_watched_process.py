@@ -85,6 +85,26 @@ def test_process_stuck_in_an_event_loop_iteration_is_unresponsive(sleeping):
     assert sleeping.watched.is_responsive()
 
 
+def test_hung_main_thread_is_unresponsive_although_another_thread_is_busy():
+    program = "import threading\nthreading.Thread(target=exec, args=['while True: pass']).start()"
+    node = FakeNode([sys.executable, "-c", program])
+
+    def total_ticks():
+        return sum(map(int, Path(f"/proc/{node.process.pid}/stat").read_text().split()[13:15]))
+
+    def is_unresponsive_while_busy():
+        node.watched.is_responsive()
+        ticks = total_ticks()
+        wait_until(lambda: total_ticks() > ticks + 2, "clock ticks")
+        return not node.watched.is_responsive()
+
+    try:
+        node.write_heartbeat(5, 3)
+        wait_until(is_unresponsive_while_busy, "the main thread to wait for the other thread")
+    finally:
+        node.close()
+
+
 @pytest.mark.parametrize("command", [3, 0], ids=["command", "background work"])
 def test_slow_iteration_that_uses_cpu_is_responsive(computing, command):
     computing.write_heartbeat(5, command)
