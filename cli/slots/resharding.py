@@ -10,6 +10,7 @@ import click
 
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cli.main import STATUS_INTERRUPTED
+from pycluster.cli.slots.key_samples import sample_documents
 from pycluster.cli.slots.slot_costs import MemoryUsage, memory_excess, query_memory
 from pycluster.cli.slots.unevictable_memory import required_memory
 from pycluster.cluster.map.rebalancing import Transfer, WeightedShard
@@ -96,6 +97,13 @@ class Resharding:
     def check_memory(self, transfers: Sequence[Transfer]) -> None:
         """Raise `InputError` if a target would run out of memory, and warn about expected evictions."""
         memory = {shard.shard_id: query_memory(shard) for shard in self.shards}
+        if any(memory[each.target].limit for each in transfers):
+            for shard in self.shards:
+                if memory[shard.shard_id].indexes and any(
+                    each.source == shard.shard_id for each in transfers
+                ):
+                    documents = sample_documents(shard, self.keys)
+                    memory[shard.shard_id] = attrs.evolve(memory[shard.shard_id], documents=documents)
         excess = memory_excess(transfers, self.shards, memory, self.keys)
         for shard in self.shards:
             if shard.shard_id not in excess:

@@ -56,6 +56,7 @@ class MemoryUsage:
 
     `backlog` is the current size of the replication backlog, which grows with writes up to `backlog_max`.
     `coordination` is the part of `data` in locks, rate limits and unwritten changes, which are never evicted.
+    `indexes` is the part in search indexes, and `documents` has the sampled size of each slot's indexed keys.
     """
 
     used: int
@@ -66,11 +67,20 @@ class MemoryUsage:
     backlog: int = 0
     backlog_max: int = 0
     coordination: int = 0
+    indexes: int = 0
+    documents: Mapping[int, int] = attrs.field(factory=dict)
+
+    def size_of(self, slots: Sequence[SlotRange], key_share: float) -> int:
+        """Estimate the bytes of these slots, which have this share of the primary's keys."""
+        if not (total := sum(self.documents.values())):
+            return round(self.data * key_share)
+        sampled = sum(self.documents.get(slot, 0) for each in slots for slot in each)
+        return round(max(self.data - self.indexes, 0) * key_share + self.indexes * sampled / total)
 
 
 def query_memory(shard: Shard) -> MemoryUsage:
     """Query the memory usage of a shard's primary. Blocks; raises `SupervisorError` on failure."""
-    fields = _info(shard, "memory", "replication")
+    fields = _info(shard, "memory", "replication", "modules")
     return MemoryUsage(
         used=int(fields["used_memory"]),
         data=int(fields["used_memory_dataset"]),
@@ -81,6 +91,7 @@ def query_memory(shard: Shard) -> MemoryUsage:
         backlog_max=int(fields["repl_backlog_size"]) if fields["repl_backlog_active"] == "1" else 0,
         # Nodes of earlier releases lack this field.
         coordination=int(fields.get("used_memory_coordination", 0)),
+        indexes=int(fields.get("search_used_memory_indexes", 0)),
     )
 
 
@@ -90,15 +101,13 @@ def memory_excess(
     memory: Mapping[ShardId, MemoryUsage],
     keys: Sequence[int],
 ) -> dict[ShardId, int]:
-    """Estimate by how many bytes each shard would exceed its memory limit, from the average key size of each
-    source.
-    """
-    sizes = {
-        shard.shard_id: memory[shard.shard_id].data / max(key_count(shard.slots, keys), 1) for shard in shards
-    }
+    """Estimate by how many bytes each shard would exceed its memory limit."""
+    totals = {shard.shard_id: max(key_count(shard.slots, keys), 1) for shard in shards}
     gained: Counter[ShardId] = Counter()
     for transfer in transfers:
-        size = round(sizes[transfer.source] * key_count(transfer.slots, keys))
+        size = memory[transfer.source].size_of(
+            transfer.slots, key_count(transfer.slots, keys) / totals[transfer.source]
+        )
         gained[transfer.target] += size
         gained[transfer.source] -= size
     excess = {

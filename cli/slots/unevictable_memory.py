@@ -7,10 +7,10 @@ alone would empty the cache and then fail.
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from itertools import accumulate
 
 import attrs
 
+from pycluster.cli.slots.key_samples import sample_counts, sample_keys
 from pycluster.cli.slots.slot_costs import MemoryUsage, key_count
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SlotRange
@@ -58,7 +58,7 @@ def required_memory(
     def sizes(shard: Shard, slots: Sequence[SlotRange]) -> tuple[int, int]:
         """Return the size of these slots in bytes, and the part that the target would never evict."""
         usage, share = memory[shard.shard_id], key_count(slots, keys) / max(key_count(shard.slots, keys), 1)
-        size = round(usage.data * share)
+        size = usage.size_of(slots, share)
         fraction = _unevictable_fraction(shard, slots, keys, is_unevictable) if is_unevictable else 0
         # Only the engine recognises coordination keys, and it reports their total for the whole node.
         return size, min(round(size * fraction + usage.coordination * share), size)
@@ -101,37 +101,10 @@ def _unevictable_fraction(
     keys_total = max(sum(databases.values()), 1)
     sizes: Counter[bool] = Counter()
     for database, keys_count in databases.items():
-        if counts := _sample_counts(slots, keys, SAMPLE_KEYS * keys_count // keys_total):
-            for name, size, expires in _sample_keys(shard, database, counts):
+        if counts := sample_counts(slots, keys, SAMPLE_KEYS * keys_count // keys_total):
+            for name, size, expires in sample_keys(shard, database, counts):
                 sizes[is_unevictable(name, expires)] += size
     return sizes[True] / max(sizes.total(), 1)
-
-
-def _sample_keys(shard: Shard, database: int, counts: Mapping[int, int]) -> list[tuple[str, int, bool]]:
-    """Return `(name, size, expires)` for up to `counts[slot]` keys of each slot in a database."""
-    select = ("SELECT", str(database))
-    commands = [("CLUSTER", "GETKEYSINSLOT", str(slot), str(count)) for slot, count in counts.items()]
-    replies = query_primary(shard, [select, *commands])
-    names = [str(name) for reply in replies if isinstance(reply, list) for name in reply]
-    # A binary name was altered by decoding, and may now hash to another slot.
-    names = [name for name in names if "\ufffd" not in name and name.isprintable()]
-    _selected, *replies = query_primary(
-        shard, [select, *(each for name in names for each in (("MEMORY", "USAGE", name), ("PTTL", name)))]
-    )
-    return [
-        (name, size, ttl_ms != -1)
-        for name, size, ttl_ms in zip(names, replies[::2], replies[1::2], strict=True)
-        if isinstance(size, int)
-    ]
-
-
-def _sample_counts(slots: Sequence[SlotRange], keys: Sequence[int], sample_size: int) -> dict[int, int]:
-    """Return how many keys to sample from each slot, in proportion to its key count."""
-    each_slot, total = [slot for each in slots for slot in each], max(key_count(slots, keys), 1)
-    ends = [0, *(count * sample_size // total for count in accumulate(keys[slot] for slot in each_slot))]
-    return {
-        slot: end - start for slot, start, end in zip(each_slot, ends, ends[1:], strict=False) if end > start
-    }
 
 
 def _encode(text: str) -> bytes:

@@ -47,3 +47,22 @@ def test_move_slots_is_refused_up_front_if_the_target_cannot_free_memory() -> No
         wait_until(lambda: node.info("memory")["coordination_keys"] == 0, "the measurement")
         done = run_command(args, timeout_s=COMMAND_TIMEOUT_S)
         assert (done.returncode, "will evict about" in done.stderr) == (0, True), done.stderr
+
+
+def test_search_indexes_count_towards_the_slots_of_their_documents() -> None:
+    with (
+        LocalCluster(nodes=2, replicas=0, settings={"maxmemory-policy": "noeviction"}) as cluster,
+        redis.RedisCluster(*cluster.address) as client,
+    ):
+        source, target = (client.get_node_from_key(key).redis_connection for key in "ba")
+        source.execute_command("FT.CREATE", "idx", "SCHEMA", "text", "TEXT")
+        # {c} hashes to the node of {b}. Its strings are the majority of the keys, and are not indexed.
+        source.mset({f"{{c}}{number}": "x" for number in range(2_000)})
+        for number in range(100):
+            source.hset(f"{{b}}{number}", "text", " ".join(f"w{number}x{word}" for word in range(400)))
+        index_bytes = source.info("modules")["search_used_memory_indexes"]
+        target.config_set("maxmemory", target.info("memory")["used_memory"] + index_bytes * 3 // 4)
+        port = client.get_node_from_key("a").port
+        args = ["move-slots", "3300", "--to", str(port), "--dir", str(cluster.directory)]
+        done = run_command(args, timeout_s=COMMAND_TIMEOUT_S)
+        assert (done.returncode, "would exceed its maxmemory" in done.stderr) == (2, True), done.stderr
