@@ -489,8 +489,8 @@ class Engine:
         position, which also advances for changes made while there is no stream.
 
         ``replicas`` has one dict per replica, with ``address`` (its listening ``host:port``), ``state``
-        (``wait_bgsave``, ``send_bulk`` or ``online``), ``offset`` (acknowledged) and ``lag_s`` (seconds since
-        that acknowledgement).
+        (``wait_bgsave``, ``send_bulk`` or ``online``), ``offset`` (acknowledged), ``lag_s`` (seconds since
+        that acknowledgement) and ``is_indexing`` (it reported an incomplete search index).
 
         A replica also reports its primary's ``host`` and ``port``, ``link`` (``down``, ``loading`` or
         ``up``), and the full sync's ``transferred_bytes`` and ``transfer_bytes`` (None if unknown).

@@ -2,11 +2,10 @@
 
 The primary pauses writes until a replica has caught up. It then connects to that replica with
 ``PSYNC ... FAILOVER``, which promotes the replica. Because their offsets are equal, the old primary and all
-other replicas only need a partial resync.
+other replicas only need a partial resync. Writes continue while the replica builds its search indexes.
 """
 
 import logging
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -15,9 +14,6 @@ from pycluster.node._engine import Engine
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.primary_link import PrimaryAddress, PrimaryLink
 from pycluster.node.replies import CommandError
-
-if TYPE_CHECKING:
-    pass
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +25,7 @@ class FailoverRequest:
     Attributes:
         target: The replica to promote. None picks the first that catches up.
         timeout_ms: How long to wait for a replica to catch up. None waits indefinitely.
-        force: Promote the target after the timeout, even if it is still behind.
+        force: Promote the target after the timeout, even if it is still behind or building an index.
     """
 
     target: PrimaryAddress | None = None
@@ -47,6 +43,7 @@ class Failover:
         self._requested = trio.Event()
         self._request: FailoverRequest | None = None
         self._scope = trio.CancelScope()
+        self._is_paused = False
 
     @property
     def is_running(self) -> bool:
@@ -76,7 +73,7 @@ class Failover:
         self._request = request
         self._scope = trio.CancelScope()
         self._engine.set_failover_state("waiting-for-sync")
-        self._engine.pause_writes("handover")
+        self._set_paused(True)
         self._requested.set()
 
     def abort(self) -> None:
@@ -96,37 +93,51 @@ class Failover:
                     await self._execute(self._request)
 
     async def _execute(self, request: FailoverRequest) -> None:
-        target = await self._wait_for_caught_up_replica(request)
+        target = await self._wait_for_ready_replica(request)
         if target is None:
-            self._finish("no replica caught up before the timeout")
+            self._finish("no replica caught up and completed its search indexes before the timeout")
             return
+        self._set_paused(True)
         log.info("failing over to %s", target)
         self._engine.set_failover_state("failover-in-progress")
         error = await self._link.promote_replica(target)
         self._finish(error)
 
-    async def _wait_for_caught_up_replica(self, request: FailoverRequest) -> PrimaryAddress | None:
-        """Wait for a replica to catch up and return it. On timeout, return the forced target or None."""
-        found: list[PrimaryAddress] = []
+    async def _wait_for_ready_replica(self, request: FailoverRequest) -> PrimaryAddress | None:
+        """Return a replica that has all data and complete indexes. On timeout, return the forced target or
+        None.
+        """
+        found: list[str] = []
 
-        def has_caught_up_replica() -> bool:
+        def has_ready_replica() -> bool:
+            if self._request is not request:
+                # The failover was aborted after this task had been woken, so writes must not pause again.
+                return False
             state = self._engine.replication()
-            target_address = request.target and _format_address(request.target)
-            found[:] = [
-                PrimaryAddress(
-                    replica["address"].rpartition(":")[0], int(replica["address"].rpartition(":")[2])
-                )
+            candidates = [
+                replica
                 for replica in state["replicas"]
-                if replica["offset"] >= state["offset"] and target_address in (None, replica["address"])
+                if request.target is None or replica["address"] == _format_address(request.target)
             ]
+            indexed = [replica for replica in candidates if not replica["is_indexing"]]
+            self._set_paused(bool(indexed) or not candidates)
+            found[:] = [replica["address"] for replica in indexed if replica["offset"] >= state["offset"]]
             return bool(found)
 
         timeout_s = float("inf") if request.timeout_ms is None else request.timeout_ms / 1_000
         with trio.move_on_after(timeout_s):
-            await self._turns.wait_until(has_caught_up_replica)
+            await self._turns.wait_until(has_ready_replica)
         if found:
-            return found[0]
+            host, _, port = found[0].rpartition(":")
+            return PrimaryAddress(host, int(port))
         return request.target if request.force else None
+
+    def _set_paused(self, is_paused: bool) -> None:
+        if is_paused and not self._is_paused:
+            self._engine.pause_writes("handover")
+        elif self._is_paused and not is_paused:
+            self._engine.resume_writes("handover")
+        self._is_paused = is_paused
 
     def _finish(self, failure: str | None) -> None:
         if failure is not None:
@@ -134,7 +145,7 @@ class Failover:
             self._link.become_primary()
         self._request = None
         self._engine.set_failover_state("no-failover")
-        self._engine.resume_writes("handover")
+        self._set_paused(False)
 
 
 def _format_address(address: PrimaryAddress) -> str:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 import redis
-from replication.servers import Peer, StartPeer, fill, wait_in_sync
+from replication.servers import Peer, StartPeer, fill, wait_acknowledged, wait_in_sync
 from replication.test_partial_resync import sync_counts
 from support.waiting import wait_until
 
@@ -96,3 +96,23 @@ def test_forced_failover_waits_for_a_paused_replica(start: StartPeer) -> None:
     wait_for_failover_end(primary)
     wait_in_sync(replica, primary)
     assert replica.info["role"] == "master"
+
+
+def test_failover_waits_until_the_replica_has_built_its_search_indexes(start: StartPeer) -> None:
+    primary, replica = start(search_timeout="0"), start(search_timeout="0")
+    replica.replicate_from(primary.port)
+    # The replica's backfill takes far longer than the failover's handshake.
+    script = """
+        for n = 1, 3000 do
+            local vector = ''
+            for _ = 1, 16 do vector = vector .. struct.pack('f', math.random()) end
+            redis.call('HSET', 'doc:' .. n, 'v', vector)
+        end
+    """
+    primary.client.eval(script, 0)
+    wait_acknowledged(primary, 1)
+    create = "FT.CREATE idx SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 16 DISTANCE_METRIC L2"
+    with primary.client.pipeline(transaction=False) as pipe:
+        pipe.execute_command(*create.split()).execute_command("FAILOVER").execute()
+    wait_until(lambda: replica.info["role"] == "master", "the promotion")
+    assert replica.client.info("modules")["search_indexes_backfilling"] == 0

@@ -8,6 +8,9 @@ import redis
 from search.standalone import fill, found, index_info, run, running_node, wait_until_indexed
 from support.waiting import wait_until
 
+from pycluster.transfer.replies import decode
+from pycluster.transfer.search.copier import IndexCopier
+
 CREATE = "FT.CREATE idx PREFIX 1 doc: SCHEMA tag TAG n NUMERIC"
 
 
@@ -181,8 +184,18 @@ def test_backfill_pauses_while_memory_is_full(node):
     node.client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "noeviction")
     run(node, CREATE)
     for query in ("FT.SEARCH idx *", "FT.AGGREGATE idx *", "FT.TAGVALS idx tag"):
-        with pytest.raises(redis.BusyLoadingError, match=r"built from the existing keys: \d+ % done"):
+        with pytest.raises(redis.BusyLoadingError, match=r"built from the existing keys.*: \d+ % done"):
             run(node, query)
+    wait_until(lambda: b"OOM failure" in run(node, "FT.INFO idx")[-3], "the pause")
+    with pytest.raises(redis.BusyLoadingError, match="paused because memory is full"):
+        run(node, "FT.SEARCH idx *")
+    copier = IndexCopier(False, print)
+    copier.copied[b"idx"] = ()
+    steps = copier.is_backfilling()
+    with pytest.raises(StopIteration) as result:
+        steps.send(run(node, *map(decode, next(steps))))
+    assert not result.value.value
+    assert "its backfill is paused" in copier.failure_reason
     assert node.client.info("memory")["used_memory"] < limit_bytes + (2 << 20)
     node.client.config_set("maxmemory", 0)
     wait_until_indexed(node)
@@ -217,6 +230,18 @@ def test_query_on_an_added_field_gets_an_error_instead_of_a_partial_result(node)
     node.client.config_set("maxmemory", 0)
     wait_until_indexed(node)
     assert found(node, "@n:[7 8]") == ["doc:7", "doc:8"]
+
+
+def test_index_whose_filter_uses_an_added_field_does_not_answer_from_its_previous_version(node):
+    fill(node, 20_000)
+    run(node, "FT.CREATE idx FILTER @years>=0 SCHEMA tag TAG")
+    wait_until_indexed(node)
+    wait_until(lambda: node.client.info("memory")["lazyfree_pending_objects"] == 0, "lazy freeing")
+    limit_bytes = node.client.info("memory")["used_memory"] + 200_000
+    node.client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "noeviction")
+    run(node, "FT.ALTER idx SCHEMA ADD n AS years NUMERIC")
+    with pytest.raises(redis.BusyLoadingError, match="being built"):
+        found(node, "@tag:{3}")
 
 
 def test_skipinitialscan_indexes_only_later_writes(node):

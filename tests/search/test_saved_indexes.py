@@ -79,6 +79,10 @@ def load(node, dump):
     run(node, "DEBUG RELOAD NOSAVE")
 
 
+def warning_count(node):
+    return sum(path.read_text().count("it is rebuilt from the keys") for path in node.folder.rglob("*.log"))
+
+
 def saved_dump(node):
     node.client.save()
     return (node.folder / "dump.rdb").read_bytes()
@@ -144,6 +148,15 @@ def test_graph_is_saved_again_before_its_rebuild_has_finished(node):
     assert_recall(node, COUNT)
 
 
+def test_snapshot_during_an_alteration_has_the_graph_of_the_previous_version(node):
+    create_indexes(node)
+    with node.client.pipeline(transaction=False) as pipe:
+        pipe.execute_command("FT.ALTER", "idx", "SCHEMA", "ADD", "tag", "TAG")
+        pipe.execute_command("DEBUG", "RELOAD").execute()
+    assert restored_count(node) == COUNT
+    assert_recall(node, COUNT)
+
+
 def test_all_vectors_of_a_json_document_are_restored(node):
     run(node, f"FT.CREATE idx ON JSON SCHEMA $.parts[*] AS v {HNSW}")
     for number in range(10):
@@ -171,8 +184,10 @@ def test_damaged_or_incomplete_graph_is_rebuilt(node):
     offsets = [version_at, *(rng.randrange(*rng.choice(chunks)[1:]) for _ in range(4))]
     flipped = [dump[:at] + bytes([dump[at] ^ 1 << rng.randrange(8)]) + dump[at + 1 :] for at in offsets]
     for damaged in without_a_chunk + flipped:
+        logged_count = warning_count(node)
         load(node, damaged)
         assert restored_count(node) == 0
+        wait_until(lambda: warning_count(node) > logged_count, "the log line")  # noqa: B023
         assert_recall(node, COUNT)
 
 
@@ -228,3 +243,28 @@ def test_writes_leave_the_memory_that_a_rebuild_needs(node, in_scripts):
     wait_until_indexed(node)
     assert index_info(node, "num_docs") == 20_000
     assert node.client.info("modules")["search_reserved_memory"] == 0
+
+
+@pytest.mark.parametrize("is_altered", [False, True])
+def test_writes_leave_the_memory_that_a_new_definition_needs(tmp_path, is_altered):
+    with running_node(tmp_path) as node:
+        fill(node, 20_000)
+        change = "FT.CREATE idx SCHEMA tag TAG n NUMERIC SORTABLE"
+        if is_altered:
+            run(node, "FT.CREATE idx SCHEMA tag TAG")
+            wait_until_indexed(node)
+            change = "FT.ALTER idx SCHEMA ADD n NUMERIC SORTABLE"
+        # The backfill pauses with a part of the keys, so that its reserve can be observed.
+        limit_bytes = node.client.info("memory")["used_memory"] + 500_000
+        node.client.config_set("maxmemory", limit_bytes, "maxmemory-policy", "noeviction")
+        run(node, change)
+        wait_until(lambda: b"OOM failure" in run(node, "FT.INFO idx")[-3], "the pause")
+        used_bytes = node.client.info("memory")["used_memory"]
+        reserved_bytes = node.client.info("modules")["search_reserved_memory"]
+        with node.client.pipeline(transaction=False) as pipe:
+            pipe.config_set("maxmemory", used_bytes + reserved_bytes // 2)
+            pipe.set("other", "x")
+            assert "reserved for building search indexes" in str(pipe.execute(raise_on_error=False)[1])
+        node.client.config_set("maxmemory", 0)
+        wait_until_indexed(node)
+        assert index_info(node, "num_docs") == 20_000

@@ -18,6 +18,7 @@ from search.sharded import (
     run,
     search_cluster,
     searches,
+    vector,
 )
 from support.waiting import wait_until
 
@@ -66,6 +67,22 @@ def test_clients_do_not_notice_slot_migrations(cluster: ProxiedCluster) -> None:
         for target in (other, first):
             cluster.move_slots("0-3000", target)
             wait_for_progress()
+
+
+def test_migration_ends_only_when_all_vectors_of_a_large_document_are_indexed(
+    cluster: ProxiedCluster,
+) -> None:
+    source, target = cluster.primary_of(FIRST_SLOT_KEY), cluster.other_primary(FIRST_SLOT_KEY)
+    key = f"large:{{{FIRST_SLOT_KEY}}}"
+    schema = "$[*] AS v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2"
+    with raw_client(cluster.port) as client:
+        run(client, f"FT.CREATE large ON JSON PREFIX 1 large: SCHEMA {schema}")
+        run(client, f"JSON.SET {key} $", str([[n, n % 7] for n in range(800)]))
+        cluster.move_slots("0", target)
+        nearest = ("*=>[KNN 1 @v $q]", "NOCONTENT", "PARAMS", 2, "q", vector(799, 1), "DIALECT", 2)
+        assert run(client, "FT.SEARCH large", *nearest) == [1, key.encode()]
+        run(client, "FT.DROPINDEX large DD")
+    cluster.move_slots("0", source)
 
 
 @pytest.mark.parametrize(
@@ -117,7 +134,7 @@ def test_search_on_an_incomplete_index_gets_loading_and_other_commands_are_serve
                 assert re.fullmatch(rb"-LOADING .*: \d+ %% done on \S+:%d\r\n" % other.port, error.raw)
                 assert count.raw == b"*1\r\n:%d\r\n" % DOCUMENT_COUNT
                 info = run(client, "FT.INFO late")
-                assert info[info.index(b"Index Errors") + 1][-1] == b"in progress"
+                assert info[info.index(b"Index Errors") + 1][-1] == b"OOM failure"
 
 
 def test_stalled_backfill_is_reported_and_ends_the_wait_of_a_planned_step(cluster: ProxiedCluster) -> None:

@@ -13,6 +13,7 @@ from pycluster.transfer.search.steps import CommandSteps, run_blocking
 from pycluster.transfer.wording import join_counted
 
 BACKFILL_POLL_INTERVAL_S = 0.1
+OUT_OF_MEMORY_REASON = "it is defined, but its backfill is paused until you raise the target's maxmemory"
 MISSING_INDEX_HINT = "create an index of that name in the cluster with FT.CREATE"
 
 
@@ -122,13 +123,19 @@ class IndexCopier:
             time.sleep(BACKFILL_POLL_INTERVAL_S)
 
     def is_backfilling(self) -> CommandSteps[bool]:
-        """Return whether the target is still indexing existing keys for one of the created indexes."""
+        """Return whether the target is still indexing existing keys for one of the created indexes.
+
+        An index that cannot be completed is recorded in `missing`.
+        """
         for name in self.copied:
             try:
                 info = reply_to_dict((yield ("FT.INFO", name)))
             except ResponseError:
                 continue  # a flush has dropped the index
-            if any(decode(field) == "indexing" and float(value) for field, value in info.items()):
+            fields = {decode(field): value for field, value in info.items()}
+            if "OOM failure" in map(decode, reply_to_dict(fields.get("Index Errors", [])).values()):
+                self.missing[name] = OUT_OF_MEMORY_REASON
+            elif float(fields.get("indexing", 0)):
                 return True
         return False
 

@@ -32,7 +32,11 @@ pub fn info_reply(name: &[u8], definition: &Definition, stats: &IndexStats, prot
     ]);
     pairs.extend(definition.stopwords.as_deref().map(|words| ("stopwords_list", strings(words))));
     let mut index_errors = errors(&stats.failures);
-    let status = if stats.is_indexing { "in progress" } else { "OK" };
+    let status = match (stats.is_out_of_memory, stats.is_indexing) {
+        (true, _) => "OOM failure",
+        (false, true) => "in progress",
+        (false, false) => "OK",
+    };
     index_errors.push(("background indexing status", Reply::Simple(status)));
     let field_statistics = definition.fields.iter().enumerate().map(|(position, field)| {
         let failures = stats.field_failures.get(position).cloned().unwrap_or_default();

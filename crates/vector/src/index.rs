@@ -199,6 +199,11 @@ impl VectorIndex {
         graph.complete(store).is_some()
     }
 
+    /// Return whether a saved graph has been discarded since the last call.
+    pub fn take_discarded(&mut self) -> bool {
+        self.contents.graph.as_mut().is_some_and(|graph| std::mem::take(&mut graph.was_discarded))
+    }
+
     /// The number of vectors whose links were taken from a saved graph.
     pub fn restored_count(&self) -> usize {
         self.contents.graph.as_ref().map_or(0, |graph| graph.restored_count)

@@ -11,7 +11,7 @@ use pycluster_store::evict::record_new_collection_size;
 const SEARCH_COST_BYTES: usize = 16;
 
 const RESERVED_FOR_REBUILD: CommandError = CommandError::from_static(
-    "OOM the remaining memory is reserved for rebuilding search indexes; retry later or raise 'maxmemory'",
+    "OOM the remaining memory is reserved for building search indexes; retry later or raise 'maxmemory'",
 );
 
 /// Evicts keys until usage is within `maxmemory`, before a command with these flags runs.

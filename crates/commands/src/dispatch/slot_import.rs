@@ -12,6 +12,9 @@ use super::eviction::evict_if_needed;
 use super::reject::reject;
 use crate::{Outcome, execute};
 
+/// The time for which the vectors of one imported document may delay other clients at once.
+const INDEXING_SLICE_US: u64 = 20_000;
+
 /// The error that ends a planned import before it causes evictions.
 pub(super) const DOES_NOT_FIT: CommandError =
     CommandError::from_static("OOM the slots do not fit without evicting keys; raise its memory limit");
@@ -30,6 +33,13 @@ pub(super) fn run_from_source(
     let slot = first_key.map(|key| key.slot);
     if core.server.scripting.scripts.is_busy() {
         // A running script must not see the data change.
+        core.server.persistence.snapshots.add_waiter(session.key);
+        session.waiting = WaitReason::Snapshot;
+        return Outcome::Postponed;
+    }
+    // The source waits for this link's last reply, so the slots move only after their documents are indexed.
+    if !core.keyspace.search.insert_pending_vectors(INDEXING_SLICE_US) {
+        core.keyspace.search.has_waiters = true;
         core.server.persistence.snapshots.add_waiter(session.key);
         session.waiting = WaitReason::Snapshot;
         return Outcome::Postponed;
@@ -53,9 +63,9 @@ pub(super) fn run_from_source(
     let (processed, db) = (server.monitoring.stats.commands_processed, session.db);
     let database_count = server.monitoring.stats.commands_by_database.get(db).copied();
     let creations_wanted = std::mem::replace(&mut keyspace.effects.track_creations, false);
-    keyspace.expiry_mode = ExpiryMode::Ignore;
+    (keyspace.expiry_mode, keyspace.search.defers_vectors) = (ExpiryMode::Ignore, true);
     let outcome = execute(keyspace, server, session, reply, args, entry, None, first_key);
-    keyspace.expiry_mode = server.expiry_mode();
+    (keyspace.expiry_mode, keyspace.search.defers_vectors) = (server.expiry_mode(), false);
     keyspace.effects.track_creations = creations_wanted;
     // Imported commands do not count as client load in the statistics.
     server.monitoring.stats.commands_processed = processed;

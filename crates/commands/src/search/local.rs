@@ -11,7 +11,7 @@ use pycluster_search::{
 use pycluster_server::acl::{self, Access};
 use pycluster_server::clients::WaitReason;
 use pycluster_server::cluster::search_coordinator::INCOMPLETE_INDEX_PREFIX;
-use pycluster_store::search::{BackfillCause, INDEXED_DB, LiveIndex, VisibleDocuments};
+use pycluster_store::search::{BackfillCause, INDEXED_DB, VisibleDocuments};
 use pycluster_system::clock::monotonic_us;
 
 use crate::call::{Call, CommandResult};
@@ -135,20 +135,27 @@ fn read_index<T>(
         Some(Err(Error::Invalid(_))) => drop(read(&live.index)?),
         Some(result) => return Ok(result?),
     }
-    Err(incomplete_index_error(live, cause))
+    Err(incomplete_index_error(&stats(call, name)?, cause))
 }
 
-fn incomplete_index_error(live: &LiveIndex, cause: BackfillCause) -> CommandError {
+fn incomplete_index_error(stats: &IndexStats, cause: BackfillCause) -> CommandError {
     let work = match cause {
         BackfillCause::NewDefinition => "built from the existing keys",
         BackfillCause::ReplacedKeys => "rebuilt from the loaded keys",
     };
-    let percent = live.stats().scanned_percent();
-    CommandError::new(format!("{INCOMPLETE_INDEX_PREFIX} {work}: {percent} % done"))
+    let pause = if stats.is_out_of_memory {
+        ", but is paused because memory is full (raise 'maxmemory', delete keys or drop the index)"
+    } else {
+        ""
+    };
+    let percent = stats.scanned_percent();
+    CommandError::new(format!("{INCOMPLETE_INDEX_PREFIX} {work}{pause}: {percent} % done"))
 }
 
 pub(super) fn stats(call: &Call<'_>, name: &[u8]) -> Result<IndexStats, CommandError> {
-    Ok(call.keys.keyspace.search.index(name)?.stats())
+    let mut stats = call.keys.keyspace.search.index(name)?.stats();
+    stats.is_out_of_memory = stats.is_indexing && call.server.lacks_memory_for_backfills(call.keys.keyspace);
+    Ok(stats)
 }
 
 /// Checks a command that changes the catalog, and returns the catalog that would result. `args` starts with

@@ -39,6 +39,7 @@ pub(super) fn replication_to_dict<'py>(py: Python<'py>, core: &Core) -> PyResult
         replica.set_item("state", link.state.name())?;
         replica.set_item("offset", link.acknowledged)?;
         replica.set_item("lag_s", link.lag_s(server.now.monotonic_us))?;
+        replica.set_item("is_indexing", link.is_indexing)?;
         replicas.append(replica)?;
     }
     fields.set_item("replicas", replicas)?;

@@ -125,6 +125,7 @@ impl Reactor {
             }
         }
         self.apply_replication_stream(core, client, bytes)?;
+        core.record_indexing();
         let upstream = core.server.replication.upstream.as_mut();
         if upstream.is_some_and(|upstream| std::mem::take(&mut upstream.ack_requested)) {
             client.reply.raw(&core.server.encode_ack());

@@ -48,6 +48,11 @@ impl Index {
         self.graphs_mut().all(|(_, graph)| graph.restore(has_time))
     }
 
+    /// Returns whether a saved graph has been discarded since the last call.
+    pub fn take_discarded_graphs(&mut self) -> bool {
+        self.graphs_mut().fold(false, |found, (_, graph)| graph.take_discarded() | found)
+    }
+
     /// The number of vectors whose links were taken from a saved graph.
     pub fn restored_vector_count(&self) -> usize {
         self.graphs().map(VectorIndex::restored_count).sum()

@@ -10,6 +10,8 @@ const FORMAT_VERSION: u8 = 1;
 pub struct IndexStats {
     /// True during a backfill. Set by the engine.
     pub is_indexing: bool,
+    /// True while the backfill is paused because memory is full. Set by the engine.
+    pub is_out_of_memory: bool,
     /// The progress of the backfill, from 0 to 1. Set by the engine.
     pub scanned_share: f64,
     pub documents: u64,
@@ -72,6 +74,7 @@ impl Default for IndexStats {
     fn default() -> Self {
         Self {
             is_indexing: false,
+            is_out_of_memory: false,
             scanned_share: 1.0,
             documents: 0,
             terms: 0,
@@ -93,6 +96,7 @@ impl IndexStats {
     /// Adds the statistics of another shard. The progress of a backfill is that of the slowest shard.
     pub fn add(&mut self, other: &Self) {
         self.is_indexing |= other.is_indexing;
+        self.is_out_of_memory |= other.is_out_of_memory;
         self.scanned_share = self.scanned_share.min(other.scanned_share);
         for (sum, count) in self.counters().zip(other.clone().counters()) {
             *sum = sum.saturating_add(*count);
@@ -104,7 +108,8 @@ impl IndexStats {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![FORMAT_VERSION, self.is_indexing.into()];
+        // Release 0.4.0 reads any state other than 0 as a backfill.
+        let mut bytes = vec![FORMAT_VERSION, u8::from(self.is_indexing) + u8::from(self.is_out_of_memory)];
         bytes.extend(self.scanned_share.to_le_bytes());
         bytes.extend(self.clone().counters().flat_map(|count| count.to_le_bytes()));
         for failures in [&self.failures].into_iter().chain(&self.field_failures) {
@@ -123,9 +128,10 @@ impl IndexStats {
     }
 
     fn read(bytes: &mut &[u8]) -> Option<Self> {
-        let [FORMAT_VERSION, is_indexing] = take(bytes)? else { return None };
+        let [FORMAT_VERSION, state] = take(bytes)? else { return None };
         let scanned_share = f64::from_le_bytes(take(bytes)?);
-        let mut stats = Self { is_indexing: is_indexing != 0, scanned_share, ..Self::default() };
+        let mut stats =
+            Self { is_indexing: state > 0, is_out_of_memory: state > 1, scanned_share, ..Self::default() };
         for count in stats.counters() {
             *count = u64::from_le_bytes(take(bytes)?);
         }

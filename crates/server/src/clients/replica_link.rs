@@ -65,6 +65,8 @@ pub struct ReplicaLink {
     /// The offsets that the replica has acknowledged as received and as fsynced.
     pub acknowledged: u64,
     pub fsynced: u64,
+    /// Whether the last acknowledgement reported an incomplete search index.
+    pub is_indexing: bool,
     /// The time of the last acknowledgement, on the clock that tracks which replicas are up to date. `None`
     /// if there was no acknowledgement on this link.
     pub acknowledged_us: Option<u64>,
@@ -98,6 +100,7 @@ impl Default for ReplicaLink {
             excess_bytes: 0,
             acknowledged: 0,
             fsynced: 0,
+            is_indexing: false,
             acknowledged_us: None,
             behind_since_us: None,
             last_seen_us: 0,

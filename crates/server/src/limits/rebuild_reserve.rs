@@ -1,9 +1,10 @@
-//! Reserves the memory that search indexes need for their rebuild, because queries fail until it ends.
+//! Reserves the memory that search indexes need for their backfills, because queries fail until those end.
 //!
 //! The reserve is an estimate, so it only rejects writes and never causes an eviction.
 
 use pycluster_store::evict::Policy;
 use pycluster_store::keyspace::Keyspace;
+use pycluster_store::search::BackfillCause;
 
 use super::memory::{charged_bytes, uncounted_bytes};
 use crate::server::Server;
@@ -12,7 +13,7 @@ use crate::server::Server;
 /// stop just short of the end.
 const OVERSHOOT_SHIFT: u32 = 4;
 
-/// Whether a command that adds data would take memory that a rebuild needs.
+/// Whether a command that adds data would take memory that a backfill needs.
 #[inline]
 pub fn rejects_writes(keyspace: &Keyspace, server: &Server) -> bool {
     keyspace.search.has_indexes() && server.config.maxmemory > 0 && is_reserve_reached(keyspace, server)
@@ -43,6 +44,6 @@ fn is_reserve_reached(keyspace: &Keyspace, server: &Server) -> bool {
 /// Whether a rebuild is in progress and may continue although usage exceeds `maxmemory`.
 pub(crate) fn allows_overshoot(keyspace: &Keyspace, server: &Server) -> bool {
     let limit_bytes = server.config.maxmemory;
-    keyspace.rebuild_reserve_bytes() > 0
+    keyspace.search.indexes().iter().any(|live| live.backfill_cause() == Some(BackfillCause::ReplacedKeys))
         && charged_bytes(keyspace, server).saturating_sub(limit_bytes) <= limit_bytes >> OVERSHOOT_SHIFT
 }

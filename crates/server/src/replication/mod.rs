@@ -46,5 +46,5 @@ pub(crate) use stream::{write_array_header, write_bulk};
 pub(crate) use tap::Chunk;
 pub use tap::Tap;
 pub use unapplied_command::UnappliedCommand;
-pub use upstream::{Handshake, LinkState, ReplicationEvent, Upstream};
+pub use upstream::{Handshake, INDEXING_OPTION, LinkState, ReplicationEvent, Upstream};
 pub use waits::{AOF_DISABLED_ERROR, ReplicaWait};

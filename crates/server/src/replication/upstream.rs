@@ -4,6 +4,9 @@ use super::Replication;
 use super::full_sync::FullSync;
 use crate::clients::{ClientKey, Clients, Session};
 
+/// The option of `REPLCONF ACK` with which a replica reports that a search index is incomplete.
+pub const INDEXING_OPTION: &str = "pycluster-indexing";
+
 /// The state of the link to the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
@@ -40,6 +43,8 @@ pub struct Upstream {
     pub(crate) down_since_us: Option<u64>,
     /// Whether the primary has requested an acknowledgement.
     pub ack_requested: bool,
+    /// Whether this node has an incomplete search index, which acknowledgements report.
+    pub is_indexing: bool,
     /// Executed commands that are not in the log yet. A transaction is appended only when it is complete.
     pub executed_bytes: Vec<u8>,
     /// The full sync in progress.
@@ -59,6 +64,7 @@ impl Upstream {
             last_received_us: now_us,
             down_since_us: None,
             ack_requested: false,
+            is_indexing: false,
             executed_bytes: Vec::new(),
             sync: None,
             close_reason: None,

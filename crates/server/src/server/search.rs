@@ -18,10 +18,19 @@ impl Core {
         }
         let slice_us = if is_idle { BACKFILL_SLICE_IDLE_US } else { BACKFILL_SLICE_US };
         let can_continue = server.continue_backfills(keyspace, slice_us);
-        if std::mem::take(&mut keyspace.search.has_waiters) {
+        let has_waiters = std::mem::take(&mut keyspace.search.has_waiters);
+        if has_waiters {
             server.persistence.snapshots.release_waiters(&mut server.clients);
         }
-        can_continue
+        self.record_indexing();
+        can_continue || has_waiters
+    }
+
+    /// Updates the state of the indexes that a replica reports to its primary.
+    pub fn record_indexing(&mut self) {
+        if let Some(upstream) = &mut self.server.replication.upstream {
+            upstream.is_indexing = self.keyspace.search.is_backfilling();
+        }
     }
 }
 
@@ -29,14 +38,17 @@ impl Server {
     /// Continues the backfills for about `limit_us`. Returns true if more remains and can be done now. If
     /// nothing can be evicted, they pause until memory is available.
     pub fn continue_backfills(&self, keyspace: &mut Keyspace, limit_us: u64) -> bool {
-        if !keyspace.search.is_backfilling()
-            || self.memory.pressure.has_no_candidate
-                && memory_limit::is_exceeded(keyspace, self)
-                && !rebuild_reserve::allows_overshoot(keyspace, self)
-        {
+        if !keyspace.search.is_backfilling() || self.lacks_memory_for_backfills(keyspace) {
             return false;
         }
         keyspace.backfill_indexes(limit_us);
         keyspace.search.is_backfilling()
+    }
+
+    /// Returns whether backfills are paused, because memory is full and nothing can be evicted.
+    pub fn lacks_memory_for_backfills(&self, keyspace: &Keyspace) -> bool {
+        self.memory.pressure.has_no_candidate
+            && memory_limit::is_exceeded(keyspace, self)
+            && !rebuild_reserve::allows_overshoot(keyspace, self)
     }
 }

@@ -77,7 +77,7 @@ impl Keyspace {
         }
     }
 
-    /// Estimates the memory that the indexes that are being rebuilt still need.
+    /// Estimates the memory that the indexes that are being built still need.
     pub fn rebuild_reserve_bytes(&self) -> u64 {
         let database = &self.databases[INDEXED_DB];
         let reserves = self

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use pycluster_memory::disable_deferred_coalescing;
 use pycluster_resp::slot::SLOT_COUNT;
 use pycluster_search::{Definition, Document, Index, IndexStats};
+use pycluster_system::log_lines;
 
 use super::size_estimate::SizeEstimate;
 
@@ -12,6 +13,8 @@ use super::size_estimate::SizeEstimate;
 const BACKFILL_WAIT_US: u64 = 1_000_000;
 /// They also wait for this many slices, because a busy or suspended node may do little in that time.
 const BACKFILL_WAIT_SLICES: u64 = 250;
+/// Maximum number of bytes of an index's name that the log shows.
+const SHOWN_NAME_BYTES_MAX: usize = 128;
 
 /// The reason why existing keys must be indexed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,11 +103,24 @@ impl LiveIndex {
         }
     }
 
-    pub(super) fn update(&mut self, key: &[u8], document: Option<Document<'_>>) {
+    /// Returns the index that answers queries, or else the incomplete one.
+    pub(super) fn most_complete_mut(&mut self) -> &mut Index {
+        self.backfill.as_mut().and_then(|backfill| backfill.previous.as_mut()).unwrap_or(&mut self.index)
+    }
+
+    /// With `defers_vectors`, the vectors of a new document remain pending.
+    pub(super) fn update(&mut self, key: &[u8], document: Option<Document<'_>>, defers_vectors: bool) {
         if self.definition().matches_key(key) {
-            self.index.update(key, document);
+            let update = |index: &mut Index| {
+                if defers_vectors && !index.contains(key) {
+                    index.backfill(key, document);
+                } else {
+                    index.update(key, document);
+                }
+            };
+            update(&mut self.index);
             if let Some(previous) = self.backfill.as_mut().and_then(|backfill| backfill.previous.as_mut()) {
-                previous.update(key, document);
+                update(previous);
             }
         }
     }
@@ -163,6 +179,13 @@ impl LiveIndex {
             backfill.is_scanned && !self.index.has_pending_vectors() && self.index.restore_graphs(has_time)
         });
         retired.extend(completed.and_then(|backfill| backfill.previous));
+        if self.index.take_discarded_graphs() {
+            let name = self.name[..self.name.len().min(SHOWN_NAME_BYTES_MAX)].escape_ascii();
+            log_lines::add(&format!(
+                "a saved vector graph of the search index '{name}' is incomplete, damaged or outdated; \
+                 it is rebuilt from the keys"
+            ));
+        }
     }
 
     /// Returns the memory of the complete index, if it is known.
@@ -178,10 +201,14 @@ impl LiveIndex {
         }
     }
 
-    /// Returns the memory to reserve if the index is being rebuilt from `key_count` keys, and otherwise 0.
+    /// Returns the memory to reserve if the index is being built from `key_count` keys, and otherwise 0.
     pub(crate) fn reserve_bytes(&self, key_count: u64) -> u64 {
-        let rebuild = self.backfill.as_ref().filter(|backfill| backfill.cause == BackfillCause::ReplacedKeys);
-        rebuild.map_or(0, |backfill| backfill.size.remaining_bytes(self.index.memory_bytes(), key_count))
+        self.backfill.as_ref().map_or(0, |backfill| {
+            let bytes = self.index.memory_bytes();
+            // An altered index is at least as large as its previous version.
+            let previous_bytes = backfill.previous.as_ref().map_or(0, Index::memory_bytes);
+            backfill.size.remaining_bytes(bytes, key_count).max(previous_bytes.saturating_sub(bytes) as u64)
+        })
     }
 }
 

@@ -16,6 +16,7 @@ pub use saved::SAVED_INDEX_AUX_FIELD;
 use std::sync::Arc;
 
 use pycluster_search::{Catalog, Cursors, Document, Index};
+use pycluster_system::clock::monotonic_us;
 
 /// The only database that is indexed, as in Redis.
 pub const INDEXED_DB: usize = 0;
@@ -35,8 +36,10 @@ pub struct Search {
     /// The indexes whose graphs the snapshot in progress has yet to write.
     unsaved_names: Vec<Vec<u8>>,
     pub cursors: Cursors,
-    /// Whether a query may be waiting for a backfill, or for the removal of expired fields.
+    /// Whether a client may be waiting for a backfill, the removal of expired fields, or pending vectors.
     pub has_waiters: bool,
+    /// Set during a command of a slot import, which then calls [`Self::insert_pending_vectors`].
+    pub defers_vectors: bool,
 }
 
 impl Search {
@@ -79,7 +82,22 @@ impl Search {
 
     /// Updates all indexes with a key's current value, or with `None` if it has no indexable value.
     pub fn update(&mut self, key: &[u8], document: Option<Document<'_>>) {
-        self.indexes.iter_mut().for_each(|index| index.update(key, document));
+        self.indexes.iter_mut().for_each(|index| index.update(key, document, self.defers_vectors));
+    }
+
+    /// Inserts deferred vectors for about `limit_us`. Returns true if none remains in an index that answers
+    /// queries.
+    pub fn insert_pending_vectors(&mut self, limit_us: u64) -> bool {
+        let mut deadline_us = None;
+        for index in self.indexes.iter_mut().map(LiveIndex::most_complete_mut) {
+            while index.insert_pending_vector() {
+                let now_us = monotonic_us();
+                if now_us > *deadline_us.get_or_insert(now_us + limit_us) {
+                    return false;
+                }
+            }
+        }
+        true
     }
 
     /// Replaces the catalog, and creates and drops indexes accordingly.

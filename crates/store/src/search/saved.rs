@@ -22,13 +22,14 @@ const DAMAGED: &str = "it is damaged";
 const MISMATCHED: &str = "it is incomplete or does not match the index's definition";
 
 impl Search {
-    /// Writes the size of each index, and starts saving the vector graphs as they are now.
+    /// Writes the size of each index, and starts saving the vector graphs as they are now. An altered index has
+    /// the graphs of its previous version, whose fields keep their positions.
     pub(crate) fn begin_save(&mut self, out: &mut Encoder) {
         for live in &mut self.indexes {
             if let Some(bytes) = live.complete_bytes() {
                 write_field([&field_header(&live.name, KIND_SIZE)[..], &bytes.to_le_bytes()].concat(), out);
             }
-            live.index.begin_save();
+            live.most_complete_mut().begin_save();
             self.unsaved_names.push(live.name.clone());
         }
     }
@@ -39,7 +40,7 @@ impl Search {
             // The graphs of an index that was dropped or replaced remain incomplete, and so are not restored.
             if let Ok(position) = self.indexes.binary_search_by(|live| live.name.cmp(name)) {
                 let mut field = field_header(name, KIND_GRAPH);
-                if self.indexes[position].index.save_chunk(&mut field) {
+                if self.indexes[position].most_complete_mut().save_chunk(&mut field) {
                     write_field(field, out);
                     return true;
                 }
@@ -51,7 +52,7 @@ impl Search {
 
     pub(crate) fn abort_save(&mut self) {
         self.unsaved_names.clear();
-        self.indexes.iter_mut().for_each(|live| live.index.abort_save());
+        self.indexes.iter_mut().for_each(|live| live.most_complete_mut().abort_save());
     }
 
     /// Returns the memory that only the save in progress needs.
@@ -59,7 +60,7 @@ impl Search {
         if self.unsaved_names.is_empty() {
             return 0;
         }
-        self.indexes.iter().map(|live| live.index.save_bytes()).sum()
+        self.indexes.iter().map(|live| live.previous().unwrap_or(&live.index).save_bytes()).sum()
     }
 
     /// Reads one auxiliary field.

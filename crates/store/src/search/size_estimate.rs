@@ -1,8 +1,8 @@
-//! Estimates the memory that the rest of a rebuild needs.
+//! Estimates the memory that the rest of a backfill needs.
 
 /// Without a saved size, there is no estimate until this share of the keys has been scanned.
 const SAMPLE_SHARE_MIN: f64 = 1.0 / 32.0;
-/// The margin for errors, as a share of the complete index. It is held until the rebuild ends.
+/// The margin for errors, as a share of the complete index. It is held until the backfill ends.
 const MARGIN_SHARE: f64 = 1.0 / 16.0;
 
 #[derive(Default)]

@@ -28,6 +28,8 @@ pub(crate) struct IndexGraph {
     restore: Option<Box<Restore>>,
     /// The number of nodes that were taken from a saved graph.
     pub restored_count: usize,
+    /// Set when a saved graph has been freed because it could not be used.
+    pub was_discarded: bool,
 }
 
 impl IndexGraph {
@@ -40,6 +42,7 @@ impl IndexGraph {
             save: None,
             restore: None,
             restored_count: 0,
+            was_discarded: false,
         })
     }
 
@@ -103,7 +106,7 @@ impl IndexGraph {
             }
             Phase::Discarding => {
                 if self.free_step(DISCARDED_NODES_PER_STEP) {
-                    self.restore = None;
+                    (self.restore, self.was_discarded) = (None, true);
                     self.graph.clear();
                 }
             }

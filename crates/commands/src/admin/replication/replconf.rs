@@ -3,7 +3,7 @@
 use pycluster_protocol::CommandError;
 use pycluster_resp::parse_i64;
 use pycluster_server::clients::{ReplicaLink, ReplicaState, SessionFlags};
-use pycluster_server::replication::EXTENDED_COMMANDS_CAPABILITY;
+use pycluster_server::replication::{EXTENDED_COMMANDS_CAPABILITY, INDEXING_OPTION};
 
 use crate::call::{Call, CommandResult};
 
@@ -107,12 +107,14 @@ fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     let number = |index: usize| parse_i64(call.args.get(index)).and_then(|offset| u64::try_from(offset).ok());
     let acknowledged = number(2);
     let synced = call.is_keyword(3, "FACK").then(|| number(4)).flatten();
+    let is_indexing = call.is_keyword(call.args.len() - 2, INDEXING_OPTION);
     let is_replica = call.session.flags.contains(SessionFlags::REPLICA);
     let Some(link) = call.session.replica.as_mut().filter(|_| is_replica) else { return Ok(()) };
     // Clamp to the end of the log: a larger offset would acknowledge writes that have not happened yet.
     let end = call.server.stream.log.end();
     link.acknowledged = link.acknowledged.max(acknowledged.unwrap_or(0).min(end));
     link.fsynced = link.fsynced.max(synced.unwrap_or(0).min(end));
+    link.is_indexing = is_indexing;
     link.last_seen_us = call.now.monotonic_us;
     let is_first = link.acknowledged_us.replace(call.server.replication.progress.now_us()).is_none();
     let is_new_member = is_first && !link.run_id.is_empty();

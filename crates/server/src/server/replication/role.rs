@@ -7,7 +7,7 @@ use crate::acl::superuser;
 use crate::changes::UnblockReason;
 use crate::clients::{ClientKey, Session, SessionFlags, WaitReason};
 use crate::replication::{
-    DataVersion, FullSync, Handshake, History, LinkState, Log, ReplicationEvent, Upstream,
+    DataVersion, FullSync, Handshake, History, INDEXING_OPTION, LinkState, Log, ReplicationEvent, Upstream,
     free_in_background, new_replication_id, write_command,
 };
 use crate::server::{Core, Server};
@@ -221,13 +221,20 @@ fn survives_demotion(session: &Session) -> bool {
 
 impl Server {
     /// Encodes `REPLCONF ACK` with this replica's offset and, if it has a loadable AOF, its fsynced offset.
+    /// Other servers ignore the final option, which reports incomplete search indexes.
     pub fn encode_ack(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let (mut digits, mut synced_digits) = Default::default();
         let offset = itoa::Buffer::format(&mut digits, self.stream.log.end());
         let synced = itoa::Buffer::format(&mut synced_digits, self.persistence.aof.synced_offset());
-        let args: [&[u8]; 5] = [b"REPLCONF", b"ACK", offset.as_bytes(), b"FACK", synced.as_bytes()];
-        let count = if self.persistence.aof.is_loadable() { 5 } else { 3 };
+        let is_indexing = self.replication.upstream.as_ref().is_some_and(|upstream| upstream.is_indexing);
+        let mut args: [&[u8]; 7] =
+            [b"REPLCONF", b"ACK", offset.as_bytes(), b"FACK", synced.as_bytes(), b"", b""];
+        let mut count = if self.persistence.aof.is_loadable() { 5 } else { 3 };
+        if is_indexing {
+            (args[count], args[count + 1]) = (INDEXING_OPTION.as_bytes(), b"1");
+            count += 2;
+        }
         write_command(&mut bytes, args.into_iter().take(count));
         bytes
     }
