@@ -250,6 +250,9 @@ class PrimaryLink:
                     raise NotReadyError(NO_LEASE_MESSAGE)
                 if self._pending_promotion is not None:
                     self._pending_promotion.decided.set()
+                if not start.full and start.replication_id != replica_info.replication_id:
+                    # Another server has taken over at this address, so a full sync can help again.
+                    self._apply_failures = ApplyFailures()
                 reason = await self._run_link(stream, start, primary)
             except (EngineError, HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
                 reason = describe_error(exc)

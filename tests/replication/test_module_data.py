@@ -2,6 +2,8 @@
 
 import re
 import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -9,6 +11,7 @@ from replication.servers import Peer, StartPeer
 from support.module_dumps import (
     REFUSED_VALUE,
     SKIPPED_INDEXES,
+    dump_of_version,
     dump_with_index,
     dump_with_large_count,
     dump_with_time_series,
@@ -16,12 +19,26 @@ from support.module_dumps import (
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.node._engine import RdbSplitter, check_rdb
-from pycluster.node.replication.handshake import SyncStart
+from pycluster.node.replication.handshake import SyncStart, encode_command
 from pycluster.transfer.translation.stream import SourceStream
 
 
 def wait_logged(peer: Peer, text: str) -> None:
     wait_until(lambda: any(text in path.read_text() for path in peer.folder.rglob("*.log")), text)
+
+
+@contextmanager
+def full_sync(replica: Peer, dump: bytes) -> Iterator[socket.socket]:
+    """Act as the primary of `replica`, send it `dump`, and yield the replication link."""
+    with socket.create_server(("127.0.0.1", 0)) as primary:
+        primary.settimeout(WAIT_TIMEOUT_S)
+        replica.command("REPLICAOF", *primary.getsockname())
+        with primary.accept()[0] as link, link.makefile("rb") as requests:
+            link.settimeout(WAIT_TIMEOUT_S)
+            while [requests.readline() for _ in range(2 * int(requests.readline()[1:]))][1] != b"PSYNC\r\n":
+                link.sendall(b"+OK\r\n")
+            link.sendall(b"+FULLRESYNC %s 0\r\n$%d\r\n%s" % (b"a" * 40, len(dump), dump))
+            yield link
 
 
 @pytest.mark.parametrize("name", ["dump.rdb", "appendonly.aof"])
@@ -42,15 +59,24 @@ def test_start_logs_skipped_index_definitions(start: StartPeer, tmp_path: Path, 
 )
 def test_full_sync_logs_module_data(start: StartPeer, dump: bytes, message: str) -> None:
     replica = start()
-    with socket.create_server(("127.0.0.1", 0)) as primary:
-        primary.settimeout(WAIT_TIMEOUT_S)
-        replica.command("REPLICAOF", *primary.getsockname())
-        with primary.accept()[0] as link, link.makefile("rb") as requests:
-            link.settimeout(WAIT_TIMEOUT_S)
-            while [requests.readline() for _ in range(2 * int(requests.readline()[1:]))][1] != b"PSYNC\r\n":
-                link.sendall(b"+OK\r\n")
-            link.sendall(b"+FULLRESYNC %s 0\r\n$%d\r\n%s" % (b"a" * 40, len(dump), dump))
-            wait_logged(replica, message)
+    with full_sync(replica, dump):
+        wait_logged(replica, message)
+
+
+@pytest.mark.parametrize(("key", "count_max"), [("small", 255), ("normal", 2**32 - 1)])
+def test_replica_of_redis_8_12_applies_no_increment_that_overflowed(
+    start: StartPeer, key: str, count_max: int
+) -> None:
+    replica, dump = start(), dump_of_version("8.12.0")
+    commands = [
+        "CMS.INITBYDIM normal 9 2",
+        f"CMS.INCRBY {key} a {count_max - 1}",
+        f"CMS.INCRBY {key} a 1 a 1",
+    ]
+    with full_sync(replica, dump) as link:
+        link.sendall(b"".join(encode_command(command.split()) for command in commands))
+        wait_logged(replica, f"CMS.INCRBY on key {key} can't be run: ERR a counter may overflow")
+    assert replica.command("CMS.QUERY", key, "a") == [count_max - 1]
 
 
 def test_import_reports_index_definitions_split_across_reads() -> None:

@@ -30,6 +30,13 @@ def dump_with_large_count() -> bytes:
     return _dump(b"\x07\x04hits" + _type_id("CMSk-TYPE", version=1) + fields + b"\x00")
 
 
+def dump_of_version(version: str) -> bytes:
+    """A snapshot that records this Redis version. Its count-min sketch `small` has one counter of 8 bits."""
+    fields = b"\x02\x01\x02\x01\x02\x00\x02\x01" + b"\x05\x01\x00"
+    sketch = b"\x07\x05small" + _type_id("CMSk-TYPE", version=1) + fields + b"\x00"
+    return _dump(b"\xfa\x09redis-ver" + bytes([len(version)]) + version.encode() + sketch)
+
+
 def _dump(records: bytes) -> bytes:
     # A checksum of zero is not verified.
     return b"REDIS0011" + records + b"\xff" + bytes(8)

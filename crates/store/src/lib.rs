@@ -2,6 +2,7 @@
 //! search indexes current. The crate knows nothing of clients, commands or settings.
 
 pub mod collections;
+pub mod dialect;
 pub mod evict;
 pub mod extension_types;
 pub mod keyspace;

@@ -1,6 +1,7 @@
 //! The commands of the extension types, one folder per type. See "Add a value type" in
 //! docs/internals/extending.md.
 
+mod dialect;
 #[cfg(any(test, feature = "testing"))]
 mod example;
 mod filters;

@@ -11,6 +11,7 @@ use pycluster_server::Core;
 use pycluster_server::persistence::aof::{LoadError, has_rdb_magic, truncate};
 use pycluster_server::replication::loaded_position;
 use pycluster_server::scripts::Libraries;
+use pycluster_store::dialect::AofOwner;
 use pycluster_store::rdb::read::{LoadOptions, Loader};
 use pycluster_store::rdb::write::ReplicationInfo;
 
@@ -48,8 +49,7 @@ pub(crate) struct AofLoad {
     open: Option<OpenFile>,
     /// Whether an incomplete command at the end of the last file may be truncated (`aof-load-truncated`).
     allow_truncation: bool,
-    /// True if no other server has appended to the files.
-    is_exclusive: bool,
+    owner: AofOwner,
     pub loaded_bytes: u64,
     pub total_bytes: u64,
     pub keys_loaded: u64,
@@ -109,14 +109,14 @@ enum Stage {
 }
 
 impl AofLoad {
-    /// Prepares to load `files` in order. `is_exclusive` means that no other server has appended to them.
+    /// Prepares to load `files` in order.
     ///
     /// # Errors
     /// Fails if a file does not exist.
     pub(crate) fn new(
         files: Vec<PathBuf>,
         allow_truncation: bool,
-        is_exclusive: bool,
+        owner: AofOwner,
     ) -> Result<Self, LoadError> {
         let mut total_bytes = 0;
         for path in &files {
@@ -129,7 +129,7 @@ impl AofLoad {
             next: 0,
             open: None,
             allow_truncation,
-            is_exclusive,
+            owner,
             loaded_bytes: 0,
             total_bytes,
             keys_loaded: 0,
@@ -150,6 +150,7 @@ impl AofLoad {
     /// See [`LoadError`].
     pub(crate) fn step(&mut self, core: &mut Core) -> Result<bool, LoadError> {
         let Some(mut open) = self.open.take() else {
+            core.keyspace.aof_owner = self.owner;
             self.keys_loaded = core.keyspace.total_len();
             let Some(path) = self.files.get(self.next) else {
                 core.keyspace.expiry_mode = core.server.expiry_mode();
@@ -228,12 +229,14 @@ impl AofLoad {
     fn record_position(&mut self, path: &Path, replay: &Replay) {
         let end = replay.valid_bytes();
         self.position =
-            replay.position().position_at(end, self.is_exclusive).map(|position| LoadedPosition {
-                position: ReplicationInfo { db: Some(replay.db()), ..position },
-                tail: Some(StreamTail {
-                    path: path.to_owned(),
-                    ranges: replay.position().tail_ranges_at(end),
-                }),
+            replay.position().position_at(end, self.owner != AofOwner::OtherServer).map(|position| {
+                LoadedPosition {
+                    position: ReplicationInfo { db: Some(replay.db()), ..position },
+                    tail: Some(StreamTail {
+                        path: path.to_owned(),
+                        ranges: replay.position().tail_ranges_at(end),
+                    }),
+                }
             });
     }
 

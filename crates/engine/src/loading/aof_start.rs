@@ -45,8 +45,8 @@ impl AofStartupJob {
                 log_lines::add("found an RDB file but no append only file: using the RDB file as the base")
             }
         }
-        let (files, is_exclusive) = (directory.replay_paths(), directory.manifest().has_no_foreign_writes());
-        let load = AofLoad::new(files, config.aof.load_truncated, is_exclusive).map_err(StartError::Load)?;
+        let (files, owner) = (directory.replay_paths(), directory.manifest().owner());
+        let load = AofLoad::new(files, config.aof.load_truncated, owner).map_err(StartError::Load)?;
         Ok(Self { resume_replication, directory: Some(directory), load })
     }
 

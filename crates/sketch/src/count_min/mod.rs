@@ -17,6 +17,8 @@ pub struct CountMinSketch {
     total: u64,
     /// Little-endian, as in the RDB form.
     counters: Box<[[u8; COUNTER_BYTES]]>,
+    /// The largest count that the server that saved the sketch can store. It is not saved again.
+    pub source_count_max: u32,
 }
 
 /// The reason why sketches cannot be merged.
@@ -47,7 +49,12 @@ pub fn grid_for_error(error: f64, probability: f64) -> Result<Grid, GridError> {
 impl CountMinSketch {
     /// Creates an empty sketch, which allocates [`COUNTER_BYTES`] for each cell of `grid`.
     pub fn new(grid: Grid) -> Self {
-        Self { grid, total: 0, counters: vec![[0; COUNTER_BYTES]; grid.cell_count()].into() }
+        Self {
+            grid,
+            total: 0,
+            counters: vec![[0; COUNTER_BYTES]; grid.cell_count()].into(),
+            source_count_max: u32::MAX,
+        }
     }
 
     /// Recreates a sketch from its [`Self::counter_bytes`]. Returns `None` if their length does not match
@@ -58,6 +65,7 @@ impl CountMinSketch {
             grid,
             total,
             counters: counters.into(),
+            source_count_max: u32::MAX,
         })
     }
 
@@ -98,6 +106,18 @@ impl CountMinSketch {
             estimate = estimate.min(count);
         }
         estimate
+    }
+
+    /// Returns whether these increments of items would take a counter above `count_max`.
+    pub fn would_exceed(&self, increments: &[(&[u8], u64)], count_max: u32) -> bool {
+        let mut counts = std::collections::HashMap::new();
+        increments.iter().any(|&(item, increment)| {
+            self.grid.cells_of(item).any(|cell| {
+                let count = counts.entry(cell).or_insert(u64::from(u32::from_le_bytes(self.counters[cell])));
+                *count = count.saturating_add(increment);
+                *count > u64::from(count_max)
+            })
+        })
     }
 
     /// Returns an estimate of the item's count, which is never too low unless it is `u32::MAX`.

@@ -80,13 +80,14 @@ impl ExtensionLoader for Loader {
             (&[width, depth, total, ref size @ ..], ModuleField::String(counters))
                 if self.sketch.is_none() && size.is_empty() != self.has_counter_size =>
             {
-                let counters =
-                    resize_counters(counters, size.first().copied().unwrap_or(COUNTER_BYTES as u64))?;
+                let size = size.first().copied().unwrap_or(COUNTER_BYTES as u64);
+                let counters = resize_counters(counters, size)?;
                 let grid =
                     Grid::new(width, depth).map_err(|_| "a count-min sketch has invalid dimensions")?;
-                let sketch = CountMinSketch::from_parts(grid, total, &counters);
-                self.sketch =
-                    Some(sketch.ok_or("the counters of a count-min sketch do not match its dimensions")?);
+                let mut sketch = CountMinSketch::from_parts(grid, total, &counters)
+                    .ok_or("the counters of a count-min sketch do not match its dimensions")?;
+                sketch.source_count_max = u32::MAX >> (8 * (COUNTER_BYTES as u64).saturating_sub(size));
+                self.sketch = Some(sketch);
             }
             _ => return Err("unexpected field in a count-min sketch"),
         }

@@ -19,6 +19,7 @@ use super::scheduled_flushes::ScheduledFlushes;
 use super::store::Store;
 use super::value::{HashedKey, NewValue};
 use crate::collections::{Object, ObjectMut};
+use crate::dialect::{AofOwner, Dialect};
 use crate::evict::{AccessClock, is_lock_marker_key};
 use crate::once::OnceTable;
 use crate::search::{INDEXED_DB, Search};
@@ -87,8 +88,10 @@ pub struct Keyspace {
     pub once: OnceTable,
     /// The search indexes over these keys, and their definitions.
     pub search: Search,
-    /// Whether the keys originate from a snapshot of Redis 8 or later, so that replayed commands may be Redis's.
-    pub descends_from_redis_8: bool,
+    /// The dialect of the commands that follow the loaded snapshot.
+    pub dialect: Dialect,
+    /// The previous owner of the AOF that is being replayed.
+    pub aof_owner: AofOwner,
     /// Lower bound on the next expiry time of any key or hash field.
     pub(super) earliest_expiry_ms: i64,
     /// The database and slot at which active expiry resumes.
@@ -121,7 +124,8 @@ impl Keyspace {
             scheduled_flushes: ScheduledFlushes::default(),
             once: OnceTable::default(),
             search: Search::default(),
-            descends_from_redis_8: false,
+            dialect: Dialect::default(),
+            aof_owner: AofOwner::default(),
             earliest_expiry_ms: NEVER_MS,
             expiry_position: (0, 0),
             local_expiry_position: (0, None),
@@ -133,7 +137,7 @@ impl Keyspace {
     pub fn clear_for_reload(&mut self) {
         self.clear_all();
         self.once = OnceTable::default();
-        self.descends_from_redis_8 = false;
+        self.dialect = Dialect::default();
         self.search.take_catalog();
     }
 

@@ -2,31 +2,30 @@
 //! arguments of ECHO in an AOF.
 
 use super::space::Keyspace;
+use crate::dialect::Dialect;
 
-/// Present if [`Keyspace::descends_from_redis_8`] is set.
+/// The name of [`Keyspace::dialect`].
 const ORIGIN_FIELD: &str = "pycluster-origin";
-const REDIS_8: &str = "redis-8";
 
 impl Keyspace {
-    /// Returns the names and values of the fields.
-    pub fn state_fields(&self) -> Vec<(&'static str, String)> {
+    /// Returns the names and values of the fields. `is_relaying` means that the commands after the snapshot may
+    /// be another server's.
+    pub fn state_fields(&self, is_relaying: bool) -> Vec<(&'static str, String)> {
         let mut fields = self.memcached_state_fields();
-        fields.extend(self.descends_from_redis_8.then(|| (ORIGIN_FIELD, REDIS_8.to_owned())));
+        let origin = self.dialect.name().filter(|_| is_relaying);
+        fields.extend(origin.map(|name| (ORIGIN_FIELD, name.to_owned())));
         fields
     }
 
     /// Applies a field that [`Self::state_fields`] or Redis has produced. Returns false if the field is not one
     /// of [`Self::state_fields`], or is malformed.
     pub fn apply_state_field(&mut self, name: &[u8], text: &[u8]) -> bool {
-        if (name, text) == (ORIGIN_FIELD.as_bytes(), REDIS_8.as_bytes()) {
-            self.descends_from_redis_8 = true;
+        if name == ORIGIN_FIELD.as_bytes() {
+            self.dialect = Dialect::from_name(text).unwrap_or(Dialect::Unknown);
             return true;
         }
         if name == b"redis-ver" {
-            // Valkey and pycluster always record 7.2.4.
-            let major =
-                str::from_utf8(text).ok().and_then(|text| text.split('.').next()?.parse::<u32>().ok());
-            self.descends_from_redis_8 |= major >= Some(8);
+            self.dialect = Dialect::from_redis_version(text);
         }
         self.apply_memcached_state_field(name, text)
     }

@@ -35,13 +35,6 @@ const fn write_command(name: &'static str, arity: i32, flags: Flags, handler: Ha
     read_command(name, arity, handler).flags(flags).keys(const { &[KeySpec::one(1, WRITE_KEY)] })
 }
 
-/// Returns whether a replayed command must have the effect that it had in release 0.4.0, where
-/// JSON.DEL keeps an emptied root and JSON.MERGE skips nested matches. A command for which that matters is
-/// replicated in a form that has one meaning, so only that release and Redis replicate it verbatim.
-fn replays_older_server(call: &Call<'_>) -> bool {
-    call.keys.is_replaying() && !call.keys.keyspace.descends_from_redis_8
-}
-
 #[cfg(test)]
 mod tests {
     use crate::testing::Node;

@@ -5,17 +5,18 @@ use pycluster_json::edit::{self, Planned};
 use pycluster_json::{Document, Kind, Number, Patch, Path, ValueRef};
 use pycluster_protocol::{CommandError, Flags};
 use pycluster_resp::Reply;
+use pycluster_store::dialect::Dialect;
 
 use super::arguments::{MISSING_KEY, PathArg, wrong_kind};
 use super::inspect::write_number;
-use super::{GROWS, replays_older_server, storage, write_command};
+use super::{GROWS, storage, write_command};
 use crate::Command;
 use crate::call::{Call, CommandResult};
+use crate::extension_types::dialect::{ambiguous_effect, replayed_dialect};
 
 /// JSON.DEL key [path], and its alias JSON.FORGET. Removing the root's last child deletes the key.
 fn delete(call: &mut Call<'_>) -> CommandResult {
     let (key, path) = (call.key(1), PathArg::optional(call.args, 2, call.spec.name)?);
-    let keeps_empty_root = replays_older_server(call);
     let Some(root) = storage::read_for_write(&mut call.keys, &key)? else {
         call.reply.integer(0);
         return Ok(());
@@ -23,15 +24,28 @@ fn delete(call: &mut Call<'_>) -> CommandResult {
     let old_len = root.as_json().len();
     let (patch, count) =
         if path.path.is_root() { (Patch::default(), 1) } else { edit::delete(root, &path.path)? };
-    if path.path.is_root() || (patch.empties_root() && !keeps_empty_root) {
+    if path.path.is_root() || (patch.empties_root() && deletes_empty_root(call)?) {
         call.keys.remove(&key);
         call.record_change(EventClass::MODULE, "json.del", &key);
         call.replicate(&[b"JSON.DEL", key.bytes]);
     } else {
         storage::commit(call, &key, old_len, &patch, "json.del")?;
+        if patch.empties_root() {
+            storage::replicate_document(call, &key)?;
+        }
     }
     write_count(call.reply, count);
     Ok(())
+}
+
+fn deletes_empty_root(call: &Call<'_>) -> Result<bool, CommandError> {
+    match replayed_dialect(call) {
+        None | Some(Dialect::Redis8 | Dialect::Redis8_12) => Ok(true),
+        Some(Dialect::Pycluster | Dialect::Redis7) => Ok(false),
+        Some(Dialect::Unknown | Dialect::UnknownAfterRedis8_12) => {
+            Err(ambiguous_effect(call, "the command empties the document"))
+        }
+    }
 }
 
 /// JSON.CLEAR key [path]

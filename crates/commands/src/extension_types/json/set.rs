@@ -6,12 +6,13 @@ use pycluster_config::EventClass;
 use pycluster_json::edit::{self, Condition, NestedMatches};
 use pycluster_json::{Document, Draft, Patch, PathBudget, ValueRef};
 use pycluster_protocol::{CommandError, KeySpec};
-use pycluster_store::keyspace::HashedKey;
+use pycluster_store::dialect::Dialect;
 
 use super::arguments::{NOT_AT_ROOT, PathArg};
-use super::{GROWS, WRITE_KEY, replays_older_server, storage, write_command};
+use super::{GROWS, WRITE_KEY, storage, write_command};
 use crate::Command;
 use crate::call::{Call, CommandResult};
+use crate::extension_types::dialect::{ambiguous_effect, replayed_dialect};
 
 /// JSON.SET key path json [NX | XX]
 fn set(call: &mut Call<'_>) -> CommandResult {
@@ -51,7 +52,8 @@ fn set(call: &mut Call<'_>) -> CommandResult {
 /// JSON.MERGE key path json
 fn merge(call: &mut Call<'_>) -> CommandResult {
     let (key, path, json) = (call.key(1), PathArg::parse(call.args.get(2))?.path, call.args.get(3));
-    let nested = if replays_older_server(call) { NestedMatches::Skip } else { NestedMatches::Merge };
+    let dialect = replayed_dialect(call);
+    let nested = if dialect == Some(Dialect::Pycluster) { NestedMatches::Skip } else { NestedMatches::Merge };
     match storage::read_for_write(&mut call.keys, &key)? {
         None if path.is_root() => {
             storage::store_json(call, &key, json, false)?;
@@ -64,24 +66,19 @@ fn merge(call: &mut Call<'_>) -> CommandResult {
                 call.reply.null();
                 return Ok(());
             };
+            let is_ambiguous = merged.has_nested_matches && !merged.patch.is_empty();
+            if is_ambiguous && dialect.is_some_and(|dialect| !dialect.is_known()) {
+                return Err(ambiguous_effect(call, "the path has nested matches"));
+            }
             storage::commit(call, &key, old_len, &merged.patch, "json.merge")?;
-            if merged.has_nested_matches && !merged.patch.is_empty() {
-                replicate_document(call, &key)?;
+            let may_have_skipped =
+                nested == NestedMatches::Skip && call.args.get(2).windows(2).any(|pair| pair == b"..");
+            if is_ambiguous || may_have_skipped {
+                storage::replicate_document(call, &key)?;
             }
         }
     }
     call.reply.ok();
-    Ok(())
-}
-
-/// Replicates the entire document instead of the command.
-fn replicate_document(call: &mut Call<'_>, key: &HashedKey<'_>) -> CommandResult {
-    if call.is_replicated
-        && let Some(root) = storage::read_for_write(&mut call.keys, key)?
-    {
-        let text = root.as_json().to_vec();
-        call.replicate(&[b"JSON.SET", key.bytes, b"$", &text]);
-    }
     Ok(())
 }
 

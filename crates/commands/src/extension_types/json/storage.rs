@@ -97,6 +97,17 @@ pub(crate) fn commit(
     Ok(())
 }
 
+/// Replicates the entire document instead of the command.
+pub(super) fn replicate_document(call: &mut Call<'_>, key: &HashedKey<'_>) -> CommandResult {
+    if call.is_replicated
+        && let Some(root) = read_for_write(&mut call.keys, key)?
+    {
+        let text = root.as_json().to_vec();
+        call.replicate(&[b"JSON.SET", key.bytes, b"$", &text]);
+    }
+    Ok(())
+}
+
 /// Applies a patch to the document for which it was planned.
 pub(super) fn apply(keys: &mut Keys<'_>, key: &HashedKey<'_>, patch: &Patch) -> Result<(), WrongType> {
     keys.edit_extension(key, &TYPE, |document: &mut Document| document.apply(patch)).map(drop)

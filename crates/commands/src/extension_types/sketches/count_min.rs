@@ -6,6 +6,7 @@ use pycluster_resp::{parse_double, parse_i64};
 use pycluster_sketch::count_min::{COUNTER_BYTES, CountMinSketch, MergeError, grid_for_error};
 use pycluster_sketch::grid::{Grid, GridError};
 use pycluster_store::collections::extension::{ExtensionType, ExtensionValue};
+use pycluster_store::dialect::Dialect;
 use pycluster_store::extension_types::count_min::TYPE;
 
 use super::storage::{self, Sketch};
@@ -15,6 +16,7 @@ use super::{
 };
 use crate::Command;
 use crate::call::{Call, CommandResult};
+use crate::extension_types::dialect::{ambiguous_effect, replayed_dialect};
 
 pub(in crate::extension_types) const TABLES: &[&[Command]] = &[TABLE];
 
@@ -57,6 +59,9 @@ fn incrby(call: &mut Call<'_>) -> CommandResult {
     if !args.len().is_multiple_of(2) {
         return Err(CommandError::wrong_arity(call.spec.name));
     }
+    if let Some(dialect) = replayed_dialect(call) {
+        check_no_overflow(call, dialect)?;
+    }
     let item_indexes = (2..args.len()).step_by(2);
     storage::edit(&mut call.keys, &key, |sketch: &mut CountMinSketch| -> CommandResult {
         // Parsing each increment twice is cheaper than allocating a list of them.
@@ -71,6 +76,25 @@ fn incrby(call: &mut Call<'_>) -> CommandResult {
         Ok(())
     })??;
     call.record_change(EventClass::MODULE, "cms.incrby", &key);
+    Ok(())
+}
+
+/// Rejects a replayed CMS.INCRBY that may have overflowed on a server whose counters do not saturate.
+fn check_no_overflow(call: &mut Call<'_>, dialect: Dialect) -> CommandResult {
+    let count_max = match dialect {
+        Dialect::Pycluster | Dialect::Redis7 | Dialect::Redis8 => return Ok(()),
+        Dialect::Redis8_12 | Dialect::Unknown => u32::MAX,
+        Dialect::UnknownAfterRedis8_12 => u32::from(u8::MAX),
+    };
+    let (key, args) = (call.key(1), call.args);
+    let increments = (2..args.len())
+        .step_by(2)
+        .map(|index| parse_increment(args.get(index + 1)).map(|increment| (args.get(index), increment)))
+        .collect::<Result<Vec<_>, _>>()?;
+    let sketch: &CountMinSketch = storage::read(&mut call.keys, &key)?;
+    if sketch.would_exceed(&increments, count_max.min(sketch.source_count_max)) {
+        return Err(ambiguous_effect(call, "a counter may overflow"));
+    }
     Ok(())
 }
 
@@ -100,11 +124,14 @@ fn merge(call: &mut Call<'_>) -> CommandResult {
     // The sums are built separately, because an overflow must leave the destination unchanged.
     call.check_allocation(bytes, bytes)?;
     let sources: Vec<_> = storage::read_all(call, indexes)?.into_iter().zip(weights).collect();
-    let merged = CountMinSketch::merge(grid, &sources).map_err(|error| match error {
+    let mut merged = CountMinSketch::merge(grid, &sources).map_err(|error| match error {
         MergeError::DifferentDimensions => CommandError::from_static("CMS: width/depth is not equal"),
         MergeError::Overflow => CommandError::from_static("CMS: MERGE overflow"),
     })?;
-    storage::edit(&mut call.keys, &key, |sketch: &mut CountMinSketch| *sketch = merged)?;
+    storage::edit(&mut call.keys, &key, |sketch: &mut CountMinSketch| {
+        merged.source_count_max = sketch.source_count_max;
+        *sketch = merged;
+    })?;
     call.record_change(EventClass::MODULE, "cms.merge", &key);
     call.reply.ok();
     Ok(())

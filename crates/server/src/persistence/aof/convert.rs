@@ -89,7 +89,7 @@ impl Converter {
             let record = [DISCONNECTED_AUX_FIELD.as_bytes(), ids].join(&b' ');
             write_command(&mut self.commands, [b"ECHO".as_slice(), &record].into_iter());
         }
-        for (name, text) in self.keyspace.state_fields() {
+        for (name, text) in self.keyspace.state_fields(true) {
             let record = [name.as_bytes(), text.as_bytes()].join(&b' ');
             write_command(&mut self.commands, [b"ECHO".as_slice(), &record].into_iter());
         }

@@ -8,6 +8,7 @@
 use std::fmt;
 
 use pycluster_resp::split_args;
+use pycluster_store::dialect::AofOwner;
 
 /// Maximum length of a manifest line, including the line terminator.
 const LINE_BYTES_MAX: usize = 1024;
@@ -24,6 +25,8 @@ pub struct AofFile {
 /// the entry from the manifest, and the missing entry reveals that another server may have appended to the
 /// files.
 const CANARY_ENTRY_SUFFIX: &str = ".tripwire";
+/// Suffix of a second such entry, which release 0.4.0 removes too. See [`AofOwner`].
+const OWNER_ENTRY_SUFFIX: &str = ".owner";
 
 /// The files that make up the AOF.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,6 +35,7 @@ pub struct Manifest {
     pub history: Vec<AofFile>,
     pub(crate) incremental: Vec<AofFile>,
     is_exclusive: bool,
+    has_owner_entry: bool,
     /// The highest sequence numbers used so far for base files and for incremental files.
     base_seq: u64,
     incremental_seq: u64,
@@ -114,6 +118,7 @@ impl Manifest {
                 self.base = Some(file);
             }
             b'h' if file.name.ends_with(CANARY_ENTRY_SUFFIX) => self.is_exclusive = true,
+            b'h' if file.name.ends_with(OWNER_ENTRY_SUFFIX) => self.has_owner_entry = true,
             b'h' => self.history.push(file),
             b'i' if file.seq <= self.incremental_seq => return Err("Found a non-monotonic sequence number"),
             b'i' => {
@@ -137,17 +142,31 @@ impl Manifest {
         self.is_exclusive
     }
 
-    /// Sets the flag that [`Self::is_exclusive`] returns.
+    /// Returns the server whose meaning applies to the commands. The files of an earlier release keep that
+    /// owner until the next rewrite.
+    pub fn owner(&self) -> AofOwner {
+        match (self.is_exclusive, self.has_owner_entry) {
+            (true, true) => AofOwner::ThisRelease,
+            (true, false) => AofOwner::EarlierRelease,
+            (false, _) => AofOwner::OtherServer,
+        }
+    }
+
+    /// Makes this release the owner of the files.
     pub(crate) fn mark_no_foreign_writes(&mut self) {
-        self.is_exclusive = true;
+        (self.is_exclusive, self.has_owner_entry) = (true, true);
     }
 
     /// Serializes the manifest. `prefix` is the common prefix of the file names.
     pub fn to_text(&self, prefix: &str) -> String {
-        let tripwire = AofFile { name: format!("{prefix}{CANARY_ENTRY_SUFFIX}"), seq: 1 };
+        let canaries: Vec<AofFile> =
+            [(CANARY_ENTRY_SUFFIX, self.is_exclusive), (OWNER_ENTRY_SUFFIX, self.has_owner_entry)]
+                .into_iter()
+                .filter(|(_, is_present)| *is_present)
+                .map(|(suffix, _)| AofFile { name: format!("{prefix}{suffix}"), seq: 1 })
+                .collect();
         let base = self.base.iter().map(|file| (file, 'b'));
-        let history =
-            self.history.iter().chain(self.is_exclusive.then_some(&tripwire)).map(|file| (file, 'h'));
+        let history = self.history.iter().chain(&canaries).map(|file| (file, 'h'));
         let incremental = self.incremental.iter().map(|file| (file, 'i'));
         let line = |(file, kind): (&AofFile, char)| {
             format!("file {} seq {} type {kind}\n", quote_if_needed(&file.name), file.seq)
@@ -269,7 +288,10 @@ mod tests {
         let mut manifest = Manifest::with_base("a.1.base.rdb");
         manifest.mark_no_foreign_writes();
         let text = manifest.to_text("a");
-        assert_eq!(text, "file a.1.base.rdb seq 1 type b\nfile a.tripwire seq 1 type h\n");
+        assert_eq!(
+            text,
+            "file a.1.base.rdb seq 1 type b\nfile a.tripwire seq 1 type h\nfile a.owner seq 1 type h\n"
+        );
         let read = Manifest::parse(text.as_bytes()).unwrap();
         assert!(
             read.has_no_foreign_writes()

@@ -303,7 +303,8 @@ mod tests {
     use super::*;
 
     /// The manifest line indicating that no other server has appended to the files.
-    const CANARY_ENTRY_LINE: &str = "file appendonly.aof.tripwire seq 1 type h\n";
+    const CANARY_ENTRY_LINE: &str =
+        "file appendonly.aof.tripwire seq 1 type h\nfile appendonly.aof.owner seq 1 type h\n";
 
     struct Fixture {
         writer: Writer,

@@ -1,6 +1,7 @@
 //! Role changes between primary and replica, and the replica's handling of its link.
 
 use pycluster_protocol::{Category, Flags};
+use pycluster_store::dialect::Dialect;
 use pycluster_store::keyspace::{ExpiryMode, Keyspace};
 
 use crate::acl::superuser;
@@ -80,6 +81,13 @@ impl Core {
         if !full {
             server.reset_change_tracking();
             let is_new_id = !replication_id.is_empty() && replication_id != server.replication.history.id;
+            // Only pycluster reports a data version.
+            let is_pycluster = data_version.is_some() && self.keyspace.dialect == Dialect::Pycluster;
+            let was_linked =
+                server.replication.upstream.as_ref().is_some_and(|upstream| upstream.down_since_us.is_some());
+            if !is_pycluster && (is_new_id || !was_linked) {
+                self.keyspace.dialect = self.keyspace.dialect.after_takeover();
+            }
             if is_new_id {
                 server.replication.history.shift_replication_id(replication_id, server.stream.log.end());
                 server.replication.close_replicas(&mut server.clients);

@@ -59,7 +59,7 @@ pub(super) fn encode_full_header(
     format: Format,
 ) -> Encoder {
     let mut encoder = encode_base_header(keyspace, server, purpose, format);
-    for (name, text) in keyspace.state_fields() {
+    for (name, text) in keyspace.state_fields(server.replication.is_replica()) {
         write_aux(name, text.as_bytes(), &mut encoder);
     }
     keyspace.once.encode(None, |message| write_aux(once::message::AUX_FIELD, message, &mut encoder));
