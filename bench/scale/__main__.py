@@ -63,11 +63,11 @@ def _run_large_cluster(steps: Collection[str], options: argparse.Namespace) -> I
     if not set(steps).intersection(LARGE_CLUSTER_STEPS):
         return
     keys_per_node = _fill_one_host(options.logs) if "capacity" in steps else 0
-    with running_fleet(options.hosts, replicas=2, maxmemory=SMALL_MAXMEMORY, logs=options.logs) as fleet:
-        small_gaps_ms, periods = [], []
-        if "failover" in steps:
-            fleet.grow_to(len(ZONES))
-            small_gaps_ms = crash_primaries(fleet, options.crashes)
+    small_gaps_ms = _crash_primaries_of_six_nodes(options) if "failover" in steps else []
+    with running_fleet(
+        options.hosts, replicas=2, maxmemory=SMALL_MAXMEMORY, logs=options.logs, nodes_per_host=options.nodes
+    ) as fleet:
+        periods = []
         for hosts in (HOSTS_MIN, MEDIUM_HOSTS):
             if "idle" in steps and hosts < options.hosts:
                 fleet.grow_to(hosts)
@@ -82,13 +82,19 @@ def _run_large_cluster(steps: Collection[str], options: argparse.Namespace) -> I
             yield count_failovers(periods[-1])
         if "failover" in steps:
             gaps_ms = crash_primaries(fleet, options.crashes)
-            yield compare_failovers(small_gaps_ms, gaps_ms, options.hosts * NODES_PER_HOST)
+            yield compare_failovers(small_gaps_ms, gaps_ms, options.hosts * options.nodes)
         if "capacity" in steps:
             yield measure_capacity(fleet, keys_per_node)
         if "zone-cut" in steps:
             yield from measure_zone_loss(fleet, is_killed=False)
         if "zone-kill" in steps:
             yield from measure_zone_loss(fleet, is_killed=True)
+
+
+def _crash_primaries_of_six_nodes(options: argparse.Namespace) -> list[float]:
+    with running_fleet(len(ZONES), replicas=2, maxmemory=SMALL_MAXMEMORY, logs=options.logs) as fleet:
+        fleet.grow_to(len(ZONES))
+        return crash_primaries(fleet, options.crashes)
 
 
 def _fill_one_host(logs: Path | None) -> int:
@@ -102,6 +108,9 @@ def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/bench-scale")
     parser.add_argument("steps", nargs="*", metavar="STEP", help=f"{', '.join(STEPS)}; default: all")
     parser.add_argument("--hosts", type=int, default=50, help="size of the large cluster (default: 50)")
+    parser.add_argument(
+        "--nodes", type=int, default=NODES_PER_HOST, help="nodes on each of its hosts (default: 2)"
+    )
     parser.add_argument("--crashes", type=int, default=9, help="failovers per cluster size (default: 9)")
     parser.add_argument("--idle-seconds", type=float, default=20, help="length of `idle` (default: 20)")
     parser.add_argument(
@@ -113,8 +122,8 @@ def _parse_arguments() -> argparse.Namespace:
         parser.error(f"unknown step {min(unknown)}; choose from {', '.join(STEPS)}")
     if not HOSTS_MIN <= options.hosts <= HOSTS_MAX:
         parser.error(f"--hosts must be between {HOSTS_MIN} and {HOSTS_MAX}")
-    if min(options.crashes, options.idle_seconds, options.stability_seconds) <= 0:
-        parser.error("--crashes and the durations must be positive")
+    if min(options.nodes, options.crashes, options.idle_seconds, options.stability_seconds) <= 0:
+        parser.error("--nodes, --crashes and the durations must be positive")
     return options
 
 

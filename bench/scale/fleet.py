@@ -37,11 +37,15 @@ class Fleet:
         folder: Holds the hosts' directories.
         replicas: The number of replicas per shard.
         maxmemory: The memory limit of each node.
+        nodes_per_host: The number of nodes on each host.
     """
 
-    def __init__(self, network: ZonedNetwork, folder: Path, *, replicas: int, maxmemory: str) -> None:
+    def __init__(
+        self, network: ZonedNetwork, folder: Path, *, replicas: int, maxmemory: str, nodes_per_host: int
+    ) -> None:
         self.network = network
         self.copies = replicas + 1
+        self.nodes_per_host = nodes_per_host
         self.hosts: list[Host] = []
         self._prioritized: set[Host] = set()
         self._folder = folder
@@ -122,7 +126,7 @@ class Fleet:
         self._prioritized = voters
 
     def _unsettled(self, cluster_map: ClusterMap) -> str:
-        if len(cluster_map.members) != NODES_PER_HOST * len(self.hosts):
+        if len(cluster_map.members) != self.nodes_per_host * len(self.hosts):
             return f"it has {len(cluster_map.members)} nodes"
         if any(host.is_fenced or not host.zone for host in cluster_map.hosts):
             return "a host is fenced or has not reported its zone"
@@ -136,7 +140,7 @@ class Fleet:
     def _create_cluster(self) -> None:
         self._add_host().start(
             *("--placement", "auto", "--replicas", str(self.copies - 1), "--zone", ZONES[0]),
-            *("--nodes", str(NODES_PER_HOST), "--maxmemory", self._maxmemory, "--save", ""),
+            *("--nodes", str(self.nodes_per_host), "--maxmemory", self._maxmemory, "--save", ""),
             *("--consistency", "acknowledged", "--cluster-node-timeout", str(NODE_TIMEOUT_MS)),
         )
 
@@ -155,12 +159,14 @@ class Fleet:
         first = self.hosts[0]
         host.start(
             *("--join", f"{first.machine.address}:{BUS_PORT}", "--zone", self.zone_of(host)),
-            *("--secret-file", str(first.directory.path / "secret")),
+            *("--secret-file", str(first.directory.path / "secret"), "--nodes", str(self.nodes_per_host)),
         )
 
 
 @contextmanager
-def running_fleet(hosts_max: int, *, replicas: int, maxmemory: str, logs: Path | None) -> Iterator[Fleet]:
+def running_fleet(
+    hosts_max: int, *, replicas: int, maxmemory: str, logs: Path | None, nodes_per_host: int = NODES_PER_HOST
+) -> Iterator[Fleet]:
     """Provide an empty fleet, and run the block on the client machine of the first zone.
 
     On exit, kill all hosts and delete their directories, after copying their logs to ``logs`` if it is set.
@@ -172,7 +178,7 @@ def running_fleet(hosts_max: int, *, replicas: int, maxmemory: str, logs: Path |
             stack.callback(_copy_logs, folder, logs)
         for machine in network.machines:
             stack.callback(machine.kill_all)
-        fleet = Fleet(network, folder, replicas=replicas, maxmemory=maxmemory)
+        fleet = Fleet(network, folder, replicas=replicas, maxmemory=maxmemory, nodes_per_host=nodes_per_host)
         stack.callback(lambda: fleet.kill(fleet.hosts))
         stack.enter_context(network.clients[ZONES[0]].in_namespace())
         yield fleet
