@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import hiredis
 
 from pycluster.bench.errors import BenchError
-from pycluster.bench.scale.fleet import NODES_PER_HOST, Fleet, connect
+from pycluster.bench.scale.fleet import Fleet, connect
 from pycluster.bench.scale.keys import key_in_slot
 from pycluster.bench.scale.results import Result
 from pycluster.bench.wire import encode
@@ -25,7 +25,7 @@ def measure_capacity(fleet: Fleet, keys_per_node: int) -> Result:
     """Fill and then empty the cluster. ``keys_per_node`` is the result of `fill` for a single shard."""
     keys = fill(fleet)
     flush(fleet)
-    ideal = len(fleet.hosts) * NODES_PER_HOST * keys_per_node / fleet.copies
+    ideal = len(fleet.hosts) * fleet.nodes_per_host * keys_per_node / fleet.copies
     shards = sum(bool(shard.slots) for shard in fleet.cluster_map.shards)
     detail = f"{keys:,} keys in {shards} shards of {fleet.copies} copies; one node holds {keys_per_node:,}"
     return Result(f"capacity of {len(fleet.hosts)} hosts", keys / ideal, 0.9, 0.97, "x", detail)
