@@ -448,7 +448,7 @@ class Engine:
         full: bool,
         received: bytes,
         data_version: int | None = None,
-        version_since: int = 0,
+        version_since: int | None = None,
     ) -> None:
         """Take over a connection to the primary immediately after the PSYNC reply.
 

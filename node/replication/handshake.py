@@ -54,6 +54,7 @@ class ReplicaInfo:
         run_id: The replica's run id if it is a cluster node; otherwise empty.
         is_failover: Send ``PSYNC ... FAILOVER``: this node is the other server's primary and is promoting it.
         is_snapshot_only: Request no commands after the snapshot. Servers before Redis 7 send them anyway.
+        identifies_primary: Find out whether the primary is pycluster, even without a `run_id`.
     """
 
     listening_port: int = 0
@@ -65,6 +66,7 @@ class ReplicaInfo:
     run_id: str = ""
     is_failover: bool = False
     is_snapshot_only: bool = False
+    identifies_primary: bool = False
 
     @property
     def has_credentials(self) -> bool:
@@ -85,7 +87,7 @@ class SyncStart:
         data_version: The latest version of the shard's entry at which the primary's data was current; None if
             not reported.
         version_since: The offset at which that version took effect. A replica at a lower offset has older
-            data.
+            data. None if the primary is not pycluster.
     """
 
     full: bool
@@ -94,7 +96,7 @@ class SyncStart:
     received: bytes = attrs.field(repr=False)
     run_id: str = ""
     data_version: int | None = None
-    version_since: int = 0
+    version_since: int | None = None
 
 
 class Handshake:
@@ -116,7 +118,7 @@ class Handshake:
         self._pending_commands: list[str] = []
         self._run_id = ""
         self._data_version: int | None = None
-        self._version_since = 0
+        self._version_since: int | None = None
         self.start: SyncStart | None = None
 
     def begin(self) -> bytes:
@@ -273,6 +275,7 @@ def _build_command_batches(replica_info: ReplicaInfo, version: str) -> list[list
         commands.append(("REPLCONF", "rdb-only", "1"))
     if replica_info.run_id:
         commands.append((*REPLCONF_RUN_ID, replica_info.run_id))
+    if replica_info.run_id or replica_info.identifies_primary:
         commands.append((*REPLCONF_VERSION_OFFSET, "0"))
     commands.append(("REPLCONF", "version", version))
     # PSYNC takes the offset of the first missing byte, not of the last received one.

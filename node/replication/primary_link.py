@@ -325,6 +325,7 @@ class PrimaryLink:
             offset=-1 if needs_full_sync else state["offset"],
             run_id=self._run_id,
             is_failover=self._pending_promotion is not None,
+            identifies_primary=True,
         )
 
     @property

@@ -133,6 +133,17 @@ def test_commands_of_redis_8_keep_their_meaning_on_chained_replicas_and_in_the_a
     assert results(replica) == RESULTS
 
 
+def test_primary_that_records_the_same_version_is_not_mistaken_for_an_older_release(start: StartPeer) -> None:
+    primary, replica = start("valkey"), start()
+    replica.replicate_from(primary.port)
+    replica.wait_linked()
+    for args in AMBIGUOUS_WRITES:
+        primary.command("DEBUG", "REPLICATE", *args)
+    primary.command("SET", "last", "x")
+    wait_until(lambda: replica.client.exists("last") == 1, "the last write")
+    assert results(replica) == [OLD_RESULTS[0], RESULTS[1]]
+
+
 def test_replica_that_resumes_from_another_server_needs_a_full_sync_for_an_ambiguous_command(
     start: StartPeer,
 ) -> None:

@@ -380,7 +380,7 @@ impl Engine {
     }
 
     #[expect(clippy::too_many_arguments, reason = "these are keyword arguments in Python")]
-    #[pyo3(signature = (fd, *, replication_id, offset, full, received, data_version = None, version_since = 0))]
+    #[pyo3(signature = (fd, *, replication_id, offset, full, received, data_version = None, version_since = None))]
     fn attach_primary_link(
         &mut self,
         fd: i32,
@@ -389,7 +389,7 @@ impl Engine {
         full: bool,
         received: &[u8],
         data_version: Option<u64>,
-        version_since: u64,
+        version_since: Option<u64>,
     ) -> PyResult<()> {
         let handshake = Handshake { replication_id, offset, full, data_version, version_since };
         self.core().attach_primary_link(borrow_fd(fd)?, handshake, received).map_err(to_py_err)

@@ -74,8 +74,8 @@ def test_cluster_primary_reports_its_run_id_and_data_version() -> None:
     replica_info = ReplicaInfo(replication_id=ID, offset=41, run_id=OTHER_ID)
     unknown = b"-ERR Unrecognized REPLCONF option: pycluster-since"
     for run_reply, since_reply, expected in [
-        (b"+OK", unknown, ("", None, 0)),
-        (b"+OK %b 7" % ID.encode(), unknown, (ID, 7, 0)),
+        (b"+OK", unknown, ("", None, None)),
+        (b"+OK %b 7" % ID.encode(), unknown, (ID, 7, None)),
         (b"+OK %b 7" % ID.encode(), b"+OK 900", (ID, 7, 900)),
     ]:
         replies = (b"+PONG", b"+OK", run_reply, since_reply, b"+OK", b"+CONTINUE", b"")

@@ -67,7 +67,7 @@ class FakeReplicaEngine(EngineStandIn):
         full: bool,
         received: bytes,
         data_version: int | None = None,
-        version_since: int = 0,
+        version_since: int | None = None,
     ) -> None:
         self.calls.append(("attach", replication_id, offset, full, received))
         self.close()
@@ -140,8 +140,8 @@ def replying(last: bytes) -> PrimaryScript:
 
 
 FULLRESYNC_REPLY = b"+FULLRESYNC " + ID.encode() + b" 10\r\n$EOF:"
-HANDSHAKE_COMMAND_COUNT = 5
-"""The commands of the handshake: PING, three REPLCONFs and PSYNC."""
+HANDSHAKE_COMMAND_COUNT = 6
+"""The commands of the handshake: PING, four REPLCONFs and PSYNC."""
 LOADING_REPLY = b"-LOADING later\r\n"
 
 

@@ -259,7 +259,7 @@ mod tests {
             offset: 0,
             full: false,
             data_version: None,
-            version_since: 0,
+            version_since: Some(0),
         };
         let mut primary = host.attach_primary(handshake, b"");
         let mut bytes = Vec::new();
@@ -295,7 +295,7 @@ mod tests {
                 offset: 0,
                 full: false,
                 data_version: None,
-                version_since: 0,
+                version_since: Some(0),
             };
             let _primary = host.attach_primary(handshake, &[&before[..], &after[..]].concat());
             host.run_until_idle();

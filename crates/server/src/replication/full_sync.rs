@@ -76,6 +76,8 @@ pub struct FullSync {
     pub version: u64,
     /// The shard that `version` refers to.
     pub shard: String,
+    /// Whether the handshake has identified the primary as pycluster, which its snapshot does not.
+    pub is_from_pycluster: bool,
     /// Bytes received so far. `total_bytes` is the snapshot's size, if the header gave one.
     pub received_bytes: u64,
     pub total_bytes: Option<u64>,
@@ -97,6 +99,7 @@ impl FullSync {
             stream_db: None,
             version: 0,
             shard: String::new(),
+            is_from_pycluster: false,
             received_bytes: 0,
             total_bytes: None,
         }

@@ -143,8 +143,8 @@ pub struct Handshake {
     pub full: bool,
     /// The primary's data version, if it reported one.
     pub data_version: Option<u64>,
-    /// The offset at which that version's primary took over, or 0 if not reported.
-    pub version_since: u64,
+    /// The offset at which that version's primary took over. Only pycluster reports it.
+    pub version_since: Option<u64>,
 }
 
 /// An event reported to Python.

@@ -70,7 +70,8 @@ fn demoted_primary_hides_unconfirmed_writes_until_it_resyncs() {
         assert!(primary.host.run(&mut client, line).starts_with("-MASTERDOWN this former primary"), "{line}");
     }
     let (replication_id, offset) = ("b".repeat(40), primary.host.core.server.stream.log.end());
-    let handshake = Handshake { replication_id, offset, full: false, data_version: None, version_since: 0 };
+    let handshake =
+        Handshake { replication_id, offset, full: false, data_version: None, version_since: Some(0) };
     let _link = primary.host.attach_primary(handshake, b"");
     assert_eq!(primary.host.run(&mut client, "GET k"), "$1\r\nv\r\n");
 }

@@ -158,7 +158,8 @@ impl Node {
         let offset = if full { primary.offset() } else { self.offset() };
         let replication_id = primary.core.server.replication.history.id.clone();
         let mut client = self.core.server.clients.take(replica_side).expect("the client should exist");
-        let handshake = Handshake { replication_id, offset, full, data_version: None, version_since: 0 };
+        let handshake =
+            Handshake { replication_id, offset, full, data_version: None, version_since: Some(0) };
         self.core.attach_primary_session(&mut client.session, handshake);
         if let Some(mut sync) =
             self.core.server.replication.upstream.as_mut().and_then(|link| link.sync.take())

@@ -70,8 +70,12 @@ impl Core {
     pub fn attach_primary_session(&mut self, session: &mut Session, handshake: Handshake) {
         let Handshake { replication_id, offset, full, data_version, version_since } = handshake;
         let options = self.server.config.load_options(i64::MIN);
-        let sync =
-            full.then(|| FullSync::new(options, self.keyspace.empty_like(), replication_id.clone(), offset));
+        let is_from_pycluster = version_since.is_some();
+        let sync = full.then(|| {
+            let mut sync = FullSync::new(options, self.keyspace.empty_like(), replication_id.clone(), offset);
+            sync.is_from_pycluster = is_from_pycluster;
+            sync
+        });
         let server = &mut self.server;
         session.flags.remove(SessionFlags::UNAUTHENTICATED);
         session.set_user(superuser());
@@ -81,8 +85,7 @@ impl Core {
         if !full {
             server.reset_change_tracking();
             let is_new_id = !replication_id.is_empty() && replication_id != server.replication.history.id;
-            // Only pycluster reports a data version.
-            let is_pycluster = data_version.is_some() && self.keyspace.dialect == Dialect::Pycluster;
+            let is_pycluster = is_from_pycluster && self.keyspace.dialect == Dialect::Pycluster;
             let was_linked =
                 server.replication.upstream.as_ref().is_some_and(|upstream| upstream.down_since_us.is_some());
             if !is_pycluster && (is_new_id || !was_linked) {
@@ -94,7 +97,7 @@ impl Core {
             }
             let (previous_version, end) = (server.replication.version, server.stream.log.end());
             if let Some(version) = data_version {
-                server.replication.version.adopt_primary_version(version, version_since, end);
+                server.replication.version.adopt_primary_version(version, version_since.unwrap_or(0), end);
             }
             if is_new_id || previous_version != server.replication.version {
                 server.on_position_changed(&mut self.keyspace);
@@ -115,6 +118,10 @@ impl Core {
     pub fn complete_sync(&mut self, session: &mut Session, mut sync: FullSync) {
         self.server.scripting.libraries = sync.take_libraries();
         self.server.load_disconnects(sync.loader());
+        if !sync.is_from_pycluster && sync.keyspace.dialect == Dialect::Pycluster {
+            // Redis 7.2.4 records the same version as pycluster.
+            sync.keyspace.dialect = Dialect::Redis7;
+        }
         let FullSync { keyspace, replication_id, offset, .. } = sync;
         let (stream_db, version, shard) = (sync.stream_db, sync.version, sync.shard);
         self.server.invalidate_history_offsets(offset);

@@ -50,7 +50,7 @@ fn replica_converges_after_a_full_sync_under_writes() {
             offset: offset.parse().unwrap(),
             full: true,
             data_version: None,
-            version_since: 0,
+            version_since: Some(0),
         };
         let mut upstream = replica.attach_primary(handshake, b"");
         (0..ROUNDS).for_each(|round| client.send_bytes(&modifications(sample, round)));
