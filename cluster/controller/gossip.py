@@ -42,6 +42,15 @@ class _HostGossip:
 
     seq: int = 0
     nodes: dict[NodeId, NodeGossip] = attrs.field(factory=dict)
+    _failed: tuple[int, dict[NodeId, NodeGossip]] | None = None
+
+    def nodes_as_failed(self) -> dict[NodeId, NodeGossip]:
+        """Return the nodes as they appear while the host is fenced. Every health check reads the result, so
+        rebuilding it would add load when many hosts are already fenced because of overload.
+        """
+        if self._failed is None or self._failed[0] != self.seq:
+            self._failed = self.seq, {key: _as_failed(each) for key, each in self.nodes.items()}
+        return self._failed[1]
 
 
 class Gossip:
@@ -79,10 +88,8 @@ class Gossip:
         node_states: dict[NodeId, LocalNodeState | NodeGossip] = {}
         for host in cluster_map.hosts:
             if host.host_id != self._host_id and host.host_id in self._known:
-                nodes = self._known[host.host_id].nodes
-                node_states.update(
-                    {key: _as_failed(each) for key, each in nodes.items()} if host.is_fenced else nodes
-                )
+                known = self._known[host.host_id]
+                node_states.update(known.nodes_as_failed() if host.is_fenced else known.nodes)
         node_states.update(own)
         return node_states
 
