@@ -11,7 +11,7 @@ import attrs
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.index_readiness import awaited_backfill
 from pycluster.cluster.map.changes import Change, apply_changes
-from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.map.slot_changes import (
     AbortImport,
     BeginImport,
@@ -56,6 +56,7 @@ RESEND_INTERVAL_MS = 250
 CANCELLED_ERROR = "the migration was cancelled"
 TARGET_TOO_SLOW_ERROR = "the target cannot keep up with the writes to these slots"
 NO_TARGET_REPLICA_ERROR = "the target has no in-sync replica"
+UNCOUNTED_REPLICA_ERROR = "the source or target shard has a replica that is new or down"
 
 
 @attrs.frozen(kw_only=True)
@@ -76,6 +77,8 @@ class Migration:
         slots: Normalized ranges, all owned by the source.
         last_progress_ms: The time of the last progress; initially the time of the request.
         bytes_max: The target's free memory, if the target must not evict keys; otherwise 0.
+        ack_replicas: The number of replicas that confirm the keys, if both shards have lost too many to
+            acknowledge writes; otherwise None. The migration fails if either shard has more replicas.
         report: The source primary's latest export report, or None until the export has started.
         backfill: The target's backfill that delays the cutover, because searches would fail until its end.
     """
@@ -85,6 +88,7 @@ class Migration:
     slots: tuple[SlotRange, ...] = attrs.field(converter=normalize_ranges)
     last_progress_ms: int
     bytes_max: int = 0
+    ack_replicas: int | None = None
     has_succeeded: bool = False
     problem: str = ""
     report: ExportReport | None = None
@@ -142,8 +146,14 @@ class Migration:
             self.last_progress_ms = now_ms
             if self.backfill.is_stalled:
                 self._last_problem = f"the target {self.backfill}"
+        has_uncounted_replica = self.ack_replicas is not None and any(
+            _replicas_count(cluster_map, shard) > self.ack_replicas for shard in (source, target)
+        )
+        if has_uncounted_replica:
+            self._last_problem = UNCOUNTED_REPLICA_ERROR
         should_abort = (
-            now_ms - self.last_progress_ms >= STALL_TIMEOUT_MS
+            has_uncounted_replica
+            or now_ms - self.last_progress_ms >= STALL_TIMEOUT_MS
             or (self.backfill is not None and self.backfill.is_stalled)
             or self._pauses >= WRITE_PAUSES_MAX
             or len(self._failed_imports) >= FAILURES_MAX
@@ -216,6 +226,7 @@ class Migration:
             slots=slot_import.slots,
             target=target.primary_id,
             bytes_max=self.bytes_max,
+            ack_replicas=self.ack_replicas,
         )
         source_report = incarnations.live_report(source.primary)
         report = None if source_report is None or source_report.data is None else source_report.data.export
@@ -267,6 +278,12 @@ class Migration:
     def _fail(self, problem: str) -> MigrationStep:
         self.problem = problem
         return MigrationStep()
+
+
+def _replicas_count(cluster_map: ClusterMap, shard: ShardRecord) -> int:
+    """Return the number of a shard's replicas, except those on hosts that were declared lost."""
+    members = cluster_map.members_by_shard[shard.shard_id]
+    return sum(member.host_id not in cluster_map.lost_hosts for member in members) - 1
 
 
 def _progress_of(report: ExportReport) -> tuple[int, int, int]:

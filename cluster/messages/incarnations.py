@@ -277,6 +277,8 @@ class ExportDirective:
             yet.
         bytes_max: Fail if the keys are estimated to be larger, or if the target runs out of memory; 0 to
             let the target evict keys.
+        ack_replicas: The number of the target's replicas that confirm the keys; None for the configured
+            number.
     """
 
     wire_name = "ExportErrand"
@@ -287,3 +289,6 @@ class ExportDirective:
     target: NodeId = attrs.field(validator=is_hex_id)
     pause_version: int = attrs.field(default=0, validator=is_counter)
     bytes_max: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    ack_replicas: int | None = attrs.field(
+        default=None, validator=attrs.validators.optional(is_counter), metadata={LATER: True}
+    )

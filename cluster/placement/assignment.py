@@ -11,6 +11,7 @@ from typing import Self
 
 from pycluster.cluster.map.cluster_map import HostId
 from pycluster.cluster.placement.layout import FILL_MAX, Layout, Node, Redundancy, capacity_of, has_room
+from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import NodeId, ShardId
 
 SIZE_TOLERANCE = 0.1
@@ -50,7 +51,8 @@ class Assignment:
     def fits(self) -> bool:
         """Whether the shards have room for all data once the slots are balanced."""
         data_bytes = sum(shard.data_bytes for shard in self._layout.shards if shard.slots)
-        return data_bytes <= FILL_MAX * self.capacity_bytes
+        # Only whole slots move, so each shard may have to leave the room of one slot unused.
+        return data_bytes * (1 + len(self.groups) / SLOT_COUNT) <= FILL_MAX * self.capacity_bytes
 
     def redundancy(self, nodes: Collection[Node]) -> Redundancy:
         """Return the redundancy that these nodes can reach when the missing copies are added."""
@@ -63,10 +65,10 @@ class Assignment:
         self.pool += self.groups.pop(group_id)
 
     def fill(self, group_id: GroupId, floor: Redundancy) -> bool:
-        """Add nodes until a shard has all its copies, with a redundancy of at least `floor`. Return whether
+        """Add nodes until a shard has the copies of `floor`, and at least its hosts and zones. Return whether
         that succeeded; otherwise the shard may be partly filled.
         """
-        while len(nodes := self.groups.setdefault(group_id, ())) < self._layout.copies:
+        while len(nodes := self.groups.setdefault(group_id, ())) < floor.copies:
             if not self._add(group_id, nodes, floor.capped(self.redundancy(nodes))):
                 return False
         return True

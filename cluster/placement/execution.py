@@ -54,7 +54,7 @@ def start_step(
             return RunningStep(
                 step, propose(DissolveShard(node_id=shard.primary.node_id, shard_id=target.shard_id))
             )
-        case MoveSlots(shard, target, slots, bytes_max):
+        case MoveSlots(shard, target, slots, bytes_max, ack_replicas):
             migration = controller.begin_migration(shard.shard_id, target.shard_id, slots, now_ms=now_ms)
-            migration.bytes_max = bytes_max
+            migration.bytes_max, migration.ack_replicas = bytes_max, ack_replicas
             return RunningStep(step, migration)

@@ -11,7 +11,7 @@ from itertools import count
 
 from pycluster.cluster.map.placement import Goals, PortReplica, ShardGoal
 from pycluster.cluster.placement.assignment import Assignment, GroupId
-from pycluster.cluster.placement.layout import Layout, Redundancy
+from pycluster.cluster.placement.layout import Layout, Redundancy, capacity_of
 
 DISSOLVE_ATTEMPTS_MAX = 4
 """The number of shards that are tried as a source of spare nodes. It bounds the time that a plan takes."""
@@ -37,7 +37,7 @@ def _restore_copies(layout: Layout, initial: Assignment) -> Assignment:
     """Give every shard all its copies, dissolving shards if there are too few spare nodes.
 
     If the data does not fit into the remaining shards, the copies may share a zone. If it still does not fit,
-    no shard is dissolved and some keep too few copies.
+    some shards keep too few copies, and shards are dissolved only so that writes can be acknowledged.
     """
     for zones in range(layout.required.zones, 0, -1):
         assignment = _fill_shards(layout, initial, zones)
@@ -47,10 +47,32 @@ def _restore_copies(layout: Layout, initial: Assignment) -> Assignment:
         is_complete = not _short_shards(layout, assignment)
         if is_complete and (assignment.fits or len(assignment.groups) == len(initial.groups)):
             return assignment
-    assignment = _fill_shards(layout, initial, 1)
+    assignment = _fill_shards(layout, _restore_writes(layout, initial), 1)
     if len(assignment.groups) == 1:
-        assignment.fill(next(iter(assignment.groups)), Redundancy(0, 0, 0))
+        assignment.fill(next(iter(assignment.groups)), Redundancy(layout.copies, 0, 0))
     return assignment
+
+
+def _restore_writes(layout: Layout, initial: Assignment) -> Assignment:
+    """Give every shard enough copies to acknowledge writes, on any hosts. Return `initial` if the shards
+    have enough, or if the data would not fit.
+    """
+    floor = Redundancy(layout.ack_replicas + 1, 0, 0)
+    if all(len(shard.running_nodes) >= floor.copies for shard in layout.shards if shard.slots):
+        return initial
+    remaining = initial.copy()
+    while remaining.groups:
+        attempt = remaining.copy()
+        short = [key for key in _short_shards(layout, attempt) if len(attempt.groups[key]) < floor.copies]
+        if all(attempt.fill(group_id, floor) for group_id in reversed(short)):
+            return attempt if attempt.fits or len(attempt.groups) == len(initial.groups) else initial
+        remaining.dissolve(min(short, key=lambda key: _size_of(remaining, key)))
+    return initial
+
+
+def _size_of(assignment: Assignment, group_id: GroupId) -> tuple[int, int]:
+    nodes = assignment.groups[group_id]
+    return len(nodes), capacity_of(nodes)
 
 
 def _fill_shards(layout: Layout, assignment: Assignment, zones: int) -> Assignment:

@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterable
 
 import attrs
 
-from pycluster.cluster.controller.primary_balancing import ShardPlacement, balance_primaries
 from pycluster.cluster.map.placement import Goals
 from pycluster.cluster.placement.layout import (
     FILL_MAX,
@@ -19,6 +18,7 @@ from pycluster.cluster.placement.layout import (
     capacity_of,
     has_room,
 )
+from pycluster.cluster.placement.primaries import spread_primaries
 from pycluster.cluster.placement.progress import Target, find_targets
 from pycluster.cluster.placement.steps import (
     Disband,
@@ -99,7 +99,7 @@ class _Scheduler:
         if self._is_idle:
             self._overfill()
         if self._is_idle:
-            self._balance_primaries()
+            self._start(spread_primaries(self._layout))
         return Schedule(tuple(self._steps), self._is_waiting, self._obstacle() if self._is_idle else "")
 
     @property
@@ -208,7 +208,12 @@ class _Scheduler:
     def _move(self, source: Shard, target: Target, slots_count: int) -> MoveSlots | None:
         """Return a migration of up to `slots_count` slots, or None if the target cannot take any."""
         copies = len(target.shard.synced_nodes)
-        if copies <= self._layout.ack_replicas or copies < min(len(source.synced_nodes), self._layout.copies):
+        if copies < min(len(source.synced_nodes), self._layout.copies):
+            return None
+        # A shard that cannot acknowledge writes takes slots only if the source cannot either, and only to
+        # free the nodes that will become its replicas.
+        lacks_acks = copies <= self._layout.ack_replicas
+        if lacks_acks and (copies < len(source.running_nodes) or len(target.nodes) <= copies):
             return None
         capacity = capacity_of((*target.nodes, *target.shard.running_nodes))
         source_fill = source.data_bytes / max(source.primary.capacity_bytes, 1)
@@ -216,32 +221,10 @@ class _Scheduler:
         fitting = int(room * source.slots_count / max(source.data_bytes, 1))
         if (count := min(slots_count, fitting, BATCH_SLOTS)) <= 0 or not source.primary.is_synced:
             return None
-        return MoveSlots(source, target.shard, _last_slots(source, count), capacity - target.shard.data_bytes)
+        slots, bytes_max = _last_slots(source, count), capacity - target.shard.data_bytes
+        return MoveSlots(source, target.shard, slots, bytes_max, copies - 1 if lacks_acks else None)
 
     # The end of a plan
-
-    def _balance_primaries(self) -> None:
-        """Spread the primaries over the hosts, and so over the zones. The primary of a plain port stays,
-        because a switchover disconnects its clients.
-        """
-        placements = [
-            ShardPlacement(
-                shard_id=shard.shard_id,
-                primary=shard.primary.node_id,
-                hosts={
-                    node.node_id: node.host_id
-                    for node in shard.nodes
-                    if node is shard.primary
-                    or (node.is_synced and node.is_promotable and not node.is_leaving)
-                },
-            )
-            for shard in self._layout.shards
-            if shard.slots
-        ]
-        self._start(
-            Promote(self._layout.shards_by_id[shard_id], self._layout.nodes_by_id[node_id])
-            for shard_id, node_id in balance_primaries(placements).items()
-        )
 
     def _obstacle(self) -> str:
         """Describe the first goal that no step can reach, or return an empty string if all are reached."""

@@ -51,12 +51,16 @@ class Replicate:
 
 @attrs.frozen
 class MoveSlots:
-    """Migrate slots from `shard` to `target`, unless their keys turn out to exceed `bytes_max`."""
+    """Migrate slots from `shard` to `target`, unless their keys turn out to exceed `bytes_max`.
+
+    `ack_replicas` is the number of the target's replicas, if these are too few to acknowledge writes.
+    """
 
     shard: Shard
     target: Shard
     slots: tuple[SlotRange, ...]
     bytes_max: int
+    ack_replicas: int | None = None
 
     @property
     def slots_count(self) -> int:

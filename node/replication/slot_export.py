@@ -248,6 +248,7 @@ class SlotExport:
                     self._engine.secret,
                     directive.import_id,
                     planned_bytes=size if directive.bytes_max else None,
+                    ack_replicas=directive.ack_replicas,
                     timeout_s=CONNECT_TIMEOUT_S,
                 )
             except NotReadyError:

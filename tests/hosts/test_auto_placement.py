@@ -17,8 +17,8 @@ KEYS = {f"key:{number}": b"x" * 100 for number in range(2_000)}
 REDIS_PORT = 6379
 
 
-def wait_for_layout(host: Host, *, hosts_count: int, shards_count: int) -> None:
-    """Wait until the plan is complete, and check that every shard is on two hosts."""
+def wait_for_layout(host: Host, *, hosts_count: int, shards_count: int, spread: int = 2) -> None:
+    """Wait until the plan is complete, and check that every shard is on `spread` hosts."""
 
     def is_complete() -> bool:
         cluster_map = host.cluster_map
@@ -33,7 +33,7 @@ def wait_for_layout(host: Host, *, hosts_count: int, shards_count: int) -> None:
     cluster_map = host.cluster_map
     assert sum(bool(shard.slots) for shard in cluster_map.shards) == shards_count
     for shard in cluster_map.shards:
-        assert len({member.host_id for member in cluster_map.members_by_shard[shard.shard_id]}) == 2
+        assert len({member.host_id for member in cluster_map.members_by_shard[shard.shard_id]}) == spread
 
 
 def test_cluster_grows_and_shrinks_without_a_client_error(lan: Lan, hosts: tuple[Host, ...]) -> None:
@@ -81,3 +81,25 @@ def test_replicas_of_a_lost_host_are_rebuilt(hosts: tuple[Host, ...]) -> None:
     first.cli.succeed("recover", "--lost", third.machine.address, "--yes")
     wait_for_layout(first, hosts_count=2, shards_count=2)
     assert first.cli.status()["placement"]["is_done"]
+
+
+def test_last_host_acknowledges_writes_again_after_recover(lan: Lan, hosts: tuple[Host, ...]) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "2", "--placement", "auto", "--replicas", "1", "--consistency", "acknowledged")
+    second.join(first)
+    wait_for_layout(second, hosts_count=2, shards_count=2)
+
+    def fill() -> None:
+        with Cluster(second.machine.address, PORT, **LONG_TIMEOUTS) as client:
+            client.mset(KEYS)
+
+    def check() -> None:
+        with Cluster(second.machine.address, PORT, **LONG_TIMEOUTS) as client:
+            assert client.mget(list(KEYS)) == list(KEYS.values())
+
+    lan.machines[3].run(fill)
+    first.machine.kill_all()
+    second.cli.succeed("recover", "--lost", first.machine.address, "--yes")
+    wait_for_layout(second, hosts_count=1, shards_count=1, spread=1)
+    lan.machines[3].run(check)
+    lan.machines[3].run(fill)

@@ -17,7 +17,7 @@ from support.layouts import (
 from support.tiers import RUN_ALL
 
 from pycluster.cluster.map.placement import PortReplica
-from pycluster.cluster.placement.layout import Layout, Node, Redundancy, Shard, capacity_of
+from pycluster.cluster.placement.layout import FILL_MAX, Layout, Node, Redundancy, Shard, capacity_of
 from pycluster.cluster.placement.preview import Preview, apply_step, preview_plan
 from pycluster.cluster.placement.steps import MoveSlots, Promote, Release, Replicate
 from pycluster.cluster.slots import SLOT_COUNT, first_overlap
@@ -120,6 +120,64 @@ def test_any_layout_converges_by_safe_steps(seed):
             layout = layout.with_leaving_hosts([host_id])
 
 
+def after_loss(rng: random.Random, ack_replicas: int) -> Layout:
+    """Return a cluster that has lost as many hosts as it can without losing data, or fewer."""
+    copies, zones = rng.randint(max(ack_replicas + 1, 2), 3), rng.choice([[""], ["a", "b"], ["a", "b", "c"]])
+    hosts = [host_nodes(host, rng.randint(1, 6), rng.choice(zones)) for host in range(rng.randint(2, 6))]
+    layout = preview_plan(
+        with_spares(new_layout([hosts[0][:1]], copies, 0), [node for nodes in hosts for node in nodes][1:])
+    ).result
+    data_bytes = int(rng.choice([0.01, 0.2, 0.3, 0.42, 0.55, 0.8]) * GIB)
+    shards = (attrs.evolve(each, data_bytes=data_bytes if each.slots else 0) for each in layout.shards)
+    layout = attrs.evolve(layout, ack_replicas=ack_replicas, shards=tuple(shards))
+    for host in rng.sample(range(len(hosts)), rng.randint(1, len(hosts) - 1)):
+        attempt = with_lost_host(layout, str(host))
+        if all(shard.running_nodes for shard in slot_shards(attempt)):
+            layout = attempt
+    if rng.random() < 0.5:
+        return layout
+    # Without a quorum, `recover` removes the lost nodes at once.
+    shards = (attrs.evolve(each, nodes=each.running_nodes) for each in layout.shards if each.running_nodes)
+    return attrs.evolve(layout, shards=tuple(shards))
+
+
+@pytest.mark.parametrize("ack_replicas", [0, 1, 2])
+@pytest.mark.parametrize("seed", range(300 if RUN_ALL else 20))
+def test_plan_completes_after_a_loss_whenever_the_data_fits(seed, ack_replicas):
+    layout = after_loss(random.Random(seed), ack_replicas)
+    plan = checked_plan(layout)
+    nodes = [node for shard in layout.shards for node in shard.running_nodes]
+    data_bytes = sum(shard.data_bytes for shard in layout.shards)
+    shards = slot_shards(plan.result)
+
+    def fits(copies: int) -> bool:
+        """Whether the data fits if each shard keeps its nodes or is dissolved."""
+        surplus = sum(max(len(shard.running_nodes) - copies, 0) for shard in slot_shards(layout))
+        return data_bytes < 0.99 * FILL_MAX * GIB * ((len(nodes) - surplus) // copies)
+
+    if fits(ack_replicas + 1):
+        assert min(len(shard.running_nodes) for shard in shards) > ack_replicas
+        assert not plan.obstacle
+    if fits(layout.copies) and len({node.host_id for node in nodes}) == 1:
+        assert {len(shard.running_nodes) for shard in shards} == {layout.copies}
+    for step in plan.steps:
+        if isinstance(step, MoveSlots):
+            replicas = len(step.target.synced_nodes) - 1
+            assert step.ack_replicas == (replicas if replicas < ack_replicas else None)
+
+
+@pytest.mark.parametrize("copies", [2, 3])
+def test_last_host_merges_its_two_shards_to_acknowledge_writes(copies):
+    layout = attrs.evolve(new_layout([[node] for node in host_nodes(0, 2)], copies, 0.23), ack_replicas=1)
+    plan = checked_plan(layout)
+    assert ([len(shard.nodes) for shard in plan.result.shards], plan.obstacle) == ([2], "")
+
+
+def test_shards_without_a_replica_keep_their_slots_if_merging_them_does_not_fit():
+    layout = attrs.evolve(new_layout([[node] for node in host_nodes(0, 2)], 2, 0.6), ack_replicas=1)
+    assert not checked_plan(layout).steps
+
+
 @pytest.mark.parametrize(("copies", "extra"), [(1, 0.0), (2, 1 / 2), (3, 2 / 3)])
 @pytest.mark.parametrize(("first", "last"), [(3, 12), pytest.param(5, 50, marks=pytest.mark.extended)])
 def test_each_joining_host_adds_its_capacity_and_copies_little_more_than_its_share(
@@ -172,6 +230,12 @@ def test_one_primary_with_eleven_replicas_becomes_six_shards():
 def test_copies_in_one_zone_are_separated_even_without_a_spare():
     a, b, c, d = (host_nodes(host, 2, zone) for host, zone in enumerate("xxyy"))
     check_balanced(checked_plan(new_layout([*zip(a, b, strict=True), *zip(c, d, strict=True)], 2)).result)
+
+
+def test_primaries_are_spread_over_zones_with_several_hosts():
+    a, b, c, d = (host_nodes(host, 1, zone)[0] for host, zone in enumerate("xxyy"))
+    result = checked_plan(new_layout([(a, c), (b, d)], 2)).result
+    assert {shard.primary.zone for shard in result.shards} == {"x", "y"}
 
 
 def test_first_host_of_a_second_zone_costs_no_capacity():

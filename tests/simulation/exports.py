@@ -58,6 +58,7 @@ class Export:
     pending: list[int]
     total: int
     target_offset: int = 0
+    ack_replicas: int | None = None
     problem: str = ""
 
 
@@ -102,7 +103,7 @@ class Exports:
         export = process.export
         if export is None:
             return None
-        is_replicated = export.target.is_replicated(export.target_offset)
+        is_replicated = export.target.is_replicated(export.target_offset, export.ack_replicas)
         return ExportReport(
             import_id=export.import_id,
             keys_total=export.total,
@@ -149,7 +150,9 @@ class Exports:
         self.clear(target, slots)
         writes = writes_by_slot(process.log, self._world.slot_of)
         pending = sorted(number for slot in slots for number in writes.get(slot, ()))
-        return Export(directive.import_id, slots, target, pending, len(pending), len(target.log))
+        return Export(
+            directive.import_id, slots, target, pending, len(pending), len(target.log), directive.ack_replicas
+        )
 
     def clear(self, target: "SimulatedNode", slots: frozenset[int]) -> None:
         """Delete the target's keys in incoming slots, left over from an earlier attempt or an earlier

@@ -78,11 +78,11 @@ class PlacementActions:
 
     def lose_host(self, rng: random.Random) -> str:
         """Destroy a host, and declare it lost once it is fenced."""
-        return self._lose([rng.choice(self._staying_hosts()).host_id])
+        return self.lose([rng.choice(self._staying_hosts()).host_id])
 
     def lose_zone(self, rng: random.Random) -> str:
         """Destroy all hosts of a zone, and declare them lost."""
-        return self._lose(self._pick_zone(rng))
+        return self.lose(self._pick_zone(rng))
 
     def force_failovers(self) -> None:
         """Force the failover of each shard whose primary failed while it depended on a lost replica."""
@@ -107,7 +107,8 @@ class PlacementActions:
         self.propose(SetDraining(host_ids=tuple(host_ids)))
         return f"drain {_names(host_ids)}"
 
-    def _lose(self, host_ids: Collection[HostId]) -> str:
+    def lose(self, host_ids: Collection[HostId]) -> str:
+        """Destroy these hosts and declare them lost, if the cluster can survive that."""
         if not self._leaves_enough_hosts(host_ids):
             return "skip a loss: too few hosts"
         self._heal()

@@ -300,15 +300,17 @@ class SimulatedNode:
             if isinstance(entry, int) and self.world.accepted_by[entry] == self.incarnation:
                 self.world.invariants.handle_reply(self, entry)
 
-    def is_replicated(self, length: int) -> bool:
+    def is_replicated(self, length: int, ack_replicas: int | None = None) -> bool:
         """Whether enough in-sync replicas have `length` entries of its log. In eventual mode, one is needed
-        if there is any.
+        if there is any. Otherwise, `ack_replicas` overrides the configured number.
         """
         run_ids = (
             set() if self.shard is None else {incarnation.run_id for incarnation in self.shard.in_sync_set}
         )
         if not self.world.ack_replicas:
             return not run_ids or any(self.acked.get(run_id, 0) >= length for run_id in run_ids)
+        if ack_replicas is not None:
+            return sum(self.acked.get(run_id, 0) >= length for run_id in run_ids) >= ack_replicas
         return self._has_enough_acks(length, run_ids)
 
     def _has_enough_acks(self, length: int, run_ids: set[str]) -> bool:

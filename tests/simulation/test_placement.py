@@ -112,6 +112,24 @@ def test_cluster_shrinks_to_one_host_that_was_not_the_voter():
     assert cluster_map.voters == (cluster_map.hosts[0].host_id,)
 
 
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_shards_that_cannot_acknowledge_writes_after_a_loss_are_merged(replicas):
+    world = start_cluster(
+        1,
+        hosts=replicas + 2,
+        has_witness=True,
+        shards=replicas + 2,
+        replicas=replicas,
+        ack_replicas=replicas,
+        pace=4.0,
+    )
+    actions = PlacementActions(world, replicas, [""], lambda: None)
+    converge(world)
+    assert actions.lose([world.cluster_map.hosts[0].host_id]).startswith("lose")
+    converge(world)
+    assert sum(bool(shard.slots) for shard in world.invariants.newest.shards) == replicas
+
+
 def test_manual_placement_restores_the_digest_of_earlier_releases():
     cluster_map = start_cluster(1).invariants.newest
     automatic = SetPlacement(is_auto=True, replicas=1).apply(cluster_map)

@@ -320,3 +320,11 @@ def test_migration_waits_for_a_switchover_of_the_source():
     world.advance(6_000)
     assert switchover.outcome is not None
     assert world.shard(1).imports
+
+
+@pytest.mark.parametrize(("ack_replicas", "problem"), [(1, ""), (0, migration.UNCOUNTED_REPLICA_ERROR)])
+def test_migration_with_fewer_acks_fails_if_a_shard_has_more_replicas(ack_replicas: int, problem: str):
+    world = ReplicatedMigrationHarness()
+    world.migration.ack_replicas = ack_replicas
+    world.report_export(bytes_behind=1)
+    assert (world.migration.problem, bool(world.shard(1).imports)) == (problem, not problem)

@@ -179,6 +179,21 @@ async def test_export_requires_a_directive_and_a_cluster_map_import_entry(
     assert command == b"$7 CLUSTER $10 IMPORTLINK $1 1".split()
 
 
+@pytest.mark.parametrize(("ack_replicas", "level"), [(0, b"$8 EVENTUAL"), (1, b"$12 ACKNOWLEDGED $1 1")])
+async def test_target_with_too_few_replicas_confirms_with_those_that_it_has(
+    target: FakeTarget, nursery: trio.Nursery, ack_replicas: int, level: bytes
+) -> None:
+    target.replies = [(*AUTH_REPLIES, b"+OK\r\n", b"+OK\r\n:1\r\n")]
+    harness = ExportHarness(target, nursery)
+    harness.set_imports((1, 7))
+    harness.export.handle_directive(attrs.evolve(directive(), ack_replicas=ack_replicas))
+    await harness.wait_for_calls("export")
+    assert [b" ".join(each.split()[1:]) for each in target.received[0][2:]] == [
+        b"$6 CLIENT $11 CONSISTENCY " + level,
+        b"$7 CLUSTER $10 IMPORTLINK $1 1",
+    ]
+
+
 async def test_paused_writes_resume_only_when_the_cluster_map_allows_it(
     target: FakeTarget, nursery: trio.Nursery
 ) -> None:
