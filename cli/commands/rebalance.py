@@ -13,10 +13,12 @@ from pycluster.cli.slots.slot_costs import costs_by_cpu_load, costs_by_key_count
 from pycluster.cluster.controller.primary_balancing import ShardPlacement, balance_primaries
 from pycluster.cluster.map.placement_changes import current_goals, is_placement_pending
 from pycluster.cluster.map.rebalancing import UNIFORM_COSTS, NoRecipientError, Transfer, rebalance
+from pycluster.cluster.placement.assessment import missing_replicas
 from pycluster.cluster.placement.messages import ChangePlacement
 from pycluster.cluster.placement.preview import preview_plan
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.connections.placement_requests import local_client
+from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed
 from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, query_node, query_shards, shard_of
 from pycluster.supervisor.directory.bus_state import has_auto_placement
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -112,6 +114,8 @@ def _promote(directory: ClusterDirectory, replica: ShardNode) -> None:
 
 def _run_placement(directory: ClusterDirectory, *, dry_run: bool, as_json: bool) -> None:
     """Print the plan of automatic placement or, unless `dry_run`, start it and wait for its end."""
+    if is_removed(directory):
+        raise SupervisorError(REMOVED_MESSAGE)
     client = local_client(directory)
     state = complete_state(client)
     cluster_map = state.cluster_map
@@ -123,6 +127,8 @@ def _run_placement(directory: ClusterDirectory, *, dry_run: bool, as_json: bool)
             follow_plan(client, lambda now: now is not None and not is_placement_pending(now.cluster_map))
         else:
             raise SupervisorError(preview.obstacle)
+        if unmet := missing_replicas(preview.result):
+            raise SupervisorError(f"the slots are balanced, but {unmet}")
     if as_json:
         click.echo(json.dumps({"steps": describe_steps(preview, cluster_map), "obstacle": preview.obstacle}))
     elif dry_run:

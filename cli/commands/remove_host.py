@@ -9,10 +9,11 @@ import click
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cli.options.common import directory_option, settings_from_options
 from pycluster.cli.slots.auto_placement import complete_state, print_preview
-from pycluster.cli.slots.host_drain import drain_hosts, preview_drain, quorum_warning
+from pycluster.cli.slots.host_drain import balance_warning, drain_hosts, preview_drain, quorum_warning
 from pycluster.cli.slots.remote_placement import remote_client
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.placement.messages import DrainHosts
+from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.connections.placement_requests import local_client
 from pycluster.supervisor.directory.bus_state import load_cluster_map
@@ -27,7 +28,9 @@ from pycluster.supervisor.provisioning.joining import JoinTarget
 @click.command("remove-host")
 @click.argument("names", nargs=-1, required=True, metavar="HOST...")
 @click.option("--dry-run", is_flag=True, help="Print the plan without moving anything.")
-@click.option("--force", is_flag=True, help="Proceed even if shards end up on fewer hosts or zones.")
+@click.option(
+    "--force", is_flag=True, help="Proceed even if shards end up unbalanced, or on fewer hosts or zones."
+)
 @click.option("--cancel", is_flag=True, help="Keep hosts that are being drained.")
 @click.option("--missing-ok", is_flag=True, help="Skip addresses that belong to no host of the cluster.")
 @directory_option
@@ -91,6 +94,8 @@ def remove_host(
         preview = preview_drain(state, hosts, is_forced=force)
         if warning := quorum_warning(state.cluster_map, hosts):
             click.echo(warning, err=True)
+        if preview.obstacle:
+            click.echo(escape_line(f"warning: {balance_warning(preview)}"), err=True)
         if dry_run:
             print_preview(preview, state.cluster_map)
             return

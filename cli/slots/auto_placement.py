@@ -31,10 +31,14 @@ CONTINUES_HINT = "the plan continues in the background, and `status` shows its p
 
 def complete_state(client: PlacementClient) -> PlacementState:
     """Return the coordinator's state once every node has reported. Raises `SupervisorError`."""
-    deadline_ms = clock.monotonic_ms() + READY_TIMEOUT_MS
+    started_ms, is_announced = clock.monotonic_ms(), False
     while (state := client.query()).missing_report and state.cluster_map.placement.is_auto:
-        if clock.monotonic_ms() >= deadline_ms:
+        waited_ms = clock.monotonic_ms() - started_ms
+        if waited_ms >= READY_TIMEOUT_MS:
             raise SupervisorError(f"cannot plan: waiting for {state.missing_report}")
+        if waited_ms >= LINE_INTERVAL_MS and not is_announced:
+            is_announced = True
+            click.echo(escape_line(f"waiting for {state.missing_report}"), err=True)
         time.sleep(POLL_INTERVAL_S)
     return state
 
@@ -63,14 +67,8 @@ def describe_effect(layout: Layout) -> list[str]:
     preview = preview_plan(layout)
     result = preview.result
     lines = [f"the plan leads from {_describe_size(layout)} to {_describe_size(result)}"]
-    shards = [shard for shard in result.shards if shard.slots]
-    nodes_count = sum(len(shard.staying_nodes) for shard in result.shards if not shard.plain_port)
     if preview.obstacle:
         lines.append(f"warning: the plan will stop early: {preview.obstacle}")
-    elif len(shards) > 1 and min(len(shard.staying_nodes) for shard in shards) < result.copies <= nodes_count:
-        # The planner dissolves shards for their nodes unless the remaining shards would be too small.
-        data_mib = sum(shard.data_bytes for shard in shards) / 2**20
-        lines.append(f"warning: the data ({data_mib:.0f} MiB) does not fit with this many replicas")
     return [*lines, *(f"after the plan, {line}" for line in describe_weaknesses(result))]
 
 
@@ -80,7 +78,7 @@ def _describe_size(layout: Layout) -> str:
 
 
 def print_preview(preview: Preview, cluster_map: ClusterMap) -> None:
-    """Print the steps of a plan and their total."""
+    """Print the steps of a plan, their total, and the obstacle or the weaknesses that remain."""
     for line in describe_steps(preview, cluster_map):
         click.echo(escape_line(line))
     shards_count = sum(bool(shard.slots) for shard in preview.result.shards)
@@ -88,6 +86,9 @@ def print_preview(preview: Preview, cluster_map: ClusterMap) -> None:
     click.echo(total if preview.steps else "nothing would move")
     if preview.obstacle:
         click.echo(escape_line(f"the plan would stop there: {preview.obstacle}"))
+    else:
+        for line in describe_weaknesses(preview.result):
+            click.echo(escape_line(f"after the plan, {line}" if preview.steps else line))
 
 
 def follow_plan(client: PlacementClient, is_done: Callable[[PlacementState | None], bool]) -> None:

@@ -16,7 +16,8 @@ def preview_drain(state: PlacementState, host_ids: Collection[HostId], *, is_for
     """Return the plan that drains these hosts.
 
     Raises:
-        InputError: the data does not fit on the other hosts or, unless `is_forced`, would be less protected.
+        InputError: the data does not fit on the other hosts or, unless `is_forced`, would be less protected
+            or could not be balanced there.
     """
     layout = state.layout.with_leaving_hosts(host_ids)
     if not any(shard.staying_nodes for shard in layout.shards):
@@ -28,7 +29,14 @@ def preview_drain(state: PlacementState, host_ids: Collection[HostId], *, is_for
         )
     if not is_forced and (weaker := lost_redundancy(state.layout, preview.result)):
         raise InputError(f"{weaker}; join another host first, or pass --force")
+    if not is_forced and preview.obstacle:
+        raise InputError(f"nothing was moved, because {balance_warning(preview)}; --force drains anyway")
     return preview
+
+
+def balance_warning(preview: Preview) -> str:
+    """Describe the obstacle that a plan meets after it has drained its hosts."""
+    return f"the plan would stop after the drain: {preview.obstacle}"
 
 
 def quorum_warning(cluster_map: ClusterMap, host_ids: Collection[HostId]) -> str:

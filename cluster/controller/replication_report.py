@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from pycluster.cluster.controller.replication_health import NodeStates
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
+from pycluster.cluster.map.placement_changes import is_placement_pending
 from pycluster.cluster.messages.local import ReplicationStall
 from pycluster.cluster.messages.peers import ReplicationFault
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeId, ShardId
@@ -55,7 +56,7 @@ def _describe_cause(
     replicas = [
         each.node_id
         for each in cluster_map.members_by_shard[shard.shard_id]
-        if each.node_id != shard.primary_id
+        if each.node_id != shard.primary_id and each.host_id not in cluster_map.lost_hosts
     ]
     if stalled := [_address(each, cluster_map) for each in replicas if each in fault.stalled]:
         return (
@@ -73,7 +74,13 @@ def _describe_cause(
         return f"writes resume when the data is loaded on {', '.join(loading)}"
     if down := [_address(each, cluster_map) for each in replicas if each not in online]:
         return f"too few replicas of {primary} are running; start {', '.join(down)}"
-    return f"{primary} has too few in-sync replicas; join another host, or run `add-node --replica-of`"
+    if not cluster_map.placement.is_auto:
+        remedy = "join another host, or run `add-node --replica-of`"
+    elif is_placement_pending(cluster_map):
+        remedy = "let the placement finish, which `status` shows"
+    else:
+        remedy = "join another host, or raise the memory limits and run `rebalance`"
+    return f"{primary} has too few in-sync replicas; {remedy}"
 
 
 def _address(node_id: NodeId, cluster_map: ClusterMap) -> str:

@@ -3,28 +3,80 @@
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
+import attrs
+
 from pycluster.cluster.placement.layout import Layout, Node, Redundancy, Shard
+from pycluster.cluster.placement.preview import preview_plan
+
+REBALANCE_HINT = "run `rebalance`"
+
+
+@attrs.frozen
+class _Weakness:
+    """A weakness of `count` shards or nodes, with the cause and the remedy if no plan can reduce it."""
+
+    count: int
+    problem: str
+    remedy: str
+    cause: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.problem}{f', as {self.cause}' if self.cause else ''}; {self.remedy}"
 
 
 def describe_weaknesses(layout: Layout) -> Iterator[str]:
     """Yield a line for each weakness of a layout on which no plan is running, with its remedy."""
-    required = layout.required
-    shards = [(shard, Redundancy.of(shard.staying_nodes)) for shard in layout.shards if shard.holds_data]
+    if not (weaknesses := _find_weaknesses(layout)):
+        return
+    # A plan needs the memory reports of all nodes. Higher memory limits make one possible, but start none.
+    can_plan = all(
+        node.is_up and node.capacity_bytes for each in layout.shards for node in each.staying_nodes
+    )
+    remaining = _find_weaknesses(preview_plan(layout).result) if can_plan else weaknesses
+    for kind, weakness in weaknesses.items():
+        can_improve = kind not in remaining or remaining[kind].count < weakness.count
+        yield f"{weakness.problem}; {REBALANCE_HINT}" if can_improve else str(weakness)
+
+
+def missing_replicas(layout: Layout) -> str:
+    """Describe the shards that lack declared replicas, and the remedy; empty if there are none. `layout`
+    must be the result of a plan.
+    """
+    return str(_find_weaknesses(layout).get("copies", ""))
+
+
+def _find_weaknesses(layout: Layout) -> dict[str, _Weakness]:
+    required, found = layout.required, {}
+    shards = [(shard, Redundancy.of(_holders(shard))) for shard in layout.shards if shard.holds_data]
     if short := [shard for shard, actual in shards if actual.copies < required.copies]:
-        yield f"{_name(short)} fewer replicas than declared; join another host, or lower --replicas"
+        cause, remedy = "", "join another host, or lower --replicas"
+        nodes_count = sum(len(shard.staying_nodes) for shard in layout.shards if not shard.plain_port)
+        if nodes_count >= required.copies and any(shard.slots for shard in short):
+            cause = "the data does not fit"
+            remedy = f"join another host, lower --replicas, or raise the memory limits and {REBALANCE_HINT}"
+        found["copies"] = _Weakness(len(short), f"{_name(short)} fewer replicas than declared", remedy, cause)
     if colocated := [
         shard for shard, actual in shards if actual.hosts < actual.copies and actual.hosts < required.copies
     ]:
-        yield f"{_name(colocated)} several copies on one host; join another host"
+        problem = f"{_name(colocated)} several copies on one host"
+        found["hosts"] = _Weakness(len(colocated), problem, "join another host")
     if same_zone := [shard for shard, actual in shards if actual.zones < min(required.zones, actual.copies)]:
-        hint = _growth_hint(layout, same_zone[0].staying_nodes)
-        yield f"{_name(same_zone)} copies in fewer than {required.zones} zones; {hint}"
+        problem = f"{_name(same_zone)} copies in fewer than {required.zones} zones"
+        found["zones"] = _Weakness(len(same_zone), problem, _growth_hint(layout, same_zone[0].staying_nodes))
     if spares := [node for shard in layout.shards if not shard.holds_data for node in shard.staying_nodes]:
         subject = f"{spares[0].name} is" if len(spares) == 1 else f"{len(spares)} nodes are"
-        yield (
+        problem = (
             f"{subject} spare: another shard needs {layout.copies} nodes of similar size on different "
-            f"hosts{' and zones' if required.zones > 1 else ''}; {_growth_hint(layout, spares)}"
+            f"hosts{' and zones' if required.zones > 1 else ''}"
         )
+        remedy = found["copies"].remedy if short else _growth_hint(layout, spares)
+        found["spares"] = _Weakness(len(spares), problem, remedy)
+    return found
+
+
+def _holders(shard: Shard) -> list[Node]:
+    """Return the nodes that have a shard's data, which include those of a draining host that is up."""
+    return [node for node in shard.nodes if node.is_up or not node.is_leaving]
 
 
 def lost_redundancy(before: Layout, after: Layout) -> str:
@@ -32,9 +84,8 @@ def lost_redundancy(before: Layout, after: Layout) -> str:
     old, new = _weakest(before), _weakest(after)
     for name, was, remains in zip(("node", "host", "zone"), old, new, strict=True):
         if remains < was:
-            return (
-                f"a shard's data would be on {remains} {name}{'' if remains == 1 else 's'} instead of {was}"
-            )
+            where = f"{'in' if name == 'zone' else 'on'} {remains} {name}{'' if remains == 1 else 's'}"
+            return f"a shard's data would be {where} instead of {was}"
     return ""
 
 

@@ -4,6 +4,9 @@ Everything else takes precedence. No step starts while a node is down, a shard i
 switchover, replica move or migration is in progress, nor for a few seconds after that.
 """
 
+from collections.abc import Iterable
+from itertools import chain
+
 import attrs
 
 from pycluster.cluster.consensus.proposer import Proposal
@@ -145,9 +148,10 @@ class PlacementDriver:
 
     def _advance(self, cluster_map: ClusterMap, layout: Layout, goals: Goals, now_ms: int) -> None:
         on_hold = shards_on_hold(layout, self._controller.incarnations)
-        on_hold.update(shard_id for shard_id, each in self._failures.items() if now_ms < each.retry_ms)
+        failed = (shard_id for shard_id, each in self._failures.items() if now_ms < each.retry_ms)
+        on_hold |= dict.fromkeys(failed, "the retry of a failed step")
         # An import that outlives its migration is about to be aborted.
-        on_hold.update(shard.shard_id for shard in cluster_map.shards if shard.imports)
+        on_hold |= {shard.shard_id: "a migration to end" for shard in cluster_map.shards if shard.imports}
         schedule = schedule_steps(
             layout, goals, running=[each.step for each in self._running], on_hold=on_hold
         )
@@ -165,7 +169,7 @@ class PlacementDriver:
         if schedule.steps or schedule.is_waiting:
             self._waits_for = ""
             if not self._running:
-                self._explain_wait(layout)
+                self._explain_wait(layout, on_hold.values())
             return
         for replica in goals.port_replicas:
             host = cluster_map.hosts_by_id[replica.host_id].bus_host or "this host"
@@ -176,9 +180,10 @@ class PlacementDriver:
             self._replan_ms = now_ms + REPLAN_INTERVAL_MS
             self._replan(layout, goals)
 
-    def _explain_wait(self, layout: Layout) -> None:
+    def _explain_wait(self, layout: Layout, holds: Iterable[str]) -> None:
         """Record why no step can start. A stalled backfill is an obstacle."""
-        self._waits_for = _describe_wait(layout)
+        syncing = (node for shard in layout.shards for node in shard.running_nodes if not node.is_synced)
+        self._waits_for = next(chain((f"{node.name} to sync" for node in syncing), holds), "")
         report_of = self._controller.incarnations.get
         for shard in layout.shards:
             for node in shard.running_nodes:
@@ -202,8 +207,3 @@ class PlacementDriver:
 
     def _layout(self, cluster_map: ClusterMap) -> Layout:
         return observe_layout(cluster_map, self._controller.incarnations, ack_replicas=self._ack_replicas)
-
-
-def _describe_wait(layout: Layout) -> str:
-    syncing = (node.name for shard in layout.shards for node in shard.running_nodes if not node.is_synced)
-    return next((f"{name} to sync" for name in syncing), "a snapshot, a memory report or a retry")

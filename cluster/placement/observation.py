@@ -33,18 +33,20 @@ def missing_report(cluster_map: ClusterMap, incarnations: IncarnationTable) -> s
     return ""
 
 
-def shards_on_hold(layout: Layout, incarnations: IncarnationTable) -> set[ShardId]:
+def shards_on_hold(layout: Layout, incarnations: IncarnationTable) -> dict[ShardId, str]:
     """Return the shards that are writing a snapshot, as for a backup, and those whose size has not been
-    measured since their slots changed.
+    measured since their slots changed, each with the event to wait for.
     """
-    on_hold = set()
+    on_hold = {}
     for shard in layout.shards:
         reports = [incarnations.memory_of(node.node_id) for node in shard.running_nodes]
         is_outdated = shard.primary.is_up and (
             reports[0] is None or reports[0].slots_count != shard.slots_count
         )
-        if is_outdated or (shard.slots and any(each is not None and each.is_saving for each in reports)):
-            on_hold.add(shard.shard_id)
+        if shard.slots and any(each is not None and each.is_saving for each in reports):
+            on_hold[shard.shard_id] = f"{shard.display_name} to finish a snapshot"
+        elif is_outdated:
+            on_hold[shard.shard_id] = f"the next memory report of {shard.primary.name}"
     return on_hold
 
 

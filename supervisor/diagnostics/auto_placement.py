@@ -57,8 +57,8 @@ class PlacementReport:
         details = [f"draining {join_truncated(self.draining)}"] if self.draining else []
         details += [f"{pluralize(self.slots_left, 'slot')} to move"] if self.slots_left else []
         details += [f"waiting for {self.waits_for}"] if self.waits_for else []
-        if self.is_done and self.replicas_min < self.replicas:
-            details.append(f"not met, as a shard has {pluralize(self.replicas_min, 'reachable replica')}")
+        if (self.is_done or self.problems) and self.replicas_min < self.replicas:
+            details.append(f"not met, as a shard has {pluralize(self.replicas_min, 'running replica')}")
         return "; ".join((*details, *self.running)) or ("complete" if self.is_done else "in progress")
 
     def lines(self) -> list[str]:
@@ -132,7 +132,7 @@ def report_of(state: PlacementState) -> PlacementReport:
         running=state.running,
         waits_for=state.waits_for,
         problems=state.problems,
-        notes=tuple(describe_weaknesses(state.layout)) if report.is_done or state.problems else (),
+        notes=tuple(describe_weaknesses(state.layout)) if report.is_done else (),
     )
 
 

@@ -48,6 +48,7 @@ def check_shards(cluster: CheckContext) -> Iterator[Finding]:
             remedy = remote_host_remedy(
                 f"a host other than {primary.bus_host}", f"add-node --replica-of {address_of(primary)}"
             )
+            remedy = cluster.auto_placement_remedy if cluster.has_auto_placement else remedy
             yield Finding(kind="one-host", where=name, problem=problem, remedy=remedy)
 
 

@@ -35,6 +35,7 @@ class CheckContext:
         users: The ACL users of each node that reported them.
         stray_slots: The slots in which a primary has keys without owning them.
         recovery_remedies: The remedy for each local process if it is unresponsive, by node id or `BUS_NAME`.
+        has_auto_placement: The cluster assigns the replicas itself.
     """
 
     config: ClusterConfig
@@ -45,6 +46,7 @@ class CheckContext:
     users: Mapping[NodeId, Users] = attrs.field(factory=dict)
     stray_slots: Mapping[NodeId, frozenset[int]] = attrs.field(factory=dict)
     recovery_remedies: Mapping[str, Remedy] = attrs.field(factory=dict)
+    has_auto_placement: bool = False
 
     @cached_property
     def names(self) -> dict[NodeId, str]:
@@ -67,6 +69,11 @@ class CheckContext:
         command = f"{redis_cli_command(self.config.settings)} --cluster fix {shlex.quote(address_of(node))}"
         return Remedy("repair the slots", command, needs_supervisor=True)
 
+    @property
+    def auto_placement_remedy(self) -> Remedy:
+        """The remedy for missing or badly placed replicas under automatic placement."""
+        return Remedy("follow the advice for the placement, or its progress", self.format_cmd("status"))
+
     def restart_remedy(self, node: NodeRecord) -> Remedy:
         """Return the remedy that restarts a local or remote node."""
         if node.node_id in self.names:
@@ -84,6 +91,8 @@ class CheckContext:
 
     def add_replica_remedy(self, primary: NodeRecord) -> Remedy:
         """Return the remedy that adds a replica to a local or remote primary."""
+        if self.has_auto_placement:
+            return self.auto_placement_remedy
         command = f"add-node --replica-of {self.names.get(primary.node_id) or address_of(primary)}"
         if not self.names:
             return remote_host_remedy("a host with nodes", command)

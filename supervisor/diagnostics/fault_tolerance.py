@@ -144,11 +144,10 @@ def _check_loss(
     for risk, consequence in _CONSEQUENCES.items():
         if shards := [shard for shard, each in effect.shards if each is risk]:
             problem = f"{join_truncated([shard.display_name for shard in shards])} {consequence}"
-            elsewhere = "a host in another zone" if is_zone else "another host"
             remedy = (
                 _SYNC_REMEDY
                 if risk is ShardRisk.NOT_IN_SYNC
-                else _add_replica(cluster_map, shards[0], elsewhere, ack_replicas + 1)
+                else _add_replica(cluster_map, shards[0], ack_replicas + 1, is_zone=is_zone)
             )
             yield _note(where, problem, remedy)
 
@@ -156,7 +155,7 @@ def _check_loss(
 def _check_labels_and_acks(cluster_map: ClusterMap, ack_replicas: int) -> Iterator[Finding]:
     if unlabelled := [host_display_name(host) for host in cluster_map.hosts if not host.zone]:
         remedy = Remedy(f"run `{program_name()} up --zone NAME` on each")
-        yield _note(UNLABELLED, f"{join_truncated(unlabelled)} counted as one zone", remedy)
+        yield _note(UNLABELLED, f"they count as one zone ({join_truncated(unlabelled)})", remedy)
     confined = [
         shard
         for shard in cluster_map.shards
@@ -170,7 +169,7 @@ def _check_labels_and_acks(cluster_map: ClusterMap, ack_replicas: int) -> Iterat
         yield _note(
             join_truncated([shard.display_name for shard in confined]),
             "writes are acknowledged within the primary's zone, as no replica in another zone is in sync",
-            _SYNC_REMEDY if spans_zones else _add_replica(cluster_map, confined[0], "a host in another zone"),
+            _SYNC_REMEDY if spans_zones else _add_replica(cluster_map, confined[0], 1, is_zone=True),
         )
 
 
@@ -183,7 +182,11 @@ def _quorum_remedy(cluster_map: ClusterMap, is_zone: bool) -> Remedy:
     return Remedy("start any unreachable hosts, and wait until the cluster has reassigned its voters")
 
 
-def _add_replica(cluster_map: ClusterMap, shard: ShardRecord, where: str, replicas_needed: int = 1) -> Remedy:
+def _add_replica(
+    cluster_map: ClusterMap, shard: ShardRecord, replicas_needed: int, *, is_zone: bool
+) -> Remedy:
+    """Return the remedy for a shard that needs this many replicas, each in a zone or on a host of its own."""
+    where = "a host in another zone" if is_zone else "another host"
     down = {host.host_id for host in cluster_map.hosts if host.is_fenced} - {*cluster_map.lost_hosts}
     is_pending = is_placement_pending(cluster_map)
     # A plan pauses while any node is down.
@@ -191,12 +194,27 @@ def _add_replica(cluster_map: ClusterMap, shard: ShardRecord, where: str, replic
     if any(member.host_id in down for member in members):
         return Remedy(f"start the unreachable hosts, or run `{program_name()} recover --lost HOST`")
     if cluster_map.placement.is_auto:
+        spread = _spread(cluster_map, is_zone)
+        join = f"join {where}"
+        if spread < replicas_needed:
+            join = f"join hosts until {replicas_needed + 1} {'zones' if is_zone else 'hosts'} have nodes"
         if cluster_map.placement.replicas < replicas_needed:
-            return Remedy(f"run `{program_name()} up --placement auto --replicas {replicas_needed}`")
-        return Remedy(f"let the placement finish, or join {where}" if is_pending else f"join {where}")
+            run = f"run `{program_name()} up --placement auto --replicas {replicas_needed}`"
+            return Remedy(run if spread > replicas_needed else f"{join}, and then {run}")
+        if is_pending:
+            return Remedy(f"let the placement finish, or {join}")
+        if spread > replicas_needed:
+            return Remedy(f"run `{program_name()} rebalance`, and {join} if that is not enough")
+        return Remedy(join)
     primary = cluster_map.members_by_id[shard.primary_id]
     name = primary.node_id if primary.host in WILDCARD_HOSTS else f"{primary.host}:{primary.port}"
     return Remedy(f"run `{program_name()} add-node --replica-of {name}` on {where}")
+
+
+def _spread(cluster_map: ClusterMap, is_zone: bool) -> int:
+    """Return the number of zones or hosts that have nodes and are not being drained."""
+    host_ids = {member.host_id for member in cluster_map.members} - cluster_map.draining_hosts
+    return len({cluster_map.hosts_by_id[each].zone for each in host_ids} if is_zone else host_ids)
 
 
 def _note(where: str, problem: str, remedy: Remedy) -> Finding:

@@ -21,7 +21,9 @@ def find_host(name: str, cluster_map: "ClusterMap", *, label: str) -> "HostRecor
 
         known = join_truncated([host_display_name(host) for host in found or cluster_map.hosts])
         problem = "is ambiguous; it matches" if found else "matches no host; the hosts are"
-        raise InputError(f"{label} {name!r} {problem} {known}")
+        is_short = not found and len(name) < ID_PREFIX_LENGTH_MIN
+        hint = f"; a prefix of an id needs at least {ID_PREFIX_LENGTH_MIN} characters" if is_short else ""
+        raise InputError(f"{label} {name!r} {problem} {known}{hint}")
     return found[0]
 
 

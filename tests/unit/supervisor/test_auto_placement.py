@@ -4,13 +4,13 @@ from pathlib import Path
 
 import attrs
 import pytest
-from support.layouts import even_cluster, host_nodes, with_spares
+from support.layouts import GIB, even_cluster, host_nodes, with_spares
 from unit.cluster.plans import planned_cluster_map
 
 from pycluster.cli.slots.auto_placement import describe_effect, describe_steps
 from pycluster.cli.slots.host_drain import preview_drain
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
-from pycluster.cluster.placement.assessment import describe_weaknesses
+from pycluster.cluster.placement.assessment import describe_weaknesses, missing_replicas
 from pycluster.cluster.placement.layout import Layout
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.cluster.placement.steps import MoveSlots
@@ -42,9 +42,32 @@ def test_drain_is_refused_if_the_data_does_not_fit() -> None:
 def test_drain_of_the_last_host_of_a_zone_needs_force() -> None:
     state = state_of(even_cluster(3, 3, nodes=3, zones=3, fill=0.1))
     state = attrs.evolve(state, layout=with_spares(state.layout, host_nodes(3, 3, "z0")))
-    with pytest.raises(InputError, match="on 2 zones instead of 3"):
+    with pytest.raises(InputError, match="in 2 zones instead of 3"):
         preview_drain(state, ["2"], is_forced=False)
     assert preview_drain(state, ["2"], is_forced=True).steps
+
+
+def test_drain_whose_plan_stops_before_the_slots_are_balanced_needs_force() -> None:
+    layout = even_cluster(4, 2, nodes=2, fill=0.3)
+    heavy = next(shard for shard in layout.shards if all(node.host_id != "3" for node in shard.nodes))
+    shards = (
+        attrs.evolve(each, data_bytes=int(0.89 * GIB)) if each is heavy else each for each in layout.shards
+    )
+    state = state_of(attrs.evolve(layout, shards=tuple(shards)))
+    with pytest.raises(InputError, match=r"nothing was moved, .* stop after the drain: .* lacks the room"):
+        preview_drain(state, ["3"], is_forced=False)
+    assert preview_drain(state, ["3"], is_forced=True).steps
+
+
+def test_replicas_on_a_draining_host_are_not_reported_as_missing() -> None:
+    assert not list(describe_weaknesses(even_cluster(3, 2, nodes=2, fill=0.7).with_leaving_hosts(["2"])))
+
+
+def test_missing_replicas_are_reported_with_rebalance_once_the_data_fits() -> None:
+    fits, full = (attrs.evolve(even_cluster(3, 2, nodes=2, fill=fill), copies=3) for fill in (0.1, 0.8))
+    assert list(describe_weaknesses(fits)) == ["3 shards have fewer replicas than declared; run `rebalance`"]
+    assert list(describe_weaknesses(full)) == [missing_replicas(full)]
+    assert "as the data does not fit; join another host, lower --replicas, or raise" in missing_replicas(full)
 
 
 def test_spares_are_reported_with_the_zone_that_needs_a_host() -> None:
@@ -61,7 +84,7 @@ def test_doctor_notes_the_weaknesses_that_status_reports() -> None:
     notes = tuple(describe_weaknesses(attrs.evolve(even_cluster(2, 2, nodes=2), copies=10)))
     report = PlacementReport(replicas=9, replicas_min=1, is_done=True, draining=(), notes=notes)
     summary, line = report.lines()
-    assert summary.endswith("9 replicas per shard: not met, as a shard has 1 reachable replica")
+    assert summary.endswith("9 replicas per shard: not met, as a shard has 1 running replica")
     [finding] = report.findings()
     assert finding.is_note
     assert str(finding) == line.replace("; ", "; remedy: ")

@@ -106,6 +106,8 @@ def test_primary_without_replica_is_reported_if_replicas_are_configured() -> Non
     [finding] = check_shards(cluster_with(view=view))
     assert (finding.kind, finding.where) == ("no-copy", "7001")
     assert finding.command == "pycluster add-node --replica-of 7001"
+    [finding] = check_shards(cluster_with(view=view, has_auto_placement=True))
+    assert finding.command == "pycluster status"
     primaries_only = attrs.evolve(VIEW, nodes=VIEW.nodes[:2])
     assert (
         list(check_shards(cluster_with(view=primaries_only, config=attrs.evolve(CONFIG, replicas=0)))) == []

@@ -12,6 +12,7 @@ from pycluster.cli.slots.host_drain import quorum_warning
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.map.placement import Placement
 from pycluster.cluster.map.placement_changes import SetGoals, fingerprint
+from pycluster.cluster.map.shard_changes import CreateShard
 from pycluster.cluster.placement.layout import Layout
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.supervisor.diagnostics.auto_placement import describe_undrained_hosts, report_of
@@ -22,6 +23,7 @@ from pycluster.supervisor.diagnostics.fault_tolerance import (
     describe_single_zone,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.metrics.cluster_samples import add_host_metrics
 from pycluster.supervisor.metrics.exposition import MetricsPage
 from pycluster.supervisor.state import host
@@ -134,7 +136,35 @@ def test_remedy_awaits_no_plan_when_none_can_run(replicas: int, is_fenced: bool,
     placement = report_of(
         PlacementState(request_id=0, cluster_map=cluster_map, layout=Layout(copies=1, shards=()))
     )
-    assert placement.progress == ("not met, as a shard has 0 reachable replicas" if is_fenced else "complete")
+    assert placement.progress == ("not met, as a shard has 0 running replicas" if is_fenced else "complete")
+
+
+@pytest.mark.parametrize(
+    ("zones", "nodes", "replicas", "remedy"),
+    [
+        (
+            "abb",
+            2,
+            1,
+            "join a host in another zone, and then run `pycluster up --placement auto --replicas 2`",
+        ),
+        ("abb", 3, 2, "join a host in another zone"),
+        ("abc", 2, 1, "run `pycluster up --placement auto --replicas 2`"),
+        ("abc", 2, 2, "run `pycluster rebalance`, and join a host in another zone if that is not enough"),
+    ],
+)
+def test_remedy_for_a_zone_depends_on_the_zones_with_nodes(
+    zones: str, nodes: int, replicas: int, remedy: str
+):
+    cluster_map = zoned_map(zones, nodes=3, in_sync=(1,))
+    if nodes == 2:
+        cluster_map = CreateShard(node_id=cluster_map.members[2].node_id, shard_id="f" * 40).apply(
+            cluster_map
+        )
+    cluster_map = attrs.evolve(cluster_map, placement=Placement(is_auto=True, replicas=replicas))
+    cluster_map = SetGoals(planned_for=fingerprint(cluster_map), goals=None).apply(cluster_map)
+    finding = next(each for each in check_fault_tolerance(cluster_map, 1) if "acknowledge" in each.problem)
+    assert str(finding.remedy) == remedy.replace("pycluster", program_name())
 
 
 @pytest.mark.parametrize(
