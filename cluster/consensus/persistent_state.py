@@ -46,9 +46,14 @@ class PersistentState:
     def committed_map(self) -> ClusterMap:
         """The latest cluster map that is known to be committed."""
         accepted = self.acceptor_state.accepted
-        # With a sole voter, a map is committed as soon as it is persisted.
+        if self.cluster_map is None:
+            return accepted
+        # With a sole voter, a map is committed as soon as it is persisted. A forced recovery on another host
+        # can still supersede it.
         is_sole_voter = accepted.has_quorum({self.host_id})
-        return accepted if is_sole_voter or self.cluster_map is None else self.cluster_map
+        return (
+            accepted if is_sole_voter and accepted.version >= self.cluster_map.version else self.cluster_map
+        )
 
 
 def initial_state(cluster_map: ClusterMap, host_id: HostId, *, incarnation: int = 0) -> PersistentState:

@@ -112,6 +112,7 @@ def test_returning_lost_host_is_neither_coordinator_nor_lease_holder() -> None:
                     host.handle_state_saved(now_ms=now_ms)
     assert (surviving.is_coordinator, returned.is_coordinator) == (True, False)
     assert LOST not in returned.cluster_map.hosts_by_id
+    assert returned.persistent_state().committed_map == returned.cluster_map, "the removal survives a restart"
     lease_until_ms = returned.lease_until_ms
     assert lease_until_ms is not None
     assert lease_until_ms <= now_ms
