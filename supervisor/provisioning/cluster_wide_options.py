@@ -20,13 +20,13 @@ from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
-from pycluster.supervisor.errors import NOTHING_CHANGED, SupervisorError
+from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
 from pycluster.supervisor.provisioning.cluster_wide_change import (
     PartiallyAppliedError,
     UnresponsiveHostsError,
     change_cluster_settings,
 )
-from pycluster.supervisor.provisioning.settings_validation import cluster_wide_restriction
+from pycluster.supervisor.provisioning.settings_validation import check_nodes, cluster_wide_restriction
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.port_entries import PortEntry, port_entries
 from pycluster.supervisor.settings.settings import merge_partial_settings
@@ -46,8 +46,8 @@ def apply_to_all_hosts(
     Returns messages for the user. Settings that are not applied here remain local to this host.
 
     Raises:
-        SupervisorError: an existing cluster-wide value cannot be changed, or users would change while a host
-            is unresponsive. Nothing has been changed.
+        SupervisorError: an existing cluster-wide value cannot be changed, a node of this host cannot apply
+            a setting, or users would change while a host is unresponsive. Nothing has been changed.
     """
     cluster_map = load_cluster_map(directory)
     others = {name: value for name, value in given.items() if name not in (USERS, "requirepass")}
@@ -71,6 +71,10 @@ def apply_to_all_hosts(
         # revoked credentials indefinitely.
         if config.common.keys() & {*settings, *users} or (users and isinstance(exc, UnresponsiveHostsError)):
             raise
+        try:
+            check_nodes(directory, config.with_cluster_wide_change(settings), list(settings))
+        except InputError:
+            raise exc from None
         reason = str(exc).removesuffix(NOTHING_CHANGED)
         return [
             f"applying {join_with_and([*settings, *users])} to this host only, because the "

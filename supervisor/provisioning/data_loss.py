@@ -1,7 +1,7 @@
 """Predicts the data that a configuration change evicts (lower memory limits) or deletes (closed ports)."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 import attrs
@@ -53,11 +53,13 @@ def predict_impact(
     after: ClusterConfig,
     *,
     all_hosts: ClusterMap | None = None,
+    warns_of_oom: bool = False,
 ) -> Impact:
     """Describe the effect of changing this host from `before` to `after`; blocks while it queries nodes.
 
     Pass the cluster map as `all_hosts` if the change sets the cluster-wide `maxmemory`. The result then
-    includes evictions on the other hosts.
+    includes evictions on the other hosts. Pass `warns_of_oom` if nothing else checks that the data of
+    `noeviction` nodes fits.
     """
     existing = {plan.node_id for plan in before.active_nodes}
     plans = [plan for plan in after.nodes if plan.node_id in existing]
@@ -90,6 +92,8 @@ def predict_impact(
             # Other hosts may have another policy.
             remote = (each for node, each in port_usage.items() if node.plan.node_id not in existing)
             evictions = _describe_evictions(label, limit, (each for each in remote if each and each.evicts))
+            local = {node.name: each for node, each in port_usage.items() if node.plan.node_id in existing}
+            notes += _describe_oom(limit, local) if is_lower and warns_of_oom else []
         else:
             evictions = _describe_evictions(label, limit, port_usage.values())
             if is_lower and (unknown := [node.name for node, each in port_usage.items() if each is None]):
@@ -101,6 +105,15 @@ def predict_impact(
         if is_lower and (evictions or after.cache):
             notes.append(f"{label}: maxmemory will be {describe_limit(limit)}, was {describe_limit(old)}")
     return Impact(notes=notes, losses=losses)
+
+
+def _describe_oom(limit_bytes: int, usage: Mapping[str, _MemoryUsage | None]) -> list[str]:
+    """Warn about the nodes, by name, that would exceed a limit at which they evict nothing."""
+    full = [name for name, each in usage.items() if each is not None and each.used_bytes > limit_bytes]
+    problem = (
+        f"more than {describe_limit(limit_bytes)} in use and eviction is off, so writes will fail with OOM"
+    )
+    return [f"warning: {join_truncated(full)}: {problem}"] if full else []
 
 
 def _describe_evictions(label: str, limit_bytes: int, usage: Iterable[_MemoryUsage | None]) -> list[str]:

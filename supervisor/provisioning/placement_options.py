@@ -9,8 +9,10 @@ from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.wording import pluralize
 
 if TYPE_CHECKING:
+    from pycluster.cluster.map.cluster_map import ClusterMap
     from pycluster.cluster.map.placement import Placement
 
 
@@ -43,6 +45,15 @@ class PlacementOptions:
 
     def __str__(self) -> str:
         return f"automatic, with --replicas {self.replicas}" if self.is_auto else "manual"
+
+
+def describe_missing_replicas(requested: int, cluster_map: "ClusterMap") -> str:
+    """Describe the shard with the fewest replicas, if it has fewer than `requested`; empty otherwise."""
+    shards = (shard for shard in cluster_map.shards if shard.holds_data)
+    fewest = min(
+        (len(cluster_map.members_by_shard[shard.shard_id]) - 1 for shard in shards), default=requested
+    )
+    return f"a shard has {pluralize(fewest, 'replica')}" if fewest < requested else ""
 
 
 def describe_replicas_mismatch(requested: int, placement: "Placement | None", path: Path) -> str:

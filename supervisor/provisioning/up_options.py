@@ -10,16 +10,20 @@ from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime.bind import main_host
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.zones import zone_of
-from pycluster.supervisor.directory.bus_state import saved_placement
+from pycluster.supervisor.directory.bus_state import load_cluster_map, saved_placement
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
-from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import BIND_DEFAULT, format_command
 from pycluster.supervisor.provisioning.host_options import HostOptions, check_bus_port_conflict
 from pycluster.supervisor.provisioning.joining import JoiningHost
 from pycluster.supervisor.provisioning.machine import check_socket_group
-from pycluster.supervisor.provisioning.placement_options import PlacementOptions, describe_replicas_mismatch
+from pycluster.supervisor.provisioning.placement_options import (
+    PlacementOptions,
+    describe_missing_replicas,
+    describe_replicas_mismatch,
+)
 from pycluster.supervisor.provisioning.ports import check_port_range, with_http_ports
 from pycluster.supervisor.provisioning.proxy_ports import (
     check_proxy_targets,
@@ -120,7 +124,8 @@ class UpOptions:
                 log_format=self.log_format or LOG_FORMAT_DEFAULT,
             )
         except PlanError as exc:
-            raise InputError(f"{exc}: try {_suggest_layouts(nodes, replicas)}") from exc
+            hint = ", or pass --bus-port and join more hosts" if self.placement.is_auto else ""
+            raise InputError(f"{exc}: try {_suggest_layouts(nodes, replicas)}{hint}") from exc
         except ValueError as exc:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
@@ -250,13 +255,30 @@ class UpOptions:
         return with_http_ports(changed, self.metrics_port, self.console)
 
     def replicas_warnings(self, directory: ClusterDirectory) -> list[str]:
-        """Warn if `--replicas` repeats the number at creation, which automatic placement has since changed.
+        """Warn if the cluster does not have the number of `--replicas`.
 
         This is no error, because the original command line must still start the host.
         """
-        if self.replicas is None or self.placement.mode is not None:
+        if self.replicas is None:
             return []
-        mismatch = describe_replicas_mismatch(self.replicas, saved_placement(directory), directory.path)
+        try:
+            cluster_map = load_cluster_map(directory)
+        except SupervisorError:
+            # The start of the bus reports an unreadable state file.
+            return []
+        if self.placement.is_auto:
+            shortage = describe_missing_replicas(self.replicas, cluster_map)
+            is_first_host = len(cluster_map.hosts) == 1 and cluster_map.placement.replicas == self.replicas
+            return (
+                [f"--replicas {self.replicas} is not met yet: {shortage}"]
+                if shortage and is_first_host
+                else []
+            )
+        if cluster_map.placement.is_auto and self.placement.mode is None:
+            mismatch = describe_replicas_mismatch(self.replicas, cluster_map.placement, directory.path)
+        elif mismatch := describe_missing_replicas(self.replicas, cluster_map):
+            change = format_command(f"up --placement auto --replicas {self.replicas}", directory.path)
+            mismatch += f"; to change the number, run `{change}`"
         return [f"--replicas {self.replicas} has no effect: {mismatch}"] if mismatch else []
 
     def with_ports(

@@ -12,7 +12,7 @@ from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.provisioning import cluster_wide_options
 from pycluster.supervisor.provisioning.cluster_wide_change import (
     PartiallyAppliedError,
@@ -97,6 +97,18 @@ def test_change_falls_back_to_local_host_if_another_host_rejects_it(
     # A setting that is already cluster-wide changes on all hosts or on none.
     with pytest.raises(SupervisorError):
         apply_options(config_with({"hz": "10"}), hz="20")
+
+
+def test_change_that_a_local_node_refuses_has_no_local_fallback(
+    monkeypatch: pytest.MonkeyPatch, requested: Any
+) -> None:
+    def refuse(*_: object) -> list[str]:
+        raise InputError("7000: eviction is off")
+
+    monkeypatch.setattr(cluster_wide_options, "change_cluster_settings", refuse)
+    monkeypatch.setattr(cluster_wide_options, "check_nodes", refuse)
+    with pytest.raises(InputError, match="eviction is off"):
+        apply_options(config_with(), maxmemory="14mb")
 
 
 def test_password_change_has_no_local_fallback_if_a_host_is_unresponsive(
