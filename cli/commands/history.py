@@ -58,11 +58,12 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
         for each in records.failovers:
             click.echo(json.dumps(attrs.asdict(each), ensure_ascii=False))
     else:
-        lines = [(each.unix_ms, format_failover(each)) for each in records.failovers]
+        failovers = [each for each in records.failovers if not is_new_spare(each)]
+        lines = [(each.unix_ms, format_failover(each)) for each in failovers]
         lines += [(each.unix_ms, str(each)) for each in Schedule.load(directory.path).failures]
         for _unix_ms, line in sorted(lines):
             click.echo(escape_line(line))
-        if not records.failovers and not follow:
+        if not failovers and not follow:
             click.echo("no failovers recorded")
     for line in records.missing or collect_gaps(directory, with_doubts=True):
         click.echo(escape_line(line), err=True)
@@ -85,6 +86,11 @@ async def _follow(watcher: "EventWatcher", shown: Sequence[FailoverRecord], as_j
                     click.echo(_format_json(each) if as_json else escape_line(_format_text(each)))
 
     await run_until_signal(print_events)
+
+
+def is_new_spare(record: FailoverRecord) -> bool:
+    """Whether a record only shows that a node became the primary of a new shard without data."""
+    return record.before is None and record.slots == "no slots"
 
 
 def _format_json(event: "ClusterEvent") -> str:

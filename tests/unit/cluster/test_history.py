@@ -8,7 +8,7 @@ from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import run_id
 
 from pycluster.bus.runner.runner import primary_change_reason
-from pycluster.cli.commands.history import format_failover
+from pycluster.cli.commands.history import format_failover, is_new_spare
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
@@ -40,6 +40,13 @@ def fail_over():
     world.report_state(3, fence_version=version, offset=12)
     (change,) = world.host.take_primary_changes()
     return change, world.host.cluster_map
+
+
+def test_only_the_first_primary_of_a_shard_without_data_is_a_new_spare():
+    record = failover_record(*fail_over(), **OBSERVED)
+    assert is_new_spare(attrs.evolve(record, before=None, slots="no slots"))
+    assert not is_new_spare(attrs.evolve(record, before=None))
+    assert not is_new_spare(attrs.evolve(record, slots="no slots"))
 
 
 def test_failover_record_has_the_reason_offsets_and_timings():
