@@ -10,7 +10,9 @@ import click
 
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime import clock
+from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.connections import control
+from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed
 from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.directory.host_names import find_host
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -54,6 +56,8 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     from pycluster.cluster.consensus.recovery import lost_shards
 
     directory, _config = open_cluster(path)
+    if is_removed(directory):
+        raise InputError(REMOVED_MESSAGE)
     state = load_persistent_state(directory)
     if len(state.committed_map.hosts) == 1:
         raise InputError("this cluster has no other hosts")
@@ -75,19 +79,27 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
         if not yes:
             click.confirm("Are these hosts permanently off?", abort=True, err=True)
         _remove_hosts(directory, lost)
-        if cluster_map.placement.is_auto:
+    else:
+        for shard in lost_shards(cluster_map, {host.host_id for host in lost}):
             click.echo(
-                f"the lost replicas are being rebuilt; follow it with `{format_command('status', path)}`"
+                f"{shard.display_name}: the data will be lost, because no remaining host has a replica",
+                err=True,
             )
-        return
-    for shard in lost_shards(cluster_map, {host.host_id for host in lost}):
-        click.echo(
-            f"{shard.display_name}: the data will be lost, because no remaining host has a replica", err=True
-        )
-    if not yes:
-        click.confirm("Are these hosts off, and will they stay off?", abort=True, err=True)
-    _force_recovery(directory, path, [host.host_id for host in lost])
-    click.echo("recovered: this host is now the only voter")
+        if not yes:
+            click.confirm("Are these hosts off, and will they stay off?", abort=True, err=True)
+        _force_recovery(directory, path, [host.host_id for host in lost])
+        click.echo("recovered: this host is now the only voter")
+    if cluster_map.placement.is_auto:
+        _print_rebuild(directory, path)
+
+
+def _print_rebuild(directory: ClusterDirectory, path: Path) -> None:
+    from pycluster.cli.slots.replica_rebuild import describe_rebuild
+    from pycluster.supervisor.connections.placement_requests import local_client
+
+    for line in describe_rebuild(local_client(directory)):
+        click.echo(escape_line(line))
+    click.echo(f"follow the placement with `{format_command('status', path)}`")
 
 
 def has_lease(path: Path, *, renewed: bool) -> bool:
