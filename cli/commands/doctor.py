@@ -77,7 +77,8 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
         is_up = adoption.is_up(directory, config) or adoption.processes_in_other_namespace(directory, config)
         ok_message = "no problems found" if is_up else "the cluster is down; no problems found in its files"
         problems = [*repairs, *map(str, findings)] or [ok_message]
-        for line in [*problems, *map(str, notes)]:
+        heading = ["notes, which do not affect the exit status:"] if notes else []
+        for line in [*problems, *heading, *map(str, notes)]:
             click.echo(escape_line(line))
         for note in exposure:
             # Most of these warnings already include a command.

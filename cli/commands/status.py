@@ -24,7 +24,8 @@ from pycluster.supervisor.diagnostics.history import (
     with_history,
 )
 from pycluster.supervisor.diagnostics.history_gaps import collect_recent_history
-from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, lease_problem
+from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, is_removed
+from pycluster.supervisor.diagnostics.outage import REMOVAL, Outage, find_outage
 from pycluster.supervisor.diagnostics.refused_clients import describe_refused_clients
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
 from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
@@ -36,7 +37,6 @@ from pycluster.supervisor.errors import NoAnswerError, NotRunningError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address, proxy_address
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
 from pycluster.supervisor.report.report import (
-    CUT_OFF,
     SERVING,
     SILENT,
     STARTING,
@@ -85,6 +85,9 @@ def status(*, path: Path, as_json: bool) -> None:
     host = HostState(directory, config)
     report = cluster_report(host)
     placement = placement_report(host)
+    # Check last, because the queries above can take seconds.
+    if outage := _find_outage(host, report):
+        report = outage.applied_to(report)
     if as_json:
         extra = {} if placement is None else {"placement": attrs.asdict(placement)}
         click.echo(json.dumps(report.to_plain() | extra, indent=2))
@@ -98,11 +101,20 @@ def status(*, path: Path, as_json: bool) -> None:
             *exposure_warnings(directory, config),
             *(placement.lines() if placement else ()),
             *describe_hosts(host, is_up=report.bus.pid is not None),
-            *(describe_placement(host) if report.bus.pid is not None else ()),
+            *(describe_placement(host) if report.bus.pid is not None and not outage else ()),
         ]
         has_tls = bool(config.settings.get("tls-cert-file"))
         click.echo(status_text(report, up=up, width=terminal_width(), notes=notes, tls=has_tls))
     sys.exit(0 if report.state == "ok" else 1)
+
+
+def _find_outage(host: HostState, report: ClusterReport) -> Outage | None:
+    """Return this host's outage. A stopped host is not expected to have a lease."""
+    if not host.config.bus_port:
+        return None
+    if report.bus.pid is not None or any(node.state == SERVING for node in report.nodes):
+        return find_outage(host.directory)
+    return REMOVAL if is_removed(host.directory) else None
 
 
 def unassigned_slot_warnings(report: ClusterReport, path: Path) -> list[str]:
@@ -201,10 +213,12 @@ def status_text(
         lines.append(f"supervisor pid {report.supervisor_pid}, {bus}")
     elif not report.nodes and report.bus.pid is not None:
         lines.append(f"witness, pid {report.bus.pid}: a voter without nodes")
+    elif report.outage == REMOVAL.reason:
+        lines.append(f"no supervisor, {bus}")
     else:
         purpose = (
             "to start the cluster"
-            if report.state == "down"
+            if report.state == "down" and not report.outage
             else "to adopt the running processes and restart the dead ones"
         )
         lines.append(f"no supervisor, {bus}; run `{up}` {purpose}")
@@ -217,6 +231,7 @@ def status_text(
     limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
     columns = (*COLUMNS, *replication, *history, *limits, *USAGE_COLUMNS)
     problems = [
+        *([report.outage] if report.outage else []),
         *map(str, report.waits),
         *report.replication_stalls,
         *report.index_faults,
@@ -303,11 +318,8 @@ def _report_without_supervisor(host: HostState, *, hung_supervisor: ProcessIdent
         state = (SERVING if reply.state_ok else STARTING) if reply else SILENT if plan in plans else STOPPED
         processes[plan.node_id] = process_report(node.identity if node else None, state)
     bus_state = STOPPED
-    if host.bus is not None and host.bus.is_suspended():
-        bus_state = SILENT
-    elif host.bus is not None:
-        # Only a witness is reported as cut off. On other hosts, the node states show a partition.
-        bus_state = CUT_OFF if not config.nodes and lease_problem(host.directory) else SERVING
+    if host.bus is not None:
+        bus_state = SILENT if host.bus.is_suspended() else SERVING
     report = build_report(
         host.directory.path,
         config,

@@ -29,6 +29,7 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.backups.options import BackupOptions, backup_options
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
+from pycluster.supervisor.diagnostics.outage import find_outage
 from pycluster.supervisor.directory.bus_state import load_cluster_map, min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -375,6 +376,8 @@ def up(
     if claimed is None:
         if config is not None and up_options.affects_memory:
             print_notes(describe_running_limits(config))
+        if config is not None and config.bus_port and (outage := find_outage(directory)):
+            print_notes([f"warning: {outage.reason}"])
         return
     if backups.any_given:
         backups.applied_to(directory).store(directory.path)
@@ -387,7 +390,8 @@ def _change_placement(
     directory: ClusterDirectory, options: PlacementOptions, claimed: DirectoryClaim | None
 ) -> DirectoryClaim | None:
     """Change the placement of a running cluster, or return `claimed` with the change for its supervisor."""
-    if not options.differs_from(load_cluster_map(directory).placement):
+    current = load_cluster_map(directory).placement
+    if not options.differs_from(current):
         return claimed
     if claimed is not None:
         print_notes([f"placement will be {options} once all hosts are up; check with `status`"])
@@ -399,7 +403,8 @@ def _change_placement(
 
     client = local_client(directory)
     client.change(ChangePlacement(replicas=options.replicas if options.is_auto else None))
-    print_notes([f"placement is now {options}"])
+    keeps_mode = options.is_auto == current.is_auto
+    print_notes([f"--replicas is now {options.replicas}" if keeps_mode else f"placement is now {options}"])
     if options.is_auto:
         # The nodes report their memory only under automatic placement. The plan starts a few seconds later.
         try:

@@ -3,10 +3,13 @@
 from collections.abc import Iterator
 
 from pycluster.cluster.slots import SLOT_COUNT
+from pycluster.supervisor.report.report import CUT_OFF, REMOVED
 from pycluster.supervisor.stats.overview import DOWN, LOADING, OK, SILENT, SYNCING, NodeRow, Overview
 
 _STATE_DESCRIPTIONS = {
     DOWN: "is down",
+    CUT_OFF: "is on a host without a lease",
+    REMOVED: "is on a removed host",
     SILENT: "is not responding",
     LOADING: "is loading its data from disk",
     SYNCING: "is disconnected from its primary or is receiving a full sync",
@@ -15,6 +18,8 @@ _STATE_DESCRIPTIONS = {
 
 def describe_problems(summary: Overview) -> Iterator[str]:
     """Yield each problem, most severe first: problems that affect clients now, then latent problems."""
+    if summary.outage:
+        yield summary.outage
     yield from summary.waits
     yield from (row.problem for row in summary.proxies if row.problem)
     owned = sum(row.slots for row in summary.rows if row.role == "primary")

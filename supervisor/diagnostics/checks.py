@@ -29,10 +29,10 @@ from pycluster.supervisor.diagnostics.hosts import (
     REMOVED_REMEDY,
     fenced_hosts,
     is_removed,
-    lease_problem,
 )
 from pycluster.supervisor.diagnostics.index_checks import check_indexes
 from pycluster.supervisor.diagnostics.inspection import inspect_cluster
+from pycluster.supervisor.diagnostics.outage import find_outage
 from pycluster.supervisor.diagnostics.process_checks import (
     SUPERVISOR_NAME,
     check_processes,
@@ -151,9 +151,9 @@ def _check_running_cluster(
 ) -> Iterator[Finding]:
     """Query the bus and the nodes, and check their replies."""
     # Without a quorum, no host can be fenced, so the cluster map does not show which hosts are missing.
-    if problem := lease_problem(host.directory):
+    if outage := find_outage(host.directory):
         remedy = Remedy("start the missing hosts, or repair the network between their bus ports")
-        yield Finding(kind="quorum", where="this host", problem=problem, remedy=remedy)
+        yield Finding(kind="quorum", where="this host", problem=outage.reason, remedy=remedy)
     for name in fenced_hosts(host):
         remedy = Remedy(
             f"start that host with `{program_name()} up --detach` or `{program_name()} witness`, or repair "

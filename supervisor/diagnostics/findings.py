@@ -50,9 +50,12 @@ class Finding:
 
 
 def persistent_findings(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:
-    """Return each finding of the second run if the first run had a finding of the same kind and location."""
+    """Return each finding of the second run if the first run had a finding of the same kind and location.
+
+    A lost quorum and a removal need no confirmation.
+    """
     known = {(finding.kind, finding.where) for finding in before}
-    return [finding for finding in after if (finding.kind, finding.where) in known]
+    return [each for each in after if each.kind in ("quorum", "removed") or (each.kind, each.where) in known]
 
 
 @attrs.frozen(kw_only=True)

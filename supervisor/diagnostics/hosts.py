@@ -44,7 +44,8 @@ def lease_problem(directory: ClusterDirectory) -> str:
     """Return the reason why this host has no lease, or an empty string if the host has a lease or does not
     need one. The bus must be running.
     """
-    return lease_error(directory) or ""
+    error = lease_error(directory)
+    return "" if error is None else error or "this host has no write lease yet"
 
 
 def is_removed(directory: ClusterDirectory) -> bool:
@@ -100,21 +101,19 @@ def is_needed_for_quorum(cluster_map: "ClusterMap", host_id: str) -> bool:
 
 
 def describe_hosts(host: "HostState", *, is_up: bool) -> list[str]:
-    """Describe each host and the cluster's fault tolerance. Return nothing for a single host.
+    """Describe each host and the cluster's fault tolerance. Return nothing for a single or removed host.
 
-    If the bus `is_up`, also report connection problems, the reason for any refusal of writes, and shards
-    whose writes are acknowledged only on the primary's host.
+    If the bus `is_up`, also report connection problems, and shards whose writes are acknowledged only on the
+    primary's host.
     """
-    if is_removed(host.directory):
-        return [REMOVED_MESSAGE]
-    if (state := host.saved) is None or len(host.hosts) == 1:
+    state = host.saved
+    if state is None or len(host.hosts) == 1 or state.host_id not in state.committed_map.hosts_by_id:
         return []
-    problem = lease_problem(host.directory) if is_up else ""
     answer = host.versions if is_up else None
     lines = format_host_lines(state.committed_map, state.host_id, {} if answer is None else answer.problems)
     if is_up and spec_fields_from_settings(host.config.settings)["ack_replicas"]:
         lines += single_host_ack_warnings(state.committed_map)
-    return [*lines, *([problem] if problem else [])]
+    return lines
 
 
 def single_host_ack_warnings(cluster_map: "ClusterMap") -> list[str]:

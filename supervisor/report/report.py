@@ -16,7 +16,11 @@ SERVING, SILENT, STARTING, RESTARTING, STOPPED = "serving", "silent", "starting"
 FAILED = "failed"
 """The state of a failed node on another host, for which no details are available."""
 CUT_OFF = "cut off"
-"""The state of a witness that cannot reach a quorum."""
+"""The state of a running node or witness whose host has no lease."""
+REMOVED = "removed"
+"""The state of a running node or witness whose host is no longer a member."""
+UNKNOWN = "unknown"
+"""The state of another host's node, as seen from a host that is cut off or removed."""
 FAILED_COMMANDS_PREFIX = "could not run"
 """The prefix of `trouble` for a replica that failed to execute replicated commands."""
 
@@ -170,6 +174,7 @@ class ClusterReport:
         elsewhere: The nodes on other hosts.
         versions: The pycluster version of each local process and of each other host, by name.
         hosts_away: The unreachable hosts.
+        outage: Why this host cannot serve: it has no lease, or it was removed. Empty otherwise.
         backup_problem: The error of the last scheduled backup, if it failed.
         password_problem: Reports a new password that the start of this host could not apply.
         memcached_ports: The ports for memcached clients, except those of the proxy.
@@ -198,6 +203,7 @@ class ClusterReport:
     elsewhere: tuple[NodeReport, ...] = ()
     versions: Mapping[str, str] = attrs.field(factory=dict)
     hosts_away: tuple[str, ...] = ()
+    outage: str = ""
     backup_problem: str = ""
     password_problem: str = ""
     memcached_ports: tuple[MemcachedPort, ...] = ()
@@ -223,12 +229,12 @@ class ClusterReport:
         `ok` requires that every node is serving without memory, disk, replication, index or settings
         problems, that every slot and plain port accepts writes, that every host is reachable, that every
         proxy port is served, and that a supervisor is running. `down` means that no node is known to be
-        serving, or that this host has no nodes and its bus is stopped or partitioned. Anything else is
-        `degraded`.
+        serving, that this host has an `outage`, or that it has no nodes and its bus is stopped. Anything else
+        is `degraded`.
         """
         has_faults = bool(self.hosts_away or self.waits or self.replication_stalls or self.index_faults)
         has_faults |= self.proxy is not None and self.proxy.state != SERVING
-        if not self.nodes and self.bus.state != SERVING:
+        if self.outage or (not self.nodes and self.bus.state != SERVING):
             return "down"
         if not self.all_nodes:
             return "degraded" if has_faults else "ok"

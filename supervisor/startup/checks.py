@@ -3,12 +3,13 @@
 import attrs
 
 from pycluster.supervisor.confirmation import confirm_impact
+from pycluster.supervisor.diagnostics.hosts import REMOVED_PROBLEM, is_removed
 from pycluster.supervisor.diagnostics.versions import check_port_purposes_supported
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.databases import DATABASES_DEFAULT, check_databases
 from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noeviction, remote_primaries
@@ -21,6 +22,17 @@ from pycluster.supervisor.provisioning.ports import (
 from pycluster.supervisor.provisioning.proxy_ports import CLUSTER_DATABASES
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.wording import join_with_and
+
+
+def check_membership(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Raise `SupervisorError` if this host has learned that it was removed from the cluster."""
+    if config.bus_port and is_removed(directory):
+        stop = (
+            f"run `{format_command('down', directory.path)}`, and "
+            if adoption.is_up(directory, config)
+            else ""
+        )
+        raise SupervisorError(f"this host {REMOVED_PROBLEM}; {stop}delete {directory.path} to join again")
 
 
 def plan_change(
@@ -126,7 +138,8 @@ def confirm_data_loss(
         if cluster_wide_setting_names(before, cluster_map, {"maxmemory": maxmemory}):
             all_hosts = cluster_map
             after = after.with_cluster_wide_change({"maxmemory": maxmemory})
-    confirm_impact(predict_impact(directory, before, after, all_hosts=all_hosts), assume_yes=assume_yes)
+    impact = predict_impact(directory, before, after, all_hosts=all_hosts, warns_of_oom=True)
+    confirm_impact(impact, assume_yes=assume_yes)
 
 
 def _check_staged_tls_rollout(config: ClusterConfig) -> None:

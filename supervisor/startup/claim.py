@@ -56,6 +56,7 @@ from pycluster.supervisor.startup.change_messages import (
     refused_password_error,
 )
 from pycluster.supervisor.startup.checks import (
+    check_membership,
     check_new_ports,
     check_running_nodes,
     confirm_data_loss,
@@ -168,6 +169,7 @@ def _claim_existing(
     if before is None:
         raise InputError(f"the cluster in {directory.path} has just been deleted")
     check_process_versions(directory, before)
+    check_membership(directory, before)
     config, up_options, kept = plan_change(directory, before, up_options)
     check_running_nodes(directory, before, config)
     confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)

@@ -3,7 +3,6 @@
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor, wait_until_up
-from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed
 from pycluster.supervisor.diagnostics.versions import check_running_processes
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -33,8 +32,6 @@ def reconfigure_running_cluster(
     """Apply the new settings through the running supervisor. Raises `SupervisorError` on failure."""
     from pycluster.supervisor.provisioning.initial_persistence import write_initial_files
 
-    if before.bus_port and is_removed(directory):
-        raise SupervisorError(REMOVED_MESSAGE)
     dropped = drop_node_overrides(directory, before, up_options.settings_for)
     # The certificate files may have been replaced even though their paths are unchanged.
     reloaded_files = [name for name in TLS_FILE_SETTINGS if name in up_options.settings]

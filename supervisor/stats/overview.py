@@ -9,6 +9,7 @@ from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import Health
 from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.supervisor.diagnostics.outage import Outage
 from pycluster.supervisor.report.report import unavailable_shards
 from pycluster.supervisor.report.table import Column, table_lines
 from pycluster.supervisor.state.backfills import backfills_of
@@ -100,12 +101,14 @@ class Overview:
     replication_stalls: tuple[str, ...] = ()
     index_faults: tuple[str, ...] = ()
     proxies: tuple[ProxyRow, ...] = ()
+    outage: str = ""
+    """Why this host cannot serve: it has no lease, or it was removed. Empty otherwise."""
 
     @property
     def state(self) -> str:
         """``ok``, ``degraded`` or ``down``."""
         serving = [row for row in self.rows if row.state in (OK, TROUBLED)]
-        if not serving:
+        if self.outage or not serving:
             return "down"
         has_all_slots = sum(row.slots for row in serving if row.role == "primary") == SLOT_COUNT
         all_nodes_ok = all(row.state == OK for row in self.rows)
@@ -165,7 +168,8 @@ class Overview:
             *problems,
             *events[-EVENTS_MAX:],
         ]
-        footer = ["", *footer[-max(height // 3, 1) :]] if footer else []
+        footer = [*footer[-max(height // 3, 1) :], *([self.outage] if self.outage else [])]
+        footer = ["", *footer] if footer else []
         if self.proxies:
             footer = ["", *table_lines(self.proxies, PROXY_COLUMNS, width=width), *footer]
         rows_max = max(height - len(footer) - 3, 1)
@@ -203,6 +207,16 @@ def build_overview(before: Mapping[str, NodeInfo], sample: Sample[NodeInfo], sec
         replication_stalls=tuple(map(str, sample.bus.stalls if sample.bus else ())),
         index_faults=tuple(str(each) for each in backfills_of(sample.bus) if each.is_fault),
     )
+
+
+def with_outage(overview: Overview, sample: Sample[NodeInfo], outage: Outage) -> Overview:
+    """Return the overview of a host that cannot serve. Other hosts' nodes were queried directly."""
+    local = {sample.names.get(plan.node_id) for plan in sample.config.active_nodes}
+    rows = (
+        attrs.evolve(row, state=outage.node_state) if row.name in local and row.state == OK else row
+        for row in overview.rows
+    )
+    return attrs.evolve(overview, rows=tuple(rows), outage=outage.reason)
 
 
 def _build_node_row(

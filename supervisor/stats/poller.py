@@ -7,12 +7,13 @@ import trio
 
 from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 from pycluster.supervisor.diagnostics.events import ClusterEvent
+from pycluster.supervisor.diagnostics.outage import find_outage
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.state.collector import Collector
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.queries import ACTIVITY_QUERY
 from pycluster.supervisor.state.sample import Sample
-from pycluster.supervisor.stats.overview import Overview, build_overview
+from pycluster.supervisor.stats.overview import Overview, build_overview, with_outage
 from pycluster.supervisor.stats.proxy_rows import proxy_rows
 
 FIRST_INTERVAL_S = 0.5
@@ -25,6 +26,7 @@ class OverviewPoller:
     def __init__(self, directory: ClusterDirectory, *, timeout_s: float, events_max: int) -> None:
         self.collector = Collector(directory, ACTIVITY_QUERY, timeout_s=timeout_s, include_remote=True)
         self.events: deque[ClusterEvent] = deque(maxlen=events_max)
+        self._directory = directory
         self._watcher = EventWatcher(directory)
         self._previous: Sample[NodeInfo] | None = None
 
@@ -39,5 +41,9 @@ class OverviewPoller:
                 before = before or sample
                 seconds = sample.time_s - before.time_s
                 proxies = tuple(proxy_rows(before.proxy_stats, sample, seconds))
-                return sample, attrs.evolve(build_overview(before.replies, sample, seconds), proxies=proxies)
+                overview = attrs.evolve(build_overview(before.replies, sample, seconds), proxies=proxies)
+                if sample.config.bus_port and sample.replies:
+                    outage = await trio.to_thread.run_sync(find_outage, self._directory)
+                    overview = with_outage(overview, sample, outage) if outage else overview
+                return sample, overview
             await trio.sleep(FIRST_INTERVAL_S)

@@ -173,7 +173,8 @@ class PlainDisplay(Display):
             self._print(describe_event(child, event))
         elif event.name == "SERVING":
             self._serving.add(child.name)
-            self._print_rows(report, takewhile(lambda node: node.name in self._serving, report.nodes))
+            rows = takewhile(lambda node: node.name in self._serving and node.state == SERVING, report.nodes)
+            self._print_rows(report, rows)
 
     def _finish_table(self, report: ClusterReport) -> None:
         self._print_rows(report, (node for node in report.nodes if node.name in self._serving))

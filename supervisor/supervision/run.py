@@ -18,6 +18,7 @@ from pycluster.supervisor.backups.options import BackupOptions
 from pycluster.supervisor.backups.scheduler import BackupScheduler
 from pycluster.supervisor.connections.control import ControlServer
 from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
+from pycluster.supervisor.diagnostics.outage import Outage
 from pycluster.supervisor.directory.adoption import bus_startup_settings, bus_supports_proxy, running_nodes
 from pycluster.supervisor.directory.bus_state import load_cluster_map, recover_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -233,9 +234,11 @@ class SupervisorRun:
             # The nodes already serve clients, so changes of settings must not wait for the replicas.
             self._may_sync_settings.set()
             await self._startup.wait_for_replicas(self._stop_requested)
-        await self._startup.check_membership()
+        await self._startup.wait_for_lease(self._stop_requested)
         await self._password.check_at_bus(self._config)
         report = await self.report()
+        if self._startup.awaited_hosts:
+            report = Outage(self._startup.awaited_hosts).applied_to(report)
         self._display.show_ready(
             report, problem=problem, awaited_hosts=self._startup.awaited_hosts, unwritten=unwritten
         )
@@ -250,7 +253,9 @@ class SupervisorRun:
     def _on_child_event(self, each: Child, event: ChildEvent) -> None:
         if not self._serving:
             self._startup.handle(each, event)
-        self._display.show_event(each, event, self._reporter.cached_report)
+        self._display.show_event(
+            each, event, lambda: self._startup.progress_report(self._reporter.cached_report())
+        )
 
     async def _watch_signals(self, signals: AsyncIterator[int]) -> None:
         async for signum in signals:

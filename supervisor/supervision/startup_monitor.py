@@ -5,14 +5,16 @@ from functools import partial
 from math import inf
 from pathlib import Path
 
+import attrs
 import trio
 
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime import clock
-from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed, lease_problem
+from pycluster.supervisor.diagnostics.hosts import lease_problem
+from pycluster.supervisor.diagnostics.outage import REMOVAL, find_outage, without_serving_state
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.log_tail import last_log_message, log_size
-from pycluster.supervisor.report.report import ClusterReport
+from pycluster.supervisor.report.report import STARTING, ClusterReport
 from pycluster.supervisor.shutdown.nodes import disk_problem
 from pycluster.supervisor.state.convergence import wait_for_first_sync
 from pycluster.supervisor.supervision.children import Child, ChildEvent, State
@@ -114,10 +116,29 @@ class StartupMonitor:
             partial(wait_for_first_sync, self._directory, self._tree.config, node_ids),
         )
 
-    async def check_membership(self) -> None:
-        """Raise `StartError` if this host was removed from the cluster while it was down."""
-        if self._tree.config.bus_port and await trio.to_thread.run_sync(is_removed, self._directory):
-            raise StartError(REMOVED_MESSAGE)
+    async def wait_for_lease(self, stop_requested: trio.Event) -> None:
+        """Wait for a limited time until this host has a lease, and otherwise set `awaited_hosts`.
+
+        Raises:
+            StartError: this host was removed from the cluster while it was down.
+        """
+        if not self._tree.config.bus_port:
+            return
+        deadline_s = trio.current_time() + (0 if self.awaited_hosts else HOST_DISCOVERY_GRACE_S)
+        find = partial(find_outage, self._directory, waits_for_renewal=False)
+        while outage := await trio.to_thread.run_sync(find):
+            if outage is REMOVAL:
+                raise StartError(outage.reason)
+            if stop_requested.is_set() or trio.current_time() >= deadline_s:
+                self.awaited_hosts = outage.reason
+                return
+            await _wait_any(POLL_INTERVAL_S, stop_requested.wait)
+
+    def progress_report(self, report: ClusterReport) -> ClusterReport:
+        """Return the report to display during startup: nodes serve only once the host has a lease."""
+        if self._tree.config.bus_port and lease_problem(self._directory):
+            return attrs.evolve(report, nodes=without_serving_state(report.nodes, STARTING))
+        return report
 
     async def _wait_blocked_on_hosts(self) -> None:
         """Return once all local processes are running and only other hosts are missing."""

@@ -36,7 +36,9 @@ def test_loss_of_the_only_voter_leaves_the_cluster_read_only(lan: Lan, hosts: tu
         wait_until(
             lambda: "run `pycluster recover --lost" in second.set("key", "lost"), "the lease to expire"
         )
-        assert "cannot reach host" in second.cli.run("status").stdout
+        cut_off = second.cli.run("status")
+        assert (cut_off.returncode, "cannot reach host" in cut_off.stdout) == (1, True)
+        assert " is down: " in cut_off.stdout
         assert "cannot reach host" in second.cli.run("doctor").stdout
         refused = second.cli.run("recover", "--lost", first.machine.address)
         assert refused.returncode != 0
@@ -48,6 +50,8 @@ def test_loss_of_the_only_voter_leaves_the_cluster_read_only(lan: Lan, hosts: tu
         "the lost host to learn of its removal",
     )
     assert second.get("key") == "after"
+    wait_until(lambda: "has been removed" in first.cli.status()["outage"], "the removal to be saved")
+    assert "has been removed" in first.cli.run("up", "--detach").stderr
 
 
 @pytest.mark.extended

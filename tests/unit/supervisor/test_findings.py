@@ -118,6 +118,8 @@ def test_problem_is_persistent_only_if_found_in_both_passes() -> None:
         Finding(kind="a", where="c", problem="", remedy=remedy),
     ]
     assert persistent_findings(first, second) == second[:1]
+    outages = [attrs.evolve(second[0], kind=kind) for kind in ("quorum", "removed")]
+    assert persistent_findings(first, outages) == outages
 
 
 @pytest.mark.parametrize("remedy", [{}, {"remedy": None}, {"remedy": ""}])

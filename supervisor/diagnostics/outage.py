@@ -1,0 +1,62 @@
+"""Detects that this host cannot serve although its processes run: it has no lease, or it was removed."""
+
+import attrs
+
+from pycluster.runtime import clock
+from pycluster.runtime.polling import poll
+from pycluster.shared_state.lease_page import read_page
+from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed, lease_problem
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.report.report import CUT_OFF, REMOVED, SERVING, UNKNOWN, ClusterReport, NodeReport
+
+RENEWAL_GRACE_MS = 2_000
+"""How long after its expiry a lease may still be renewed, as it is after a stall or a restart of the bus."""
+POLL_INTERVAL_S = 0.05
+
+
+@attrs.frozen
+class Outage:
+    """The reason why a host cannot serve, and the state that reports show for its running nodes."""
+
+    reason: str
+    node_state: str = CUT_OFF
+
+    def applied_to(self, report: ClusterReport) -> ClusterReport:
+        """Return the report without any serving node. The host's view of other hosts is out of date."""
+        is_running_witness = not report.nodes and report.bus.state == SERVING
+        return attrs.evolve(
+            report,
+            outage=self.reason,
+            bus=attrs.evolve(report.bus, state=self.node_state) if is_running_witness else report.bus,
+            nodes=without_serving_state(report.nodes, self.node_state),
+            elsewhere=without_serving_state(report.elsewhere, UNKNOWN),
+        )
+
+
+REMOVAL = Outage(REMOVED_MESSAGE, REMOVED)
+
+
+def find_outage(directory: ClusterDirectory, *, waits_for_renewal: bool = True) -> Outage | None:
+    """Return the outage of a running host, or None if the host is a member and may accept writes. Blocks.
+
+    With `waits_for_renewal`, a lease that has just expired counts only if it is not renewed within
+    `RENEWAL_GRACE_MS`.
+    """
+    if is_removed(directory):
+        return REMOVAL
+    for _ in poll(_remaining_grace_s(directory) if waits_for_renewal else 0, POLL_INTERVAL_S):
+        if not (problem := lease_problem(directory)):
+            return None
+    return Outage(problem)
+
+
+def without_serving_state(nodes: tuple[NodeReport, ...], state: str) -> tuple[NodeReport, ...]:
+    """Return the nodes with `state` in place of `serving`."""
+    return tuple(attrs.evolve(node, state=state) if node.state == SERVING else node for node in nodes)
+
+
+def _remaining_grace_s(directory: ClusterDirectory) -> float:
+    until_ms, _text = read_page(directory.path)
+    # A host that has never had a lease may just have joined.
+    expired_for_ms = max(clock.boottime_ms() - until_ms, 0) if until_ms else 0
+    return (RENEWAL_GRACE_MS - expired_for_ms) / 1_000
