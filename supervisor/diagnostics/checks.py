@@ -57,7 +57,7 @@ from pycluster.supervisor.diagnostics.setting_checks import (
 )
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.bus_state import state_file_problem
+from pycluster.supervisor.directory.bus_state import has_auto_placement, state_file_problem
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
@@ -98,7 +98,12 @@ def run_checks(
         return findings
     processes = check_processes(host, format_cmd) if files.is_up else []
     supervisor = _supervisor_remedy(files, [*findings, *processes], format_cmd)
-    cluster = CheckContext(config=config, view=files.newest_view, format_cmd=format_cmd)
+    cluster = CheckContext(
+        config=config,
+        view=files.newest_view,
+        format_cmd=format_cmd,
+        has_auto_placement=has_auto_placement(directory),
+    )
     findings += [*check_shards(cluster), *processes]
     if files.is_up:
         findings += _check_running_cluster(host, cluster, supervisor)
