@@ -262,7 +262,8 @@ class Bus:
             for node in (view.nodes if with_nodes else ())
         )
         cluster_map, all_lives = self.runner.host.cluster_map, self.runner.host.node_states
-        waits = shards_unable_to_ack(cluster_map, all_lives) | self.runner.host.shard_wait_reasons
+        waits = shards_unable_to_ack(cluster_map, all_lives, self.runner.host.ack_replicas)
+        waits |= self.runner.host.shard_wait_reasons
         return BusStatus(
             cluster_id=view.cluster_id,
             pid=os.getpid(),

@@ -91,5 +91,6 @@ def ack_replicas_warnings(config: "ClusterConfig", replicas: int) -> list[str]:
     subject = "the only replica" if required == 1 else f"all {required} replicas"
     return [
         f"each write must be acknowledged by {subject}: writes fail with NOACK while a replica is "
-        "down. To avoid this, add a replica to each primary with `add-node --replica-of PORT`"
+        "down. To avoid this, add a replica to each primary with `add-node --replica-of PORT`, or raise "
+        "`--replicas` if the placement is automatic"
     ]

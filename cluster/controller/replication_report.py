@@ -10,14 +10,25 @@ from pycluster.cluster.messages.peers import ReplicationFault
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeId, ShardId
 
 
-def shards_unable_to_ack(cluster_map: ClusterMap, node_states: NodeStates) -> dict[ShardId, str]:
-    """Return the shards whose primaries cannot acknowledge writes, each with what it is waiting for."""
+def shards_unable_to_ack(
+    cluster_map: ClusterMap, node_states: NodeStates, ack_replicas: int = 0
+) -> dict[ShardId, str]:
+    """Return the shards whose primaries cannot acknowledge writes, each with what it is waiting for.
+
+    A primary reports its fault only after a grace period. A shard with fewer than `ack_replicas` replicas
+    cannot recover within that period, so it is included at once.
+    """
+    incomplete = [
+        (shard, ReplicationFault(stalled=(), blocks_writes=True))
+        for shard in cluster_map.shards
+        if (shard.slots or shard.plain_port) and len(_replica_ids(shard, cluster_map)) < ack_replicas
+    ]
     return {
         shard.shard_id: (
             "replicas to acknowledge writes (NOACK): "
             f"{_describe_cause(shard, fault, cluster_map, node_states)}"
         )
-        for shard, fault in _replication_faults(cluster_map, node_states)
+        for shard, fault in (*incomplete, *_replication_faults(cluster_map, node_states))
         if fault.blocks_writes
     }
 
@@ -53,11 +64,7 @@ def _describe_cause(
 ) -> str:
     """Describe the cause of a fault and, after a semicolon, its remedy."""
     primary = _address(shard.primary_id, cluster_map)
-    replicas = [
-        each.node_id
-        for each in cluster_map.members_by_shard[shard.shard_id]
-        if each.node_id != shard.primary_id and each.host_id not in cluster_map.lost_hosts
-    ]
+    replicas = _replica_ids(shard, cluster_map)
     if stalled := [_address(each, cluster_map) for each in replicas if each in fault.stalled]:
         return (
             f"replication from {primary} to {', '.join(stalled)} is blocked or lagging; "
@@ -81,6 +88,14 @@ def _describe_cause(
     else:
         remedy = "join another host, or raise the memory limits and run `rebalance`"
     return f"{primary} has too few in-sync replicas; {remedy}"
+
+
+def _replica_ids(shard: ShardRecord, cluster_map: ClusterMap) -> list[NodeId]:
+    return [
+        each.node_id
+        for each in cluster_map.members_by_shard[shard.shard_id]
+        if each.node_id != shard.primary_id and each.host_id not in cluster_map.lost_hosts
+    ]
 
 
 def _address(node_id: NodeId, cluster_map: ClusterMap) -> str:
