@@ -6,6 +6,11 @@ ensure_redis_88() {
     [[ -n "${PYCLUSTER_REDIS_88:-}" ]] || ensure_from_conda_forge redis-8.8 redis-server redis-server=8.8
 }
 
+# For the tests of `pycluster follow`. Set PYCLUSTER_POSTGRES to the directory of another PostgreSQL's programs.
+ensure_postgres() {
+    [[ -n "${PYCLUSTER_POSTGRES:-}" ]] || ensure_from_conda_forge postgresql postgres postgresql=18
+}
+
 # For the tests of the Helm chart in deploy/chart.
 ensure_helm() {
     command -v helm >/dev/null || ensure_from_conda_forge helm helm kubernetes-helm
@@ -23,9 +28,11 @@ ensure_from_conda_forge() {
     echo "pycluster: installing $* into build/, for tests that need it" >&2
     rm -rf "$at"
     mkdir -p "$root/build"
-    # Install into a temporary directory and rename it, because this run may be interrupted or race with another one.
+    # Install into a new directory and link to it, because this run may be interrupted or race with another one. The directory
+    # cannot be renamed, because programs contain its path.
     new="$(mktemp -d "$at.XXXXXX")"
+    chmod 755 "$new"
     timeout --kill-after=5 90 micromamba create --yes --quiet --prefix "$new" --override-channels \
-        --channel conda-forge "$@" >"$log" 2>&1 </dev/null && mv -T "$new" "$at" 2>/dev/null || rm -rf "$new"
+        --channel conda-forge "$@" >"$log" 2>&1 </dev/null && ln -sT "${new##*/}" "$at" 2>/dev/null || rm -rf "$new"
     [[ -x "$at/bin/$program" ]] || echo "pycluster: the installation failed, see $log; tests that need $folder are skipped" >&2
 }
