@@ -6,6 +6,7 @@ from pycluster.client.patterns.cache.async_cache import AsyncCache, AsyncCached
 from pycluster.client.patterns.cache.async_guard import AsyncPenetrationGuard
 from pycluster.client.patterns.cache.cache import Cache, Cached
 from pycluster.client.patterns.cache.guard import PenetrationGuard
+from pycluster.client.patterns.database.database import Database
 from pycluster.client.patterns.errors import (
     JournalFullError,
     LoadFailedError,
@@ -22,6 +23,7 @@ from pycluster.client.patterns.errors import (
     UnreadableValueError,
     WriteBehindError,
 )
+from pycluster.client.patterns.freshness.rows import Rows
 from pycluster.client.patterns.limits.algorithms import Permit
 from pycluster.client.patterns.limits.async_limits import AsyncSlidingWindow, AsyncTokenBucket
 from pycluster.client.patterns.limits.limits import SlidingWindow, TokenBucket
@@ -67,6 +69,7 @@ __all__ = [
     "Cached",
     "Change",
     "Changes",
+    "Database",
     "Held",
     "JournalFullError",
     "LoadFailedError",
@@ -83,6 +86,7 @@ __all__ = [
     "RateLimitedError",
     "Ring",
     "RingClient",
+    "Rows",
     "SemanticCache",
     "SemanticHit",
     "SerializationError",

@@ -15,6 +15,7 @@ from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
     DecoratedFunction,
     check_async,
+    check_guard_without_dependencies,
     copy_function_metadata,
     mark_as_async,
 )
@@ -26,6 +27,7 @@ from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.freshness.rows import Rows, literal_dependencies
 from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
@@ -56,7 +58,8 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
         copy_function_metadata(self, site.function)
         mark_as_async(self)  # async only
         self._cache, self._cached, self._bound = cache, site, bound
-        self._identify, self._lookup = site.identify, None if cache.near is None else cache.near.lookup
+        self._identify = site.identify
+        self._lookup = None if cache.near is None or site.selections else cache.near.lookup
 
     async def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or call the function on a miss."""
@@ -151,6 +154,7 @@ class AsyncCache:
         key: str | None = None,
         tags: Sequence[str] = (),
         guard: GuardCheck | None = None,
+        depends: Sequence[Rows] = (),
         **policy: Unpack[PolicySettings],
     ) -> Callable[[Callable[P, Awaitable[R]]], AsyncCached[P, R]]:
         """Return a decorator that caches a function's results, one per combination of arguments.
@@ -161,6 +165,8 @@ class AsyncCache:
                 key is derived from the function's name and all arguments.
             tags: Tag templates in the same format. See :meth:`invalidate`.
             guard: Skips the function for IDs that do not exist, such as ``users.for_id("{user_id}")``.
+            depends: Database rows whose changes invalidate the result, such as
+                ``[db.rows("orders", user_id="{user_id}")]``. Such results are not kept in a near cache.
             policy: See :class:`~pycluster.client.patterns.cache.policy.PolicySettings`.
 
         Raises:
@@ -173,7 +179,15 @@ class AsyncCache:
             return AsyncCached(
                 self,
                 CachedFunction(
-                    function, key, tags, self.prefix, cache_policy, self._registry, self._serializer, guard
+                    function,
+                    key,
+                    tags,
+                    self.prefix,
+                    cache_policy,
+                    self._registry,
+                    self._serializer,
+                    guard,
+                    depends,
                 ),
             )
 
@@ -187,11 +201,13 @@ class AsyncCache:
         *,
         tags: Iterable[str] = (),
         guard: GuardCheck | None = None,
+        depends: Sequence[Rows] = (),
         **policy: Unpack[PolicySettings],
     ) -> R:
         """Return the cached value of ``key``. On a miss, call ``loader`` once for all concurrent callers.
 
-        If ``guard``, such as ``users.for_id(7)``, rules out the ID, the loader is not called.
+        If ``guard``, such as ``users.for_id(7)``, rules out the ID, the loader is not called. The value is
+        invalidated when a database row in ``depends``, such as ``[db.rows("orders", user_id=7)]``, changes.
 
         Raises:
             LoadTimeoutError: timed out waiting for another caller to load the value.
@@ -202,6 +218,9 @@ class AsyncCache:
         request = CacheRequest(
             self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape, guard
         )
+        if depends:
+            request.dependencies = literal_dependencies(depends)
+            check_guard_without_dependencies(guard, request.dependencies)
         if guard is not None:
             validate_guard(guard, request.policy.absent_errors)
             if guard.filter.is_template(guard.id):
@@ -264,7 +283,7 @@ class AsyncCache:
         if not self.enabled:
             return await loader()
         near = self.near
-        if near is None:
+        if near is None or wanted.dependencies:
             return await self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
         if (local_value := near.lookup(wanted.key, wanted.tags.variant)) is not MISSING:
             self.counts.hits += 1
@@ -295,7 +314,7 @@ class AsyncCache:
 
         Returns:
             The value, or ``default`` if the key is missing, one of its tags was invalidated, or the cluster
-            is unavailable and ``outage`` is "allow".
+            is unavailable and ``outage`` is "allow". A value with ``depends`` counts as missing.
 
         Raises:
             UnreadableValueError: the key holds data that this cache cannot read.

@@ -6,7 +6,7 @@ import asyncio
 import functools
 import inspect
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
@@ -16,6 +16,7 @@ from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.freshness.rows import Dependency, Rows, selections_of
 from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, receiver_class
 from pycluster.client.patterns.values.serializers import NATIVE_TYPES_BY_SERIALIZER, Serializer
 from pycluster.client.patterns.values.shapes import Shape, no_shape, shape_at_call_time, shape_of_result
@@ -91,6 +92,7 @@ class CachedFunction:
         registry: The registry of the cache's functions, used to detect key collisions.
         serializer: The cache's serializer.
         guard: The penetration guard, whose ID is a template, or None.
+        depends: The database rows that the results depend on. Their values may be templates.
     """
 
     def __init__(
@@ -103,6 +105,7 @@ class CachedFunction:
         registry: FunctionRegistry,
         serializer: Serializer,
         guard: GuardCheck | None = None,
+        depends: Iterable[Rows] = (),
     ) -> None:
         self.function = function
         self._keys = CallKeys(function, key, tags, prefix, registry)
@@ -112,6 +115,11 @@ class CachedFunction:
         self._shape_resolver = _shape_resolver(function, NATIVE_TYPES_BY_SERIALIZER.get(serializer.code))
         self._untagged = None if tags else Tags(prefix, ())
         self._guard = guard
+        self.selections = [
+            (tracker, selection, [self._keys.value_getter(one.value) for one in selection.conditions])
+            for tracker, selection in selections_of(depends)
+        ]
+        check_guard_without_dependencies(guard, self.selections)
         if guard is not None:
             validate_guard(guard, policy.absent_errors)
             # The text of another type, such as bytes, may differ from that of the same ID in the filter.
@@ -128,7 +136,22 @@ class CachedFunction:
         if guard is not None:
             id_text = self._guard_id(args, kwargs)
             guard = None if id_text is None else GuardCheck(guard.filter, id_text, guard.error)
-        return CacheRequest(key, tags, self._policy, self._shape_resolver(args), guard)
+        request = CacheRequest(key, tags, self._policy, self._shape_resolver(args), guard)
+        if self.selections:
+            request.dependencies = tuple(
+                Dependency(tracker, selection, tuple(get(args, kwargs) for get in getters))
+                for tracker, selection, getters in self.selections
+            )
+        return request
+
+
+def check_guard_without_dependencies(guard: GuardCheck | None, dependencies: Sequence[object]) -> None:
+    """Raise UsageError if there are both: a guard would hide the rows that other programs insert."""
+    if guard is not None and dependencies:
+        raise UsageError(
+            "guard cannot be combined with depends, because the follower does not add inserted rows to the "
+            "guard; remove the guard, and cache missing rows with absent_ttl"
+        )
 
 
 def _shape_resolver(

@@ -147,6 +147,22 @@ class CallKeys:
 
         return fill_in
 
+    def value_getter(self, value: Any) -> Callable[[tuple[Any, ...], Mapping[str, Any]], Any]:
+        """Return a function that evaluates ``value`` for a call. Raises UsageError for an invalid template.
+
+        A string is a template. A single placeholder gives the argument itself, not its text.
+        """
+        if isinstance(value, (list, tuple, set, frozenset)):
+            getters = [self.value_getter(one) for one in value]
+            return lambda args, kwargs: [getter(args, kwargs) for getter in getters]
+        if type(value) is not str:
+            return lambda _args, _kwargs: value
+        _check_template(value, self._signature.parameters, self._function)
+        fields, resolver = _placeholder_names(value), string.Formatter()
+        if fields and value == f"{{{fields[0]}}}":
+            return lambda args, kwargs: resolver.get_field(fields[0], (), self._bind(args, kwargs))[0]
+        return lambda args, kwargs: value.format_map(self._bind(args, kwargs))
+
     def _bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
         if self._names is not None and not kwargs and len(args) == len(self._names):
             return dict(zip(self._names, args, strict=True))

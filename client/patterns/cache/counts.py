@@ -12,7 +12,8 @@ class CacheCounters:
     Attributes:
         hits: Values served from the cluster or from the near cache.
         misses: Values that had to be loaded, by this process or another.
-        without: Calls that bypassed the cache because the cluster was unavailable.
+        without: Calls that bypassed the cache because the cluster was unavailable, or because the freshness
+            of their database dependencies could not be established.
         ruled_out: Values that were not loaded because a penetration guard ruled them out.
     """
 

@@ -23,6 +23,8 @@ from pycluster.client.patterns.cache.guard_filter import GuardCheck
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PatternError, UnreadableValueError
+from pycluster.client.patterns.freshness.checks import plan_checks
+from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.near.state import Decode
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
@@ -63,6 +65,7 @@ class CacheRequest:
         get_shape: Returns the value's shape if the serializer does not support its type natively. Called only
             when needed.
         guard: The penetration guard to check before the loader runs, if any.
+        dependencies: The database rows that the value depends on.
     """
 
     key: str
@@ -70,6 +73,7 @@ class CacheRequest:
     policy: Policy
     get_shape: Callable[[], Shape | None] = no_shape
     guard: GuardCheck | None = None
+    dependencies: tuple[Dependency, ...] = ()
 
 
 @attrs.define(eq=False)
@@ -150,11 +154,27 @@ class Lookup:
 
         return decode
 
+    def _add_dependency_tags(self, request: CacheRequest) -> Steps[None]:
+        """Add the checks of the request's dependencies to its tags, unless they cannot be checked."""
+        key = request.dependencies[0].tracker.keys.subscription
+        if not (yield from self.is_available(key)):
+            return
+        try:
+            checks = yield from plan_checks(request.dependencies)
+        except ClusterError as exc:
+            self.handle_read_error(exc, key)
+        else:
+            request.tags = attrs.evolve(request.tags, checks=checks or ())
+
     def _try_read(self, request: CacheRequest, locking: bool = False) -> Steps[ReadResult | None]:
-        """Read the key. Return None if the cluster is unavailable.
+        """Read the key. Return None if the cluster is unavailable, or the dependencies cannot be checked.
 
         With ``locking``, a server that supports GETORLOCK stores a load lock if the key is missing.
         """
+        if request.dependencies:
+            if not request.tags.checks:
+                return None
+            locking = False  # the same round trip may show that the cache must be bypassed
         if self._breaker.is_open and not (yield from self.is_available(request.key)):
             return None
         try:
@@ -169,7 +189,7 @@ class Lookup:
             return True
         return (yield from is_available(self._breaker, key)) or not self._may_bypass
 
-    def _read(self, request: CacheRequest, locking: bool) -> Steps[ReadResult | None]:
+    def _read(self, request: CacheRequest, locking: bool, may_wait: bool = True) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cache must not write to it."""
         tag_versions: bytes | None = request.tags.variant
         lock = self.grants.offer_lock() if locking else None
@@ -179,7 +199,7 @@ class Lookup:
             else read_request("GETORLOCK", request.key, lock, GRANTED_LOCK_TTL_MS)
         )
         try:
-            if request.tags.names:
+            if request.tags.has_keys:
                 raw, *versions = yield SendAll([command, *request.tags.read_commands()], any_order=True)
                 if isinstance(raw, Exception):
                     raise raw
@@ -200,6 +220,11 @@ class Lookup:
             if type(raw) is int or raw == lock:  # `raw == lock` if the command was retried after a lost reply
                 return ReadResult(lock, load_lock=LoadLock.from_bytes(lock), is_granted=True)
             self.grants.withdraw_lock(lock)
+        if tag_versions is None and (stale := request.tags.stale_leases(versions)):
+            for check, lease in stale:
+                if not (may_wait and (yield from check.catch_up(lease))):
+                    return None
+            return (yield from self._read(request, locking, may_wait=False))
         return (yield from self._parse_stored_value(request, raw, tag_versions))
 
     def read_many(self, request: Sequence[CacheRequest]) -> Steps[list[ReadResult | None]]:

@@ -9,6 +9,7 @@ callers do not refresh it too.
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import weakref
 from collections.abc import Callable
@@ -30,6 +31,8 @@ from pycluster.client.patterns.cache.single_flight import (
     LoadOutcome,
 )
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError, SerializationError
+from pycluster.client.patterns.freshness.checks import loading, transaction_state
+from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED, Entry, LoadLock
 from pycluster.client.patterns.values.values import EncodedValue, ValueCodec
@@ -107,8 +110,13 @@ class ReadThrough(Lookup):
             SerializationError: the loaded value cannot be serialized.
             Exception: any exception that the loader raises.
         """
+        if request.dependencies:
+            if transaction_state(request.dependencies) is not TransactionState.CURRENT:
+                self.counts.without += 1
+                return (yield CallLoader(request.key, request.policy.cancel_after_ms))
+            yield from self._add_dependency_tags(request)
         tags = request.tags
-        name = f"{request.key} {tags.names} {tags.variant!r}" if tags.names or tags.variant else request.key
+        name = (request.key, tags, bool(request.dependencies))
         guard, started_at = request.guard, self.flights.tick()
         # Request a lock only if there is no in-progress load to join, and no guard may rule out the load.
         seen = yield from self._shared_reads.read(
@@ -144,7 +152,7 @@ class ReadThrough(Lookup):
         while True:
             flight, is_leader = self.flights.join(request.key, request.tags.variant)
             if is_leader:
-                outcome = None
+                outcome: LoadOutcome | None = None
                 try:
                     result, outcome = yield from self._load_as_leader(request, seen, read_at, flight)
                 except Exception as exc:
@@ -172,7 +180,7 @@ class ReadThrough(Lookup):
 
     def _load_as_leader(
         self, request: CacheRequest, seen: ReadResult | None, read_at: int, flight: InFlightLoad
-    ) -> Steps[tuple[Result, LoadOutcome]]:
+    ) -> Steps[tuple[Result, LoadOutcome | None]]:
         """Get the value for all callers in this process: wait for another process's load, or load it here.
 
         ``read_at`` is a logical time before the read that returned ``seen``.
@@ -209,7 +217,7 @@ class ReadThrough(Lookup):
                 if isinstance(notified, LoadFailedError):
                     break  # load without the lock: taking turns would delay every caller's failure
                 if isinstance(notified, Exception):
-                    flight.mark_verified(locked_after if request.tags.names else read_at, request.tags)
+                    flight.mark_verified(locked_after if request.tags.has_keys else read_at, request.tags)
                     raise notified
                 if notified is not None and (result := self.decode_result(notified, request)) is not None:
                     flight.mark_verified(read_at, request.tags)
@@ -269,19 +277,19 @@ class ReadThrough(Lookup):
         except ClusterError as exc:
             self.handle_cluster_error(exc, request.key)
             return None
-        is_usable = is_new_load or not request.tags.names or isinstance(notified, LoadFailedError)
+        is_usable = is_new_load or not request.tags.has_keys or isinstance(notified, LoadFailedError)
         return notified if is_usable else None
 
     # Loading and storing.
 
     def _load_and_store(
         self, request: CacheRequest, claim: Claim | None, flight: InFlightLoad
-    ) -> Steps[tuple[Result, LoadOutcome]]:
+    ) -> Steps[tuple[Result, LoadOutcome | None]]:
         """Call the loader and replace the claim with its value. If ``claim`` is None, the value is not
         stored.
         """
         policy, tags = request.policy, request.tags.variant
-        if claim is not None and request.tags.names:
+        if claim is not None and request.tags.has_keys:
             try:
                 tags = yield from request.tags.ensure_versions(policy.ttl_ms + policy.stale_ms)
             except ClusterError as exc:
@@ -293,7 +301,8 @@ class ReadThrough(Lookup):
         result, value, flags = Result(), None, 0
         try:
             renewal = None if claim is None else self.load_locks.make_renewal(claim, policy.load_timeout_ms)
-            value = yield CallLoader(request.key, policy.cancel_after_ms, renewal)
+            with loading() if claim is not None and request.dependencies else contextlib.nullcontext():
+                value = yield CallLoader(request.key, policy.cancel_after_ms, renewal)
             result = Result(value)
         except policy.absent_errors as exc:
             result, value, flags = (
@@ -306,6 +315,11 @@ class ReadThrough(Lookup):
                     message = encode_failure(exc, request.tags.variant)
                     yield from self._release_load_lock(request, claim, message, flight)
                 return result, LoadOutcome(error=exc)
+        if request.dependencies and transaction_state(request.dependencies) is TransactionState.WRITING:
+            # The loader has written, and its transaction may still be rolled back.
+            if claim is not None:
+                yield from self._release_load_lock(request, claim, NO_RESULT_MESSAGE, flight)
+            return result, None
         encode, fresh_ms = self.encode(request, value, started_us, tags, flags)
         if claim is not None and fresh_ms:
             yield from self._store(request, claim, encode, fresh_ms + policy.stale_ms, flight)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -45,10 +45,10 @@ class SharedReads:
 
     def __init__(self, event: Callable[[], Event]) -> None:
         self._event = event
-        self._unshared: dict[str, list[None]] = {}
-        self._shared: dict[str, _SharedRead] = {}
+        self._unshared: dict[Hashable, list[None]] = {}
+        self._shared: dict[Hashable, _SharedRead] = {}
 
-    def read(self, name: str, steps: Callable[[], Steps[R]]) -> Steps[R]:
+    def read(self, name: Hashable, steps: Callable[[], Steps[R]]) -> Steps[R]:
         """Run ``steps``, or reuse the result of an identical read that started after this call."""
         unshared = self._unshared.setdefault(name, [])
         if len(unshared) < UNSHARED_READS_MAX:

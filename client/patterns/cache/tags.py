@@ -15,6 +15,7 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import UsageError
+from pycluster.client.patterns.freshness.checks import PartitionCheck
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import Entry
 from pycluster.client.protocol.request import Request
@@ -23,6 +24,7 @@ from pycluster.runtime import clock
 VERSION_LENGTH: Final = 16
 TAG_LIST_BYTES_MAX: Final = 65_535
 VERSION_TTL_PERIOD_MIN_MS: Final = 60_000
+_INVALID_VERSION: Final = b"-" * VERSION_LENGTH
 
 
 @attrs.frozen
@@ -36,11 +38,14 @@ class Tags:
             key, such as a list and a tuple, and clients of all releases must agree on keys to invalidate
             them. A value is valid only for its own variant, which it stores like a tag without a name or a
             key.
+        checks: The tags of the value's database dependencies. A value stores their versions as the name of a
+            tag that never exists, so a reader that does not check the dependencies considers it invalid.
     """
 
     prefix: str
     names: tuple[str, ...]
     variant: bytes = b""
+    checks: tuple[PartitionCheck, ...] = ()
 
     @classmethod
     def of(cls, prefix: str, names: Iterable[str], variant: bytes = b"") -> Tags:
@@ -64,26 +69,47 @@ class Tags:
         """The keys that hold the tag versions."""
         return [f"{self.prefix}tag:{name}" for name in self.names]
 
+    @property
+    def has_keys(self) -> bool:
+        """Whether the validity of a value depends on other keys."""
+        return bool(self.names or self.checks)
+
     def read_commands(self) -> list[Request[Any]]:
         """Return the commands that read the tag versions. Pass their replies to :meth:`encode_versions`."""
-        return [read_request("GET", key) for key in self.keys]
+        return [
+            *(read_request("GET", key) for key in self.keys),
+            *(one.read_command() for one in self.checks),
+        ]
 
     def encode_versions(self, versions: Sequence[Any]) -> bytes | None:
         """Encode the tag versions in the form in which a valid value stores them. Return None if a tag has no
         version (no value is valid).
         """
-        lines = [self.variant]
-        for name, version in zip(self.names, versions, strict=True):
+        for version in versions:
             if isinstance(version, Exception):
                 raise version
+        lines = [self.variant]
+        for name, version in zip(self.names, versions, strict=False):
             if version is None:
                 return None
             lines.append(version + name.encode("utf-8", "surrogateescape") + b"\n")
+        if self.checks:
+            digest = hashlib.blake2b(digest_size=VERSION_LENGTH)
+            for check, reply in zip(self.checks, versions[len(self.names) :], strict=True):
+                if (encoded := check.versions(reply)) is None:
+                    return None
+                digest.update(encoded)
+            lines += _INVALID_VERSION, digest.hexdigest().encode(), b"\n"
         return b"".join(lines)
+
+    def stale_leases(self, versions: Sequence[Any]) -> list[tuple[PartitionCheck, bytes | None]]:
+        """Return the checks whose lease is not fresh, each with that lease."""
+        replies = zip(self.checks, versions[len(self.names) :], strict=True)
+        return [(check, reply[0]) for check, reply in replies if not check.is_fresh(reply[0])]
 
     def has_versions(self, encoded: bytes) -> Steps[bool]:
         """Return whether the tags still have the ``encoded`` versions."""
-        versions = (yield SendAll(self.read_commands())) if self.names else []
+        versions = (yield SendAll(self.read_commands())) if self.has_keys else []
         return self.encode_versions(versions) == encoded
 
     def ensure_versions(self, ttl_ms: int) -> Steps[bytes]:
@@ -92,25 +118,25 @@ class Tags:
 
         Call this before loading the value, so that an invalidation during the load applies to that value.
         """
-        if not self.names:
+        if not self.has_keys:
             return self.variant
         # Round the expiry up to fixed periods. Changing it on every load would invalidate the key in all near
         # caches.
         period_ms = max(ttl_ms, VERSION_TTL_PERIOD_MIN_MS)
         end_ms = (clock.unix_ms() // period_ms + 2) * period_ms
         requests = []
-        for key in self.keys:
+        keys: list[str | bytes] = [*self.keys, *(key for check in self.checks for key in check.keys[1:])]
+        for key in keys:
             version = clock.new_token()
             requests += [
                 # Not repeatable: after an invalidation, a retry would make the old values valid again.
                 write_request("SET", key, version, "NX", "PXAT", end_ms),
                 write_request("PEXPIREAT", key, end_ms, "GT", repeatable=True),
-                read_request("GET", key),
             ]
-        replies = yield SendAll(requests)
+        replies = yield SendAll([*requests, *self.read_commands()])
         # If a tag was invalidated concurrently, use a dummy version so that the value is invalid from the
         # start.
-        return self.encode_versions([reply or b"-" * VERSION_LENGTH for reply in replies[2::3]]) or b""
+        return self.encode_versions(replies[len(requests) :]) or self.variant + _INVALID_VERSION + b"-\n"
 
     def invalidate(self) -> Steps[None]:
         """Invalidate all values that have any of these tags."""

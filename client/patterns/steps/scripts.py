@@ -52,7 +52,7 @@ class Script:
             raise reply
         return reply
 
-    def request(self, keys: Sequence[str], *args: Argument) -> Request[Any]:
+    def request(self, keys: Sequence[str | bytes], *args: Argument) -> Request[Any]:
         """Return the request that runs the script, for use in a pipeline."""
         script_args: tuple[Argument, ...] = (len(keys), *keys, *args)
         access = Access.IDEMPOTENT if self.repeatable or self.read_only else Access.WRITE

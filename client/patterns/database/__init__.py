@@ -1,0 +1,1 @@
+"""Dependencies of cached values on PostgreSQL tables, and their integration with database libraries."""

@@ -1,0 +1,91 @@
+"""The application's handle for a PostgreSQL database that ``pycluster follow`` follows."""
+
+from __future__ import annotations
+
+from typing import Any, Final, Generic, Protocol, TypeVar
+
+from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.patterns.freshness.rows import Condition, Rows, Selection
+from pycluster.client.patterns.freshness.subscription import DatabaseKeys
+from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker
+from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
+from pycluster.client.patterns.steps.steps import Sleep, Steps
+from pycluster.client.routing.circuit_breaker import is_outage
+
+Done_co = TypeVar("Done_co", covariant=True)
+
+MAX_LAG_MIN_MS: Final = 500
+"""A shorter ``max_lag`` would expire between two of the follower's heartbeats."""
+OUTAGE_RETRY_MS: Final = 50
+
+
+class StepRunner(Protocol[Done_co]):
+    """A blocking or async cache."""
+
+    @property
+    def enabled(self) -> bool:
+        """False if the cache is bypassed, as in tests."""
+
+    def run(self, steps: Steps[None], /) -> Done_co:
+        """Run the steps. An async cache returns a coroutine."""
+
+
+class Database(Generic[Done_co]):
+    """A PostgreSQL database whose changes invalidate cached values. Requires ``pycluster follow``.
+
+    A cached call that starts more than ``max_lag`` after a commit reflects that commit. While that cannot be
+    established, for example because the follower is down, calls run their loader.
+
+    Args:
+        cache: A :class:`Cache` or an :class:`AsyncCache`.
+        name: The follower's ``--name``, which defaults to the name of the database.
+        max_lag: The bound on staleness, in seconds or as a timedelta. At least 0.5 s.
+
+    Raises:
+        UsageError: an argument is invalid.
+    """
+
+    def __init__(self, cache: StepRunner[Done_co], name: str, *, max_lag: Duration = 2) -> None:
+        if not hasattr(cache, "enabled"):
+            raise UsageError(f"expected a Cache or an AsyncCache, got {type(cache).__name__}")
+        max_lag_ms = to_milliseconds(max_lag, "max_lag")
+        if max_lag_ms < MAX_LAG_MIN_MS:
+            raise UsageError(
+                f"max_lag must be at least {MAX_LAG_MIN_MS / 1_000:g} s; use sync() to read a commit sooner"
+            )
+        self._cache, self._tracker = cache, FreshnessTracker(DatabaseKeys(name), max_lag_ms)
+
+    def rows(self, table: str, /, **equal: Any) -> Rows:
+        """Return a dependency on a table, or on its rows whose columns equal the given values.
+
+        Args:
+            table: The table's name as PostgreSQL stores it, optionally with its schema.
+            equal: A value, or a list of alternatives, for each column. In ``cached``, a string is a template
+                with parameter names in braces, such as ``user_id="{user_id}"``.
+        """
+        if not isinstance(table, str) or not table:
+            raise UsageError(f"expected the name of a table, got {table!r}")
+        conditions = tuple(Condition(column, value) for column, value in equal.items())
+        return Rows(self._tracker, (Selection(table, conditions),))
+
+    def sync(self, connection: object = None) -> Done_co:
+        """Wait until cached calls in all processes reflect everything that has been committed by now.
+
+        With an :class:`AsyncCache`, await the result. The wait usually takes a few milliseconds. If the
+        follower or the cluster is down, it takes ``max_lag``, after which no process uses older values.
+
+        Args:
+            connection: The connection that has committed, to verify that it has no uncommitted writes.
+        """
+        self._tracker.record_commit()
+        return self._cache.run(self._wait_for_follower(Barrier()))
+
+    def _wait_for_follower(self, barrier: Barrier) -> Steps[None]:
+        while self._cache.enabled:
+            try:
+                yield from self._tracker.wait_for(barrier, None, self._tracker.max_lag_ms + 1)
+                return
+            except ClusterError as exc:
+                if not is_outage(exc):
+                    raise
+            yield Sleep(OUTAGE_RETRY_MS)  # the barrier's timeout keeps running

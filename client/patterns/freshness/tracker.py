@@ -1,0 +1,191 @@
+"""A client process's knowledge of one followed database: its subscription, the reference time, and the
+commits that the process must see.
+"""
+
+from __future__ import annotations
+
+import enum
+import logging
+import time
+from collections.abc import Callable, Collection
+from typing import Final
+
+import attrs
+
+from pycluster.client.errors import ResponseError
+from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.freshness.subscription import (
+    CLOCK_EXPIRY_MS,
+    LEASE_TIME_OFFSET,
+    DatabaseKeys,
+    Subscription,
+)
+from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps, read_request, write_request
+
+log = logging.getLogger(__name__)
+
+POLL_INTERVAL_NS: Final = 1_000_000_000
+"""How often calls read the subscription and the reference time."""
+RETRY_INTERVAL_NS: Final = 50_000_000
+"""The same, while the cache is bypassed."""
+CLOCK_TOLERANCE_MS: Final = 50
+"""A node reads its clock once for many commands, so a reading can be this much older than its request."""
+WARNING_INTERVAL_NS: Final = 60_000_000_000
+WARNINGS_MAX: Final = 1_000
+
+
+class TransactionState(enum.IntEnum):
+    """How the caller's open database transaction differs from the latest committed state."""
+
+    CURRENT = 0
+    SNAPSHOT = 1
+    """It may not see recent commits."""
+    WRITING = 2
+    """It may have uncommitted writes."""
+
+
+@attrs.define(eq=False)
+class Barrier:
+    """A moment in this process, after which calls must reflect all earlier commits.
+
+    Attributes:
+        at_ns: The moment, on the monotonic clock.
+        times_ms: For each database, a reference time that is known to be after the moment.
+        requested_ns: When the first heartbeat was requested for it, or 0.
+    """
+
+    at_ns: int = attrs.field(factory=time.monotonic_ns)
+    times_ms: dict[FreshnessTracker, int] = attrs.field(factory=dict)
+    requested_ns: int = 0
+
+
+class FreshnessTracker:
+    """Decides whether a lease is fresh enough for this process. Threads and tasks can share an instance.
+
+    Args:
+        keys: The database's keys.
+        max_lag_ms: The maximum age of a usable lease.
+
+    Attributes:
+        subscription: The subscription at the last poll, if there was one.
+        last_commit: The latest commit of this process, if any.
+        transaction_checks: Functions that report on the calling thread's or task's transactions.
+    """
+
+    def __init__(self, keys: DatabaseKeys, max_lag_ms: int) -> None:
+        self.keys, self.max_lag_ms = keys, max_lag_ms
+        self.subscription: Subscription | None = None
+        self.last_commit: Barrier | None = None
+        self.transaction_checks: list[Callable[[], TransactionState]] = []
+        self._reading = (0, 0, 0)  # the reference time, and the monotonic and wall clocks before it was read
+        self._polled_ns = self._poll_due_ns = 0
+        self._warned_ns: dict[str, int] = {}
+
+    def record_commit(self) -> None:
+        """Make later calls in this process reflect everything that has been committed by now. Does no I/O."""
+        self.last_commit = Barrier()
+
+    def transaction_state(self) -> TransactionState:
+        """Return the worst state of the caller's transactions."""
+        return max((check() for check in self.transaction_checks), default=TransactionState.CURRENT)
+
+    def now_ms(self) -> int:
+        """Return an upper bound of the reference time."""
+        reference_ms, monotonic_ns, wall_ns = self._reading
+        # The monotonic clock stops while the machine is suspended, and the wall clock can be set back.
+        elapsed_ms = max(time.monotonic_ns() - monotonic_ns, time.time_ns() - wall_ns) // 1_000_000
+        return reference_ms + elapsed_ms + elapsed_ms // 1_000 + 2
+
+    def is_fresh(self, lease_ms: int, barrier: Barrier | None) -> bool:
+        """Return whether a lease with this time is within ``max_lag``, and has passed the barrier."""
+        now_ms = self.now_ms()
+        if not now_ms - self.max_lag_ms <= lease_ms <= now_ms + CLOCK_TOLERANCE_MS:
+            return False
+        if barrier is None or lease_ms >= barrier.times_ms.get(self, CLOCK_EXPIRY_MS):
+            return True
+        return lease_ms >= now_ms - (time.monotonic_ns() - barrier.at_ns) // 1_000_000 + CLOCK_TOLERANCE_MS
+
+    def is_poll_due(self) -> bool:
+        """Return whether :meth:`poll` should run before the subscription is used."""
+        return time.monotonic_ns() >= self._poll_due_ns
+
+    def poll_soon(self) -> None:
+        """Shorten the time until the next poll, because its last result may be outdated."""
+        self._poll_due_ns = self._polled_ns + RETRY_INTERVAL_NS
+
+    def poll(self) -> Steps[int | None]:
+        """Read the subscription. Return the reference time, or None if there is no subscription."""
+        key, before = self.keys.subscription, (time.monotonic_ns(), time.time_ns())
+        raw, ttl_ms = yield SendAll([read_request("GET", key), read_request("PTTL", key)])
+        for reply in (raw, ttl_ms):
+            if isinstance(reply, Exception):
+                raise reply
+        subscription, reference_ms = self.subscription, CLOCK_EXPIRY_MS - int(ttl_ms)
+        if raw is None or ttl_ms < 0:
+            subscription = None
+        elif subscription is None or subscription.encoded != raw:
+            try:
+                subscription = Subscription.decode(self.keys, raw)
+            except UnreadableValueError as exc:
+                self.warn_once(f"bypassing the cache: {exc.reason}")
+                subscription = None
+        if subscription is not None:
+            self._reading = (reference_ms, *before)
+        self.subscription, self._polled_ns = subscription, time.monotonic_ns()
+        self._poll_due_ns = self._polled_ns + (POLL_INTERVAL_NS if subscription else RETRY_INTERVAL_NS)
+        return None if subscription is None else reference_ms
+
+    def wait_for(self, barrier: Barrier, partitions: Collection[int] | None, timeout_ms: int) -> Steps[bool]:
+        """Request a heartbeat and wait until the leases have passed the barrier. Return False on timeout.
+
+        Args:
+            barrier: The barrier. All callers that wait for it share one timeout.
+            partitions: The partitions to wait for, or None for all.
+            timeout_ms: The maximum time since the first request.
+        """
+        barrier.requested_ns = barrier.requested_ns or time.monotonic_ns()
+        while (waited_ms := (time.monotonic_ns() - barrier.requested_ns) // 1_000_000) < timeout_ms:
+            if self not in barrier.times_ms:
+                yield from self._request_heartbeat(barrier)
+            elif self.is_poll_due():
+                yield from self.poll()
+            yield Sleep(1 + min(waited_ms // 8, 50))
+            if (yield from self._have_passed(barrier, partitions)):
+                return True
+        return False
+
+    def _request_heartbeat(self, barrier: Barrier) -> Steps[None]:
+        # A heartbeat with a later time was sent after this reading, whatever the hosts' clocks show.
+        reference_ms = yield from self.poll()
+        if reference_ms is None:
+            return
+        barrier.times_ms.setdefault(self, reference_ms + 1)
+        try:
+            yield Send(write_request("XADD", self.keys.barriers, "MAXLEN", 1, "*", "", "", repeatable=True))
+        except ResponseError as exc:
+            self.warn_once(f"waiting for the follower's next periodic heartbeat: XADD failed with {exc.code}")
+
+    def _have_passed(self, barrier: Barrier, partitions: Collection[int] | None) -> Steps[bool]:
+        subscription = self.subscription
+        if subscription is None:
+            return False
+        indexes = range(subscription.partitions) if partitions is None else partitions
+        keys = [subscription.lease_key(index) for index in indexes if index < subscription.partitions]
+        for lease in (yield SendAll([read_request("GET", key) for key in keys], any_order=True)):
+            if isinstance(lease, Exception):
+                raise lease
+            if lease is None or not lease.startswith(subscription.stamp):
+                self.poll_soon()
+                return False
+            if not self.is_fresh(int(lease[LEASE_TIME_OFFSET:]), barrier):
+                return False
+        return True
+
+    def warn_once(self, message: str) -> None:
+        """Log a warning, at most once a minute."""
+        now_ns, last_ns = time.monotonic_ns(), self._warned_ns.get(message)
+        if last_ns is None or now_ns - last_ns >= WARNING_INTERVAL_NS:
+            if len(self._warned_ns) >= WARNINGS_MAX:
+                self._warned_ns.clear()
+            self._warned_ns[message] = now_ns
+            log.warning("database %s: %s", self.keys.name, message)
