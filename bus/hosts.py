@@ -1,12 +1,15 @@
 """The bus's connections to the other hosts of the cluster."""
 
 import logging
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
+from typing import Any
 
 import trio
 
 from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerError, PeerIdentity
+from pycluster.bus.peers.inbox import Inbox, drop_superseded
 from pycluster.bus.peers.links import Address, PeerLinks
 from pycluster.bus.peers.listener import PeerListener
 from pycluster.bus.peers.password_auth import PasswordAuthenticator
@@ -92,6 +95,7 @@ class Peers:
         )
         self._pubsub = PubSubBridge(hub, runner, spec.directory, self.connect, clock.new_rng())
         self._handler = JoinHandler(runner, spec.directory, spec.bus_port)
+        self._inbox = Inbox(runner.handle_messages)
         self._limited_log = LimitedLog(log)
         runner.send = self._links.send
 
@@ -105,6 +109,7 @@ class Peers:
         async with trio.open_nursery() as tasks:
             await tasks.start(self._links.run)
             tasks.start_soon(partial(trio.serve_listeners, self._listener.serve_connection, listeners))
+            tasks.start_soon(self._inbox.run)
             tasks.start_soon(self._update_addresses)
             tasks.start_soon(self._pubsub.run)
             log.info("reachable by other hosts at %s:%d", self._spec.bus_host, self._spec.bus_port)
@@ -137,7 +142,11 @@ class Peers:
     async def _serve(self, stream: PeerStream) -> None:
         """Handle another host's messages until it disconnects."""
         peer, is_link = stream.peer, False
-        while (frame := await stream.receive()) is not None:
+        backlog: deque[dict[str, Any]] = deque()
+        while (frame := backlog.popleft() if backlog else await stream.receive()) is not None:
+            if is_link and (buffered := stream.take_buffered()):
+                backlog.extend(drop_superseded([frame, *buffered]))
+                continue
             try:
                 message = decode(frame)
             except MessageError as exc:
@@ -169,8 +178,10 @@ class Peers:
             addresses = (peer.bus_host, peer.bus_port), self._address_in_map(peer.host_id)
             if self._announced_addresses.get(peer.host_id) != addresses:
                 self._announced_addresses[peer.host_id], self._current_addresses_map = addresses, None
-        if peer.host_id in hosts or isinstance(message, NON_MEMBER_MESSAGE_TYPES):
-            self._runner.handle_message(peer.host_id, message)
+        if peer.host_id not in hosts and not isinstance(message, NON_MEMBER_MESSAGE_TYPES):
+            return
+        if not self._runner.handle_routine_renewal(peer.host_id, message):
+            self._inbox.put(peer.host_id, message)
 
     async def _update_addresses(self) -> None:
         """While this host is the coordinator, write changed host addresses to the cluster map."""

@@ -2,22 +2,24 @@
 hosts and sending heartbeats.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.consensus.proposer import Coordinator, Proposal
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.gossip import Gossip
 from pycluster.cluster.controller.host_health import HostHealth
-from pycluster.cluster.map.changes import Change
+from pycluster.cluster.map.changes import Change, SetHostFenced
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
-from pycluster.cluster.map.voters import VoterSelector
+from pycluster.cluster.map.voters import RESPONSIVE_WINDOW_MS, VoterSelector
 from pycluster.cluster.messages.peers import Heartbeat, LeaseRequest, VoterReport
 from pycluster.cluster.placement.driver import PlacementDriver
 from pycluster.cluster.placement.retirement import RETIRE_INTERVAL_MS, retirement_changes
 from pycluster.cluster.rules import FailoverRules
 
 HEARTBEAT_INTERVAL_MS = 250
+UNFENCE_INTERVAL_MS = 200
+"""The minimum time between versions that only unfence hosts, so that returning hosts share a version."""
 
 
 class CoordinatorDuties:
@@ -51,6 +53,10 @@ class CoordinatorDuties:
         self.controller: Controller | None = None
         self.placement: PlacementDriver | None = None
         self._retire_ms = 0
+        self._fence_proposals: dict[HostId, Proposal] = {}
+        self._next_unfence_ms = now_ms
+        self._confirmed_ms: dict[HostId, int] = {}
+        """When each host last confirmed this coordinator's ballot in a lease request."""
         self._host_health = HostHealth()
         self._voter_selector = VoterSelector()
         self._next_heartbeat_ms = now_ms
@@ -84,6 +90,8 @@ class CoordinatorDuties:
             self._voter_selector.record_contact(host_id, now_ms=now_ms)
         if request.ballot_fingerprint != self._coordinator.ballot.fingerprint:
             self._send_heartbeat(host_id, cluster_map)
+        elif host_id in cluster_map.hosts_by_id:
+            self._confirmed_ms[host_id] = now_ms
 
     def run_duties(self, cluster_map: ClusterMap, report: VoterReport | None, *, now_ms: int) -> None:
         """Run the duties that are due. Call this only while this host is the coordinator.
@@ -97,11 +105,12 @@ class CoordinatorDuties:
             self.controller.handle_cluster_map(cluster_map)
             self.placement = PlacementDriver(self.controller, self._propose, self._rules.ack_replicas)
             self._host_health.clear()
+            self._confirmed_ms.clear()
             self._voter_selector = VoterSelector()
             self._next_heartbeat_ms = now_ms + HEARTBEAT_INTERVAL_MS
             self._send_heartbeats(cluster_map.hosts_by_id, cluster_map)
         elif now_ms >= self._next_heartbeat_ms:
-            # Heartbeats go only to voters and unresponsive hosts. The other hosts confirm the coordinator's
+            # Heartbeats go only to voters and silent hosts. The other hosts confirm the coordinator's
             # ballot in their lease requests. A host that sends no lease requests may have moved on to a
             # higher ballot, and replies with a nack.
             self._next_heartbeat_ms = now_ms + HEARTBEAT_INTERVAL_MS
@@ -111,8 +120,12 @@ class CoordinatorDuties:
             moves_voters = cluster_map.placement.is_auto or cluster_map.has_zones
             silent = unresponsive - {self._host_id} if moves_voters else ()
             self.controller.incarnations.silent_hosts = frozenset(silent)
+            since_ms = now_ms - RESPONSIVE_WINDOW_MS
+            unconfirmed = {
+                each for each in unresponsive if self._confirmed_ms.get(each, since_ms) <= since_ms
+            }
             self._send_heartbeats(
-                {*cluster_map.voters, *cluster_map.previous_voters, *unresponsive}, cluster_map
+                {*cluster_map.voters, *cluster_map.previous_voters, *unconfirmed}, cluster_map
             )
         self._coordinator_seen_ms = now_ms
         if report is not None:
@@ -150,8 +163,8 @@ class CoordinatorDuties:
         """
         self._host_health.handle_report(self._host_id, report)
         verdict = self._host_health.verdict(cluster_map)
-        for change in verdict.changes:
-            self._coordinator.propose(change)
+        if verdict.changes:
+            self._propose_fences(verdict.changes, now_ms)
         controller.handle_host_verdict(unreachable=verdict.unreachable, lease_expired=verdict.lease_expired)
         voter_change = self._voter_selector.decide(cluster_map, self._host_id, now_ms=now_ms)
         if cluster_map.draining_hosts and cluster_map.voters == cluster_map.previous_voters:
@@ -162,6 +175,15 @@ class CoordinatorDuties:
             self._retire(retirement, now_ms)
         if voter_change is not None:
             self._coordinator.propose(voter_change)
+
+    def _propose_fences(self, changes: Sequence[SetHostFenced], now_ms: int) -> None:
+        """Propose the fences and unfences that are not pending yet. Only unfences may be delayed."""
+        pending = {host_id: each for host_id, each in self._fence_proposals.items() if not each.is_done}
+        new = [change for change in changes if change.host_id not in pending]
+        if any(change.is_fenced for change in new) or (new and now_ms >= self._next_unfence_ms):
+            self._next_unfence_ms = now_ms + UNFENCE_INTERVAL_MS
+            pending |= {change.host_id: self._propose(change) for change in new}
+        self._fence_proposals = pending
 
     def _retire(self, changes: list[Change], now_ms: int) -> None:
         """Propose the changes that remove drained hosts, unless the previous ones may still be queued."""

@@ -6,7 +6,7 @@ call :meth:`Host.handle_state_saved`.
 """
 
 import random
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from pycluster.cluster.consensus.distribution import MapDistributor
 from pycluster.cluster.consensus.leases import LeaseGrantor, LeaseHolder
@@ -258,12 +258,30 @@ class Host:
 
     def handle_message(self, sender: HostId, message: object, *, now_ms: int) -> None:
         """Handle a message from another host."""
-        if self._is_routine_renewal(sender, message, now_ms):
-            self._handle(sender, message, now_ms)
-            return
+        if not self.handle_routine_renewal(sender, message, now_ms=now_ms):
+            self.handle_messages([(sender, message)], now_ms=now_ms)
+
+    def handle_messages(self, messages: Iterable[tuple[HostId, object]], *, now_ms: int) -> None:
+        """Handle a batch of messages, each with its sender, and then run the timers once."""
         self._compensate_for_stall(now_ms)
-        self._handle(sender, message, now_ms)
+        for sender, message in messages:
+            self._handle(sender, message, now_ms)
         self.handle_time(now_ms=now_ms)
+
+    def handle_routine_renewal(self, sender: HostId, message: object, *, now_ms: int) -> bool:
+        """Handle a message if it only renews a lease while no timer is due. Return False otherwise.
+
+        Nearly all messages of an idle cluster do, and they need no :meth:`handle_time`.
+        """
+        if self._expected_wake_ms is None or now_ms >= self._expected_wake_ms:
+            return False
+        if isinstance(message, LeaseRequest):
+            if self.is_coordinator and self._lease_grantor.restores_contact(sender, message):
+                return False
+        elif not isinstance(message, LeaseReply):
+            return False
+        self._handle(sender, message, now_ms)
+        return True
 
     def handle_state_saved(self, *, now_ms: int) -> None:
         """Continue after the last step's `save` has become durable and its `then_send` has been sent."""
@@ -339,7 +357,7 @@ class Host:
                 self._lease_grantor.handle_request(
                     sender, message, self._latest_map, may_grant=may_grant, now_ms=now_ms
                 )
-                self._distributor.handle_host_version(sender, message.version)
+                self._distributor.handle_host_version(sender, message.version, now_ms=now_ms)
                 self._duties.handle_lease_request(sender, message, self.cluster_map, now_ms=now_ms)
             case LeaseReply():
                 self._lease_holder.handle_reply(sender, message, self.cluster_map)
@@ -387,15 +405,6 @@ class Host:
                 self._gossip.handle_version_vector(sender, message)
             case _ if isinstance(message, AgreementMessage):
                 self._handle_consensus_message(sender, message, now_ms)
-
-    def _is_routine_renewal(self, sender: HostId, message: object, now_ms: int) -> bool:
-        """Whether a message only renews a lease while no timer is due. Nearly all messages of an idle cluster
-        do, and they need no :meth:`handle_time`.
-        """
-        if self._expected_wake_ms is None or now_ms >= self._expected_wake_ms:
-            return False
-        host = self.cluster_map.hosts_by_id.get(sender)
-        return isinstance(message, LeaseRequest | LeaseReply) and host is not None and not host.is_fenced
 
     @property
     def _latest_map(self) -> ClusterMap:

@@ -143,6 +143,10 @@ class PeerStream:
             return frame
         raise PeerError(f"a frame was still incomplete after {FRAME_TIMEOUT_S:.0f} s")
 
+    def take_buffered(self) -> list[dict[str, Any]]:
+        """Return the complete frames that have already been read. Raises the errors of :meth:`receive`."""
+        return list(iter(self._handshake.next_frame, None)) if self._handshake.buffered_bytes else []
+
     async def _receive_some(self) -> bytes:
         if isinstance(self._stream, trio.SocketStream):
             return await self._stalls.receive(partial(_receive_when_readable, self._stream.socket))

@@ -151,10 +151,17 @@ class HostRunner:
         self.host.handle_time(now_ms=clock.boottime_ms())
         self._apply_effects()
 
-    def handle_message(self, sender: HostId, message: object) -> None:
-        """Handle another host's message. Unlike :meth:`handling_events`, this runs the timers only once."""
-        self.host.handle_message(sender, message, now_ms=clock.boottime_ms())
+    def handle_messages(self, messages: Sequence[tuple[HostId, object]]) -> None:
+        """Handle a batch of other hosts' messages. The timers run and the view is built once per batch."""
+        self.host.handle_messages(messages, now_ms=clock.boottime_ms())
         self._apply_effects()
+
+    def handle_routine_renewal(self, sender: HostId, message: object) -> bool:
+        """Handle a message if it only renews a lease, which is too cheap to batch. Return False otherwise."""
+        is_handled = self.host.handle_routine_renewal(sender, message, now_ms=clock.boottime_ms())
+        if is_handled:
+            self._apply_effects()
+        return is_handled
 
     def _apply_effects(self) -> None:
         if self.lease is not None:

@@ -1,5 +1,7 @@
 """Distributes committed cluster maps to the other hosts (the Paxos learners), as deltas where possible."""
 
+import attrs
+
 from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.delta import MapDelta, apply_delta, compute_delta
@@ -9,6 +11,17 @@ RETAINED_VERSIONS_MAX = 64
 """The number of recent versions kept as delta bases, which covers several seconds of automatic placement. A
 host that is further behind gets the complete map from every voter, which slows it down further.
 """
+CATCH_UP_INTERVAL_MS = 900
+"""The time that a lagging host gets to apply the maps that were already sent to it, before the next one."""
+
+
+@attrs.define
+class _Learner:
+    """The map version that another host last reported, when it did so, and when it may get a catch-up."""
+
+    version: int
+    reported_ms: int
+    next_catch_up_ms: int
 
 
 class MapDistributor:
@@ -25,8 +38,7 @@ class MapDistributor:
         self._outbox = outbox
         self._retained: dict[int, ClusterMap] = {}
         self._deltas: dict[int, CommittedDelta] = {}
-        self._host_versions: dict[HostId, int] = {}
-        """The map version that each other host last reported having applied."""
+        self._learners: dict[HostId, _Learner] = {}
         self.record(cluster_map)
 
     def record(self, cluster_map: ClusterMap) -> None:
@@ -36,6 +48,7 @@ class MapDistributor:
             del self._retained[next(iter(self._retained))]
         # Messages are cached per version, so that a message sent to many hosts is encoded only once.
         self._deltas.clear()
+        self._has_reported_gap = False
         self._full_message = CommittedMap(cluster_map=cluster_map)
 
     def broadcast(self) -> None:
@@ -49,10 +62,21 @@ class MapDistributor:
             for host in self._full_message.cluster_map.hosts:
                 self.send_catch_up(host.host_id, before)
 
-    def handle_host_version(self, host_id: HostId, version: int) -> None:
-        """Record the version that another host has applied, and send it the current map if it is behind."""
-        self._host_versions[host_id] = version
-        self.send_catch_up(host_id, version)
+    def handle_host_version(self, host_id: HostId, version: int, *, now_ms: int) -> None:
+        """Record the version that another host has applied, and send it the current map if it is stuck.
+
+        A host that is behind but advancing has the broadcasts in its backlog. More maps would slow it down.
+        """
+        learner = self._learners.get(host_id)
+        if learner is None:
+            self._learners[host_id] = learner = _Learner(version, now_ms, now_ms)
+        is_advancing = version > learner.version and now_ms - learner.reported_ms < CATCH_UP_INTERVAL_MS
+        learner.version, learner.reported_ms = version, now_ms
+        if version >= self._full_message.cluster_map.version:
+            learner.next_catch_up_ms = now_ms
+        elif not is_advancing and now_ms >= learner.next_catch_up_ms:
+            learner.next_catch_up_ms = now_ms + CATCH_UP_INTERVAL_MS
+            self.send_catch_up(host_id, version)
 
     def outdated_hosts(self) -> tuple[HostRecord, ...]:
         """Return the unfenced hosts that have not yet confirmed the current version."""
@@ -62,7 +86,7 @@ class MapDistributor:
             for host in current.hosts
             if host.host_id != self._host_id
             and not host.is_fenced
-            and self._host_versions.get(host.host_id, 0) < current.version
+            and ((learner := self._learners.get(host.host_id)) is None or learner.version < current.version)
         )
 
     def send_catch_up(self, host_id: HostId, version: int) -> None:
@@ -83,6 +107,12 @@ class MapDistributor:
         """
         current = self._full_message.cluster_map
         if delta.version <= current.version:
+            return None
+        if delta.base_version > current.version:
+            # One request covers all deltas after the gap. If it is lost, the lease requests reveal the gap.
+            if not self._has_reported_gap:
+                self._has_reported_gap = True
+                self._outbox.send(sender, MapRequest(version=current.version))
             return None
         cluster_map = apply_delta(current, delta)
         if cluster_map is None:

@@ -42,7 +42,7 @@ class LeaseHolder:
         self._pending_rounds: dict[int, tuple[int, set[HostId]]] = {}
         self._last_reply_round: dict[HostId, int] = {}
         self._awaited_rounds: dict[HostId, int] = {}
-        """The round of the last request to each voter that has not granted it."""
+        """The round of the last request to each voter that has not replied to it as expected."""
         self._renew_ms = now_ms
         self._until_ms = 0
 
@@ -75,7 +75,7 @@ class LeaseHolder:
         self._round += 1
         self._pending_rounds[self._round] = (now_ms, set())
         self._pending_rounds.pop(self._round - PENDING_ROUNDS_MAX, None)
-        for voter in self._choose_voters(cluster_map.voters, ballot.host_id, now_ms):
+        for voter in self._choose_voters(cluster_map, ballot.host_id, now_ms):
             self._awaited_rounds[voter] = self._round
             got_recent_reply = (
                 self._round - self._last_reply_round.get(voter, -PENDING_ROUNDS_MAX) <= PENDING_ROUNDS_MAX
@@ -88,38 +88,49 @@ class LeaseHolder:
             )
             self._outbox.send(voter, request)
 
-    def _choose_voters(self, voters: Sequence[HostId], coordinator: HostId, now_ms: int) -> Sequence[HostId]:
+    def _choose_voters(self, cluster_map: ClusterMap, coordinator: HostId, now_ms: int) -> Sequence[HostId]:
         """Return the voters that receive this round's request.
 
         Lease requests are most of a large cluster's idle load. While every voter grants them, a non-voter
         therefore contacts only a majority: the coordinator, and the two halves of the other voters in turn.
+        So does a fenced host while every voter replies, or fences would add to the overload that caused them.
         """
-        is_routine = now_ms < self._until_ms and self._awaited_rounds.keys().isdisjoint(voters)
+        voters = cluster_map.voters
+        is_settled = now_ms < self._until_ms or self._is_fenced(cluster_map)
+        is_routine = is_settled and self._awaited_rounds.keys().isdisjoint(voters)
         is_eligible = self._may_skip_voters and self._host_id not in voters and len(voters) % 2 == 1
         if not (is_routine and is_eligible and coordinator in voters):
             return voters
         others = [voter for voter in voters if voter != coordinator]
         return [coordinator, *others[self._round % 2 :: 2]]
 
+    def _is_fenced(self, cluster_map: ClusterMap) -> bool:
+        host = cluster_map.hosts_by_id.get(self._host_id)
+        return host is not None and host.is_fenced
+
     def next_deadline_ms(self) -> int:
         """Return when :meth:`handle_time` must next be called."""
         return self._renew_ms
 
     def handle_reply(self, sender: HostId, message: LeaseReply, cluster_map: ClusterMap) -> None:
-        """Count a voter's reply, and extend the lease once a majority has granted the same round."""
+        """Count a voter's reply, and extend the lease once a majority has granted a round or a later one."""
         self._last_reply_round[sender] = max(message.round, self._last_reply_round.get(sender, 0))
-        pending = self._pending_rounds.get(message.round)
-        if pending is None:
+        if message.round not in self._pending_rounds:
             return
         if message.voters_version > cluster_map.voters_version:
             # The voters have changed, so grants from the old set are no longer valid.
             self._pending_rounds.clear()
             return
-        requested_ms, granted = pending
-        if message.is_granted:
+        is_expected = message.is_granted or self._is_fenced(cluster_map)
+        if is_expected and self._awaited_rounds.get(sender) == message.round:
+            del self._awaited_rounds[sender]
+        if not message.is_granted:
+            return
+        # A grant outlasts the leases of all earlier rounds, whose requests a busy voter skips.
+        for number, (requested_ms, granted) in self._pending_rounds.items():
+            if number > message.round or requested_ms + LEASE_DURATION_MS <= self._until_ms:
+                continue
             granted.add(sender)
-            if self._awaited_rounds.get(sender) == message.round:
-                del self._awaited_rounds[sender]
             # No joint quorum is needed: changes of voters are at least one lease apart.
             if 2 * len(granted.intersection(cluster_map.voters)) > len(cluster_map.voters):
                 self._until_ms = max(self._until_ms, requested_ms + LEASE_DURATION_MS)
@@ -178,10 +189,7 @@ class LeaseGrantor:
         host = latest_map.hosts_by_id.get(sender)
         if host is None:
             return
-        cached = self._cached
-        if cached is not None and (
-            sender in cached.report.unreachable or sender in cached.report.lease_expired
-        ):
+        if self.restores_contact(sender, message):
             self._cached = None
         grant = self._grants.setdefault(sender, _Grant(until_ms=0, last_contact_ms=now_ms))
         if message.got_recent_reply:
@@ -191,10 +199,20 @@ class LeaseGrantor:
         is_granted = may_grant and not host.is_fenced and message.version >= host.fence_changed_version
         if is_granted:
             grant.until_ms = max(grant.until_ms, now_ms + GRANT_DURATION_MS)
+            if self._cached is not None and sender in self._cached.report.lease_expired:
+                self._cached = None
         self._outbox.send(
             sender,
             LeaseReply(round=message.round, is_granted=is_granted, voters_version=latest_map.voters_version),
         )
+
+    def restores_contact(self, sender: HostId, message: LeaseRequest) -> bool:
+        """Whether a request shows two-way contact with a host that the last report lists as unreachable."""
+        cached = self._cached
+        if cached is None:
+            return False
+        is_first = sender not in self._grants
+        return (message.got_recent_reply or is_first) and sender in cached.report.unreachable
 
     def compensate_for_stall(self, stall_ms: int, *, now_ms: int) -> None:
         """Do not count the time that this host was stalled as silence of the other hosts. Grants keep their

@@ -45,11 +45,14 @@ def test_lease_is_measured_from_when_the_request_was_sent():
 VOTERS = (HOST_ID, *(letter * 40 for letter in "cdef"))
 
 
+def five_voters():
+    hosts = (*two_hosts().hosts, *(HostRecord(host_id=voter) for voter in VOTERS[1:]))
+    return attrs.evolve(two_hosts(), hosts=hosts, voters=VOTERS, previous_voters=VOTERS)
+
+
 def renew_leases(failed, *, node_timeout_ms=2_000, host_id=OTHER, failure_ms=1_000):
     """Return each round's recipients and remaining lease. The `failed` voters stop at `failure_ms`."""
-    hosts = (*two_hosts().hosts, *(HostRecord(host_id=voter) for voter in VOTERS[1:]))
-    cluster_map = attrs.evolve(two_hosts(), hosts=hosts, voters=VOTERS, previous_voters=VOTERS)
-    outbox = Outbox()
+    cluster_map, outbox = five_voters(), Outbox()
     holder, rounds = LeaseHolder(host_id, outbox, node_timeout_ms=node_timeout_ms, now_ms=0), []
     for now_ms in range(0, 3_000, RENEW_INTERVAL_MS):
         holder.handle_time(cluster_map, BALLOT, now_ms=now_ms)
@@ -130,3 +133,24 @@ def test_lease_is_reported_expired_only_after_the_last_grant_has_run_out():
     assert grantor.build_voter_report(
         fenced, node_timeout_ms=2_000, now_ms=5_000 + GRANT_DURATION_MS
     ).lease_expired == (OTHER,)
+
+
+def test_grants_of_different_rounds_give_the_lease_of_the_earliest():
+    cluster_map, holder = five_voters(), LeaseHolder(OTHER, Outbox(), node_timeout_ms=2_000, now_ms=0)
+    for number in range(3):
+        holder.handle_time(cluster_map, BALLOT, now_ms=number * RENEW_INTERVAL_MS)
+    for voter, number in zip(VOTERS, (3, 2, 3, 1), strict=False):
+        holder.handle_reply(voter, LeaseReply(round=number, is_granted=True, voters_version=0), cluster_map)
+    assert holder.expires_at_ms(cluster_map, cluster_map) == RENEW_INTERVAL_MS + LEASE_DURATION_MS
+
+
+def test_fenced_host_contacts_only_a_majority_while_all_voters_reply():
+    cluster_map, _ = apply_changes(five_voters(), [SetHostFenced(host_id=OTHER, is_fenced=True)])
+    holder = LeaseHolder(OTHER, outbox := Outbox(), node_timeout_ms=2_000, now_ms=0)
+    for now_ms in range(0, 2_000, RENEW_INTERVAL_MS):
+        holder.handle_time(cluster_map, BALLOT, now_ms=now_ms)
+        requests = outbox.take_ready()
+        assert len(requests) == 3
+        for each in requests:
+            reply = LeaseReply(round=each.message.round, is_granted=False, voters_version=0)
+            holder.handle_reply(each.to, reply, cluster_map)
