@@ -32,6 +32,7 @@ from pycluster.client.patterns.cache.single_flight import (
 )
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError, SerializationError
 from pycluster.client.patterns.freshness.checks import loading, transaction_state
+from pycluster.client.patterns.freshness.loads import Load
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED, Entry, LoadLock
@@ -43,6 +44,7 @@ log = logging.getLogger(__name__)
 
 BLOCKED_CONNECTIONS_MAX: Final = 8
 """Maximum number of connections that may block waiting for other processes."""
+_NO_CONTEXT: Final = contextlib.nullcontext()
 
 
 class WaitLimits(TypedDict):
@@ -299,9 +301,10 @@ class ReadThrough(Lookup):
             claim.tag_versions = tags
         started_us, flight.loaded_at = clock.monotonic_us(), self.flights.tick()
         result, value, flags = Result(), None, 0
+        load = Load() if request.dependencies else None
         try:
             renewal = None if claim is None else self.load_locks.make_renewal(claim, policy.load_timeout_ms)
-            with loading() if claim is not None and request.dependencies else contextlib.nullcontext():
+            with load or _NO_CONTEXT, loading() if load and claim is not None else _NO_CONTEXT:
                 value = yield CallLoader(request.key, policy.cancel_after_ms, renewal)
             result = Result(value)
         except policy.absent_errors as exc:
@@ -315,8 +318,10 @@ class ReadThrough(Lookup):
                     message = encode_failure(exc, request.tags.variant)
                     yield from self._release_load_lock(request, claim, message, flight)
                 return result, LoadOutcome(error=exc)
-        if request.dependencies and transaction_state(request.dependencies) is TransactionState.WRITING:
-            # The loader has written, and its transaction may still be rolled back.
+        if load and (load.problem or transaction_state(request.dependencies) is TransactionState.WRITING):
+            # The result may be from an older state, or include writes that are rolled back later.
+            if load.problem:
+                request.dependencies[0].tracker.warn_once(f"not caching a value, because {load.problem}")
             if claim is not None:
                 yield from self._release_load_lock(request, claim, NO_RESULT_MESSAGE, flight)
             return result, None

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, Generic, Protocol, TypeVar
+import inspect
+from typing import Any, Final, Generic, Protocol, TypeVar, cast
+
+import anyio.to_thread
 
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.patterns.database import libraries, transactions
 from pycluster.client.patterns.freshness.rows import Condition, Rows, Selection
 from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker
@@ -13,6 +17,7 @@ from pycluster.client.patterns.steps.steps import Sleep, Steps
 from pycluster.client.routing.circuit_breaker import is_outage
 
 Done_co = TypeVar("Done_co", covariant=True)
+S = TypeVar("S")
 
 MAX_LAG_MIN_MS: Final = 500
 """A shorter ``max_lag`` would expire between two of the follower's heartbeats."""
@@ -36,8 +41,11 @@ class Database(Generic[Done_co]):
     A cached call that starts more than ``max_lag`` after a commit reflects that commit. While that cannot be
     established, for example because the follower is down, calls run their loader.
 
+    Django's and SQLAlchemy's connections are watched automatically. See :meth:`watch`.
+
     Args:
-        cache: A :class:`Cache` or an :class:`AsyncCache`.
+        cache: A :class:`Cache`, an :class:`AsyncCache`, or Django's ``cache`` with the ``ClusterCache``
+            backend.
         name: The follower's ``--name``, which defaults to the name of the database.
         max_lag: The bound on staleness, in seconds or as a timedelta. At least 0.5 s.
 
@@ -47,26 +55,54 @@ class Database(Generic[Done_co]):
 
     def __init__(self, cache: StepRunner[Done_co], name: str, *, max_lag: Duration = 2) -> None:
         if not hasattr(cache, "enabled"):
-            raise UsageError(f"expected a Cache or an AsyncCache, got {type(cache).__name__}")
+            raise UsageError(
+                f"expected a Cache, an AsyncCache or a Django cache whose BACKEND is ClusterCache, "
+                f"got a {type(cache).__name__}"
+            )
         max_lag_ms = to_milliseconds(max_lag, "max_lag")
         if max_lag_ms < MAX_LAG_MIN_MS:
             raise UsageError(
                 f"max_lag must be at least {MAX_LAG_MIN_MS / 1_000:g} s; use sync() to read a commit sooner"
             )
         self._cache, self._tracker = cache, FreshnessTracker(DatabaseKeys(name), max_lag_ms)
+        self._is_async = inspect.iscoroutinefunction(cache.run)
+        transactions.register(self._tracker)
+        libraries.install_orm_hooks()
 
-    def rows(self, table: str, /, **equal: Any) -> Rows:
+    def rows(self, table: object, /, **equal: Any) -> Rows:
         """Return a dependency on a table, or on its rows whose columns equal the given values.
 
         Args:
-            table: The table's name as PostgreSQL stores it, optionally with its schema.
+            table: The table's name as PostgreSQL stores it, optionally with its schema. Alternatively, a
+                Django model, or a SQLAlchemy mapped class or table.
             equal: A value, or a list of alternatives, for each column. In ``cached``, a string is a template
-                with parameter names in braces, such as ``user_id="{user_id}"``.
+                with parameter names in braces, such as ``user_id="{user_id}"``. With a model, the names are
+                those of its attributes, optionally followed by ``__exact`` or ``__in``.
+
+        Raises:
+            UsageError: the model has no such column, or the lookup is not an equality.
         """
-        if not isinstance(table, str) or not table:
+        if not isinstance(table, str):
+            libraries.install_orm_hooks()
+            return Rows(self._tracker, libraries.model_selections(table, equal))
+        if not table:
             raise UsageError(f"expected the name of a table, got {table!r}")
         conditions = tuple(Condition(column, value) for column, value in equal.items())
         return Rows(self._tracker, (Selection(table, conditions),))
+
+    def watch(self, connection: S) -> S:
+        """Watch the transactions of a psycopg connection or pool, blocking or async, and return it.
+
+        Calls in a watched transaction bypass the cache if it may have written, or if it is REPEATABLE READ or
+        SERIALIZABLE. After a watched commit, all calls in this process reflect it. A Django connection or a
+        SQLAlchemy engine needs this call only if its library was imported after the ``Database`` was created,
+        and :meth:`rows` gets no model.
+
+        Raises:
+            UsageError: the argument is not a supported connection, pool, session or engine.
+        """
+        libraries.watch(connection)
+        return connection
 
     def sync(self, connection: object = None) -> Done_co:
         """Wait until cached calls in all processes reflect everything that has been committed by now.
@@ -75,10 +111,29 @@ class Database(Generic[Done_co]):
         follower or the cluster is down, it takes ``max_lag``, after which no process uses older values.
 
         Args:
-            connection: The connection that has committed, to verify that it has no uncommitted writes.
+            connection: The psycopg, Django or SQLAlchemy connection or session that has committed.
+
+        Raises:
+            UsageError: ``connection`` has uncommitted writes.
         """
-        self._tracker.record_commit()
+        if self._is_async:
+            return cast(Done_co, self.sync_async(connection))
+        if connection is not None and libraries.has_uncommitted_writes(connection):
+            raise transactions.uncommitted_writes_error()
+        transactions.record_commit()
         return self._cache.run(self._wait_for_follower(Barrier()))
+
+    async def sync_async(self, connection: object = None) -> None:
+        """Like :meth:`sync`, but awaitable with every kind of cache, such as Django's in an async view."""
+        if connection is not None and await libraries.has_uncommitted_writes_async(connection):
+            raise transactions.uncommitted_writes_error()
+        transactions.record_commit()
+        steps = self._wait_for_follower(Barrier())
+        await (
+            cast(Any, self._cache.run(steps))
+            if self._is_async
+            else anyio.to_thread.run_sync(self._cache.run, steps)
+        )
 
     def _wait_for_follower(self, barrier: Barrier) -> Steps[None]:
         while self._cache.enabled:

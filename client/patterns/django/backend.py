@@ -58,6 +58,9 @@ _IGNORED_OPTIONS: Final = ("MAX_ENTRIES", "CULL_FREQUENCY")
 class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     """Configuration and cluster access for a Django cache. The subclass implements the cache API."""
 
+    enabled = True
+    """Required by ``Database``."""
+
     def __init__(self, location: str | list[str], params: dict[str, Any]) -> None:
         super().__init__(params)
         urls = _split_location(location)
@@ -74,8 +77,18 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             if ignore_exceptions is None
             else ignore_exceptions
         )
-        self._values = PlainValues(ValueCodec(Codec(serializer), compress_above))
+        # Tags apply to all versions of the keys.
+        self._values = PlainValues(ValueCodec(Codec(serializer), compress_above), f"{self.key_prefix}:")
         self._config = ClientConfig(urls, settings)
+        self._cache_options: dict[str, Any] = {
+            "serializer": serializer,
+            "compress_above": compress_above,
+            "outage": "allow" if self._ignore_exceptions else "raise",
+        }
+
+    def run(self, steps: Steps[R]) -> R:
+        """Run the steps of a pattern that is built on this cache, such as ``Database``."""
+        return CLIENTS.blocking_driver(self._config).run(steps)
 
     def _run(self, key: str, steps: Steps[R], fallback: R) -> R:
         """Run ``steps``. Return ``fallback`` if the cluster is unavailable and ``ignore_exceptions`` is

@@ -5,20 +5,22 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, Final
 
 from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.django.backend import Backend
+from pycluster.client.patterns.django.cached import CLEAR_TAG, CachingBackend
 from pycluster.client.patterns.django.key_pattern import infer_key_pattern
 from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock, lock_settings
 from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.runtime import clock
 
+_MISSING: Final = object()
 
-class ClusterCache(Backend):
+
+class ClusterCache(CachingBackend):
     """A Django cache backend for a pycluster, Redis or Valkey cluster, or for a standalone server.
 
     ``LOCATION`` is a URL, a list of URLs, or a comma-separated string of URLs. ``OPTIONS`` accepts
@@ -59,15 +61,17 @@ class ClusterCache(Backend):
         *,
         nx: bool = False,
         xx: bool = False,
+        tags: Iterable[str] = (),
     ) -> bool:
         """Set a key and return whether it was set.
 
-        With ``nx``, set it only if it does not exist. With ``xx``, set it only if it exists.
+        With ``nx``, set it only if it does not exist. With ``xx``, set it only if it exists. See
+        :meth:`invalidate` for ``tags``.
         """
         name = self.make_and_validate_key(key, version=version)
         return self._run(
             name,
-            self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx)),
+            self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx), tags=tags),
             False,
         )
 
@@ -80,14 +84,78 @@ class ClusterCache(Backend):
         *,
         nx: bool = False,
         xx: bool = False,
+        tags: Iterable[str] = (),
     ) -> bool:
         """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
         return await self._arun(
             name,
-            self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx)),
+            self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx), tags=tags),
             False,
         )
+
+    def get_or_set(
+        self,
+        key: Any,
+        default: Any,
+        timeout: Any = DEFAULT_TIMEOUT,
+        version: int | None = None,
+        *,
+        tags: Iterable[str] = (),
+    ) -> Any:
+        """Return a key's value, after setting a missing key to ``default`` or to the result of calling it.
+
+        If one of the ``tags`` is invalidated during that call, the stored result is invalid too.
+        """
+        if not tags:
+            return super().get_or_set(key, default, timeout, version)
+        if (value := self.get(key, _MISSING, version)) is not _MISSING:
+            return value
+        name, ttl_ms = self.make_and_validate_key(key, version=version), self._ttl_ms(timeout)
+        versions = self._run(name, self._values.tag_versions(tags, ttl_ms), b"")
+        value = default() if callable(default) else default
+        if versions:
+            self._run(name, self._values.set(name, value, ttl_ms, condition="NX", versions=versions), False)
+        return self.get(key, value, version)
+
+    async def aget_or_set(
+        self,
+        key: Any,
+        default: Any,
+        timeout: Any = DEFAULT_TIMEOUT,
+        version: int | None = None,
+        *,
+        tags: Iterable[str] = (),
+    ) -> Any:
+        """Async version of :meth:`get_or_set`."""
+        if not tags:
+            return await super().aget_or_set(key, default, timeout, version)
+        if (value := await self.aget(key, _MISSING, version)) is not _MISSING:
+            return value
+        name, ttl_ms = self.make_and_validate_key(key, version=version), self._ttl_ms(timeout)
+        versions = await self._arun(name, self._values.tag_versions(tags, ttl_ms), b"")
+        value = default() if callable(default) else default
+        if versions:
+            await self._arun(
+                name, self._values.set(name, value, ttl_ms, condition="NX", versions=versions), False
+            )
+        return await self.aget(key, value, version)
+
+    def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        old: int = self.version if version is None else version
+        name, new_name = (self.make_and_validate_key(key, version=one) for one in (old, old + delta))
+        if not self._run(name, self._values.move(name, new_name, self._ttl_ms(DEFAULT_TIMEOUT)), False):
+            raise ValueError(f"Key '{key}' not found")
+        return old + delta
+
+    async def aincr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        old: int = self.version if version is None else version
+        name, new_name = (self.make_and_validate_key(key, version=one) for one in (old, old + delta))
+        if not await self._arun(
+            name, self._values.move(name, new_name, self._ttl_ms(DEFAULT_TIMEOUT)), False
+        ):
+            raise ValueError(f"Key '{key}' not found")
+        return old + delta
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
@@ -153,10 +221,16 @@ class ClusterCache(Backend):
 
     def clear(self) -> None:
         """Delete this cache's keys, across all versions. Locks, other databases and other types remain."""
-        self._delete_matching(infer_key_pattern(self.make_key, self.version), type="string")
+        pattern = infer_key_pattern(self.make_key, self.version)
+        if pattern.is_incomplete:
+            self.invalidate(CLEAR_TAG)
+        self._delete_matching(pattern, type="string")
 
     async def aclear(self) -> None:
-        await self._adelete_matching(infer_key_pattern(self.make_key, self.version), type="string")
+        pattern = infer_key_pattern(self.make_key, self.version)
+        if pattern.is_incomplete:
+            await self.ainvalidate(CLEAR_TAG)
+        await self._adelete_matching(pattern, type="string")
 
     # django-redis extensions.
 

@@ -7,15 +7,19 @@ from __future__ import annotations
 import asyncio
 import json
 import threading
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeVar
 
 import attrs
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
+from pycluster.client.patterns.cache.async_cache import AsyncCache
+from pycluster.client.patterns.cache.cache import Cache
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+
+C = TypeVar("C")
 
 
 @attrs.frozen(eq=False, repr=False)  # the settings may contain a password
@@ -49,6 +53,7 @@ class Clients:
         self._lock = threading.Lock()
         self._blocking: dict[str, BlockingDriver] = {}
         self._async: dict[str, dict[asyncio.AbstractEventLoop, AsyncDriver]] = {}
+        self._caches: dict[tuple[object, ...], Any] = {}
 
     def blocking_driver(self, config: ClientConfig) -> BlockingDriver:
         """Return the driver of the blocking client that all threads share."""
@@ -72,6 +77,19 @@ class Clients:
                     AsyncCluster.from_url(config.urls, **config.settings)
                 )
             return driver
+
+    def blocking_cache(self, config: ClientConfig, options: Mapping[str, Any]) -> Cache:
+        """Return the read-through cache with these options that all threads share."""
+        return self._cache(Cache, self.blocking_driver(config), options)
+
+    def async_cache(self, config: ClientConfig, options: Mapping[str, Any]) -> AsyncCache:
+        """Return the read-through cache with these options for the running event loop."""
+        return self._cache(AsyncCache, self.async_driver(config), options)
+
+    def _cache(self, kind: Callable[..., C], driver: Any, options: Mapping[str, Any]) -> C:
+        name = (driver, *(id(one) if key == "serializer" else one for key, one in options.items()))
+        cache: C = self._caches.get(name) or self._caches.setdefault(name, kind(driver.client, **options))
+        return cache
 
     def close_stale_clients(self) -> None:
         """Close the connections of event loops that have been closed."""

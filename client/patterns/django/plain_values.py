@@ -9,13 +9,22 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import WrongTypeError
+from pycluster.client.patterns.cache.tags import Tags, tags_of
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.locks.shared_names import overwrite, overwrite_all
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
-from pycluster.client.patterns.values.envelope import Entry, fresh_until_of, is_multipart, parse_envelope
+from pycluster.client.patterns.values.envelope import (
+    FLAG_ERROR,
+    HEADER_BYTES,
+    MAGIC,
+    Entry,
+    fresh_until_of,
+    is_multipart,
+    parse_envelope,
+)
 from pycluster.client.patterns.values.parts import part_keys
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.request import Request
@@ -29,6 +38,8 @@ return redis.pcall('INCRBY', KEYS[1], ARGV[1])
 """
 )
 _FOREVER_MS: Final = 2**63
+_PERSISTENT_TAG_TTL_MS: Final = 50 * 365 * 86_400_000
+"""The TTL of the tags of a value that never expires."""
 _INTEGER_BYTES_MAX: Final = len(str(-(2**63)))
 _START_BYTES: Final = 33
 """Longer than an integer, the header of an envelope, and a lock's token."""
@@ -40,10 +51,13 @@ class PlainValues:
     """The steps that implement the Django cache operations.
 
     Attributes:
-        values: Encodes and decodes stored values. Integers bypass it and are stored as native Redis integers.
+        values: Encodes and decodes stored values. Integers bypass it and are stored as native Redis integers,
+            unless they have tags.
+        tag_prefix: Prepended to the keys of tags.
     """
 
     values: ValueCodec
+    tag_prefix: str = ""
     _cas: CompareAndSet = attrs.field(factory=CompareAndSet, init=False)
 
     def get(self, key: str, default: Any) -> Steps[Any]:
@@ -76,16 +90,41 @@ class PlainValues:
         return found
 
     def _decode_value(self, key: str, raw: bytes, default: Any) -> Steps[Any]:
-        """Decode the bytes stored under a key. Return ``default`` if a part is missing. Raises
-        UnreadableValueError.
+        """Decode the bytes stored under a key. Return ``default`` if a part is missing or the value is
+        invalid. Raises UnreadableValueError.
         """
         if raw.lstrip(b"-").isdigit():
             return int(raw)
-        entry = parse_envelope(raw)
-        complete = (yield from self.values.reassemble(key, entry)) if isinstance(entry, Entry) else None
+        entry = yield from self._valid_entry(raw)
+        complete = None if entry is None else (yield from self.values.reassemble(key, entry))
         return default if complete is None else self.values.decode(complete)
 
-    def set(self, key: str, value: Any, ttl_ms: int | None, *, condition: str = "") -> Steps[bool]:
+    def _valid_entry(self, raw: bytes) -> Steps[Entry | None]:
+        """Parse an envelope. Return None for a load lock, a cached exception or an invalidated value."""
+        entry = parse_envelope(raw)
+        if not isinstance(entry, Entry) or entry.flags & FLAG_ERROR:
+            return None
+        is_valid = not entry.tags or (yield from tags_of(self.tag_prefix, entry).has_versions(entry.tags))
+        return entry if is_valid else None
+
+    def tag_versions(self, tags: Iterable[str], ttl_ms: int | None) -> Steps[bytes]:
+        """Return the current versions of tags, for :meth:`set`. Raises UsageError for an invalid name."""
+        return Tags.of(self.tag_prefix, tags).ensure_versions(_tag_ttl_ms(ttl_ms))
+
+    def invalidate(self, tags: Iterable[str]) -> Steps[None]:
+        """Invalidate all values that have any of these tags. Raises UsageError for an invalid name."""
+        return Tags.of(self.tag_prefix, tags).invalidate()
+
+    def set(
+        self,
+        key: str,
+        value: Any,
+        ttl_ms: int | None,
+        *,
+        condition: str = "",
+        tags: Iterable[str] = (),
+        versions: bytes = b"",
+    ) -> Steps[bool]:
         """Set a key and return whether it was set. With a TTL of 0, the key is deleted or left unset.
 
         Args:
@@ -93,34 +132,58 @@ class PlainValues:
             value: The value.
             ttl_ms: The TTL, or None for no expiry.
             condition: ``NX`` to set the key only if it does not exist, ``XX`` only if it does.
+            tags: The value's tags.
+            versions: Instead of ``tags``, their versions from before the value was computed.
         """
+        if condition == "XX" and not (yield from self.exists(key)):
+            return False
         if ttl_ms == 0:
             if condition == "NX":
                 return not (yield from self.exists(key))
             deleted = yield Send(write_request("UNLINK", key, repeatable=True))
             return bool(deleted) or not condition
-        set_request = yield from self._prepare_set(key, value, ttl_ms, (condition,) if condition else ())
+        if tags:
+            versions = yield from self.tag_versions(tags, ttl_ms)
+        set_request = yield from self._prepare_set(
+            key, value, ttl_ms, (condition,) if condition else (), versions
+        )
         if condition != "NX":
             return (yield from overwrite(set_request))
         return bool((yield Send(set_request))) or (yield from self._replace_unreadable(key, set_request))
 
     def _replace_unreadable(self, key: str, set_request: Request[Any]) -> Steps[bool]:
-        """Delete an unreadable value, which :meth:`get` treats as missing, and retry the ``SET NX``
-        command.
-        """
+        """Delete a value that :meth:`get` treats as missing, and retry the ``SET NX`` command."""
         try:
             raw = yield Send(read_request("GET", key))
             if raw is None or raw.startswith(LOCK_OWNER_PREFIX.encode()) or is_redis_py_lock_token(raw):
                 return False
-            yield from self._decode_value(key, raw, None)
-        except UnreadableValueError:
-            _, stored = yield from self._cas.delete_with_extra_requests(key, raw, [set_request])
-            if isinstance(stored, Exception):
-                raise stored from None
-            return bool(stored)
+            if (yield from self._decode_value(key, raw, _MISSING)) is not _MISSING:
+                return False
+        except UnreadableValueError as exc:
+            log.debug("replacing %s: %s", key, exc)
         except WrongTypeError:
             return False
-        return False
+        _, stored = yield from self._cas.delete_with_extra_requests(key, raw, [set_request])
+        if isinstance(stored, Exception):
+            raise stored
+        return bool(stored)
+
+    def move(self, key: str, new_key: str, ttl_ms: int | None) -> Steps[bool]:
+        """Move a value together with its tags, and return whether it exists."""
+        try:
+            raw = yield Send(read_request("GET", key))
+            value = _MISSING if raw is None else (yield from self._decode_value(key, raw, _MISSING))
+        except (UnreadableValueError, WrongTypeError):
+            return False
+        if value is _MISSING:
+            return False
+        entry = parse_envelope(raw) if raw[0] == MAGIC else None
+        versions = entry.tags if isinstance(entry, Entry) else b""
+        if isinstance(entry, Entry):
+            yield from tags_of(self.tag_prefix, entry).ensure_versions(_tag_ttl_ms(ttl_ms))
+        yield from self.set(new_key, value, ttl_ms, versions=versions)
+        yield from self.delete([key])
+        return True
 
     def set_many(self, values: Mapping[str, Any], ttl_ms: int | None) -> Steps[None]:
         """Set several keys in one batch."""
@@ -133,13 +196,15 @@ class PlainValues:
         yield from overwrite_all(requests)
 
     def _prepare_set(
-        self, key: str, value: Any, ttl_ms: int | None, options: tuple[str, ...]
+        self, key: str, value: Any, ttl_ms: int | None, options: tuple[str, ...], tags: bytes = b""
     ) -> Steps[Request[Any]]:
         """Store the value's parts, if any, and return the command that sets its key."""
         expiry = () if ttl_ms is None else ("PX", ttl_ms)
-        if type(value) is int and -(2**63) <= value < 2**63:
+        if type(value) is int and -(2**63) <= value < 2**63 and not tags:
             return write_request("SET", key, value, *expiry, *options, repeatable=not options)
-        encoded = self.values.encode(key, value, fresh_until_ms=_FOREVER_MS, never_split=ttl_ms is None)
+        encoded = self.values.encode(
+            key, value, fresh_until_ms=_FOREVER_MS, tags=tags, never_split=ttl_ms is None
+        )
         yield from self.values.store_parts(encoded, ttl_ms)
         return write_request("SET", key, encoded.head, *expiry, *options, repeatable=not options)
 
@@ -153,8 +218,12 @@ class PlainValues:
 
         # PERSIST also returns 0 for an existing key without an expiry, so check EXISTS separately.
         existed, start, _ = yield from _execute_all(
-            [read_request("EXISTS", key), read_request("GETRANGE", key, 0, 2), command(key)]
+            [read_request("EXISTS", key), _read_header(key), command(key)]
         )
+        if ttl_ms != 0 and _may_be_invalid(start):
+            if (tagged := (yield from self._read_valid_entry(key))) is None:
+                return False
+            yield from tags_of(self.tag_prefix, tagged).ensure_versions(_tag_ttl_ms(ttl_ms))
         if is_multipart(start):
             raw = yield Send(read_request("GET", key))
             entry = None if raw is None else parse_envelope(raw)
@@ -164,12 +233,33 @@ class PlainValues:
 
     def ttl_ms(self, key: str) -> Steps[int | None]:
         """Return a key's TTL, None if it never expires, or 0 if it does not exist."""
-        ttl_ms = yield Send(read_request("PTTL", key))
+        ttl_ms = yield from self._query_if_valid(key, "PTTL")
         return None if ttl_ms == -1 else max(0, ttl_ms)
 
     def exists(self, key: str) -> Steps[bool]:
-        """Return whether the key exists."""
-        return bool((yield Send(read_request("EXISTS", key))))
+        """Return whether the key exists, unless its value has been invalidated."""
+        return bool((yield from self._query_if_valid(key, "EXISTS")))
+
+    def _query_if_valid(self, key: str, command: str) -> Steps[int]:
+        """Return the reply to a command about a key, or 0 if its value has been invalidated."""
+        reply, start = yield SendAll([read_request(command, key), _read_header(key)])
+        for one in (reply, start):
+            if isinstance(one, Exception) and not isinstance(one, WrongTypeError):
+                raise one
+        if (
+            isinstance(start, bytes)
+            and _may_be_invalid(start)
+            and not (yield from self._read_valid_entry(key))
+        ):
+            return 0
+        return int(reply)
+
+    def _read_valid_entry(self, key: str) -> Steps[Entry | None]:
+        raw = yield Send(read_request("GET", key))
+        try:
+            return None if raw is None else (yield from self._valid_entry(raw))
+        except UnreadableValueError:
+            return None
 
     def delete(self, keys: Iterable[str]) -> Steps[int]:
         """Delete keys and return how many existed."""
@@ -199,6 +289,19 @@ def is_encoded_value(start: bytes) -> bool:
 def is_integer(start: bytes) -> bool:
     """Return whether a string's first bytes are a complete integer."""
     return len(start) <= _INTEGER_BYTES_MAX and start.removeprefix(b"-").isdigit()
+
+
+def _tag_ttl_ms(ttl_ms: int | None) -> int:
+    return _PERSISTENT_TAG_TTL_MS if ttl_ms is None else ttl_ms
+
+
+def _read_header(key: str) -> Request[Any]:
+    return read_request("GETRANGE", key, 0, HEADER_BYTES - 1)
+
+
+def _may_be_invalid(header: bytes) -> bool:
+    """Return whether a header is that of a value with tags, or was written by a cached function."""
+    return header[:1] == bytes([MAGIC]) and (not is_encoded_value(header) or any(header[-2:]))
 
 
 def _execute_all(requests: list[Request[Any]]) -> Steps[list[Any]]:

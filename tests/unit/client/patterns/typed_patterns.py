@@ -8,8 +8,10 @@ from pycluster.client.patterns import (
     AsyncCache,
     Cache,
     Change,
+    Database,
     Permit,
     Ring,
+    Rows,
     SlidingWindow,
     WriteBehind,
     WriteThrough,
@@ -61,6 +63,32 @@ async def awaited() -> None:
     assert_type(await ages(7), dict[str, int])
     assert_type(await Shop().size(), int)
     await ages("7")  # type: ignore[arg-type]
+
+
+db, async_db = Database(cache, "shop", max_lag=2), Database(async_cache, "shop")
+
+
+@cache.cached(ttl=60, depends=[db.rows("orders", user_id="{user}"), db.rows(Shop)])
+def orders(user: int) -> list[str]:
+    raise NotImplementedError
+
+
+@async_cache.cached(ttl=60, depends=[async_db.rows("orders", user_id__in=[1, 2])])
+async def total() -> int:
+    raise NotImplementedError
+
+
+async def dependent() -> None:
+    assert_type(db.rows("orders"), Rows)
+    assert_type(orders(7), list[str])
+    assert_type(cache.get_or_load("a", lambda: 1, 60, depends=[db.rows("orders")]), int)
+    assert_type(await async_cache.get_or_load("a", total, 60, depends=[async_db.rows("orders")]), int)
+    assert_type(db.watch(Shop()), Shop)
+    assert_type(db.sync(), None)
+    assert_type(await async_db.sync(), None)
+    assert_type(await db.sync_async(), None)
+    cache.cached(ttl=60, depends=db.rows("orders"))  # type: ignore[arg-type]
+    Database(Cluster(), "shop")  # type: ignore[arg-type]
 
 
 def save(key: str, value: int) -> None: ...

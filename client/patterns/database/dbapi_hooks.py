@@ -1,0 +1,106 @@
+"""Watches the connections of drivers other than psycopg 3, as far as an ORM passes statements to them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pycluster.client.patterns.database.statements import Effects, classify
+from pycluster.client.patterns.database.transactions import WatchedConnection, is_snapshot_level
+
+_PSYCOPG2_SNAPSHOT_LEVELS: Final = (2, 3)
+_PSYCOPG2_BUSY: Final = (1, 2, 3)
+_WRITING_METHODS: Final = frozenset({"callproc", "copy_expert", "copy_from"})
+
+
+def is_psycopg(connection: object) -> bool:
+    """Return whether a driver's connection belongs to psycopg 3, without importing it."""
+    return hasattr(connection, "pgconn")
+
+
+class DbapiConnection(WatchedConnection):
+    """The state of a psycopg2, asyncpg or pg8000 connection.
+
+    Args:
+        connection: The DB-API connection.
+        driver: The driver's own connection. It differs if SQLAlchemy adapts an async driver.
+    """
+
+    def __init__(self, connection: Any, driver: Any) -> None:
+        self.connection, self._driver = connection, driver
+        self._is_psycopg2, self._is_asyncpg = hasattr(driver, "closed"), hasattr(driver, "is_closed")
+        super().__init__()
+
+    def is_closed(self) -> bool:
+        if self._is_asyncpg:
+            return bool(self._driver.is_closed())
+        return bool(self._driver.closed) if self._is_psycopg2 else getattr(self._driver, "_sock", 0) is None
+
+    def in_transaction(self) -> bool:
+        if self.is_closed():
+            return False
+        if self._is_asyncpg:
+            return bool(self._driver.is_in_transaction())
+        if self._is_psycopg2:
+            return self._driver.info.transaction_status in _PSYCOPG2_BUSY
+        return bool(getattr(self._driver, "_in_transaction", True))
+
+    def is_autocommit(self) -> bool:
+        return bool(getattr(self.connection, "autocommit", False))
+
+    def driver_uses_snapshot(self) -> bool | None:
+        level = getattr(self.connection, "isolation_level", None)
+        if isinstance(level, int):
+            return level in _PSYCOPG2_SNAPSHOT_LEVELS
+        return None if level in (None, "autocommit") else is_snapshot_level(level)
+
+    def query_value(self, sql: str) -> Any:
+        """Return the single value of a query that the hooks do not see."""
+        with contextlib.closing(self.connection.cursor()) as cursor:
+            cursor.execute(sql)
+            return cursor.fetchone()[0]
+
+    @contextlib.contextmanager
+    def statement(self, effects: Effects) -> Iterator[None]:
+        """Record the statement that the block sends."""
+        self.observe()
+        # In a failed transaction, a probe would fail like a query, but ROLLBACK TO must succeed.
+        while effects.reads and (probe := self.next_probe()):
+            self.learn(probe, self.query_value(probe))
+        self.start(effects)
+        try:
+            yield
+        finally:
+            self.finish(effects)
+
+
+class WatchedCursor:
+    """A proxy for a psycopg2 cursor that records its statements."""
+
+    def __init__(self, cursor: Any, watched: DbapiConnection) -> None:
+        vars(self).update(_cursor=cursor, _watched=watched)
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._cursor, name)
+        if name not in _WRITING_METHODS and name not in ("execute", "executemany"):
+            return found
+
+        def send(*args: Any, **kwargs: Any) -> Any:
+            is_write = name in _WRITING_METHODS or not args
+            with self._watched.statement(Effects(writes=True) if is_write else classify(args[0])):
+                return found(*args, **kwargs)
+
+        return send
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        setattr(self._cursor, name, value)
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._cursor)
+
+    def __enter__(self) -> WatchedCursor:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self._cursor.close()

@@ -1,0 +1,247 @@
+"""Watches psycopg 3 connections, including those that Django and SQLAlchemy open.
+
+psycopg has no hooks, so this module wraps methods of its classes. They affect only watched connections.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+import weakref
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any, Final
+
+import psycopg
+from psycopg.pq import TransactionStatus
+from psycopg.rows import tuple_row
+from psycopg.sql import Composable
+
+from pycluster.client.patterns.database.statements import UNKNOWN, Effects, classify
+from pycluster.client.patterns.database.transactions import HAS_WRITTEN_SQL, WatchedConnection
+
+_ATTRIBUTE: Final = "_pycluster_watched"
+_BUSY: Final = frozenset({TransactionStatus.ACTIVE, TransactionStatus.INTRANS, TransactionStatus.INERROR})
+_USABLE: Final = frozenset({TransactionStatus.IDLE, TransactionStatus.INTRANS})
+_execute: Final[Any] = psycopg.Cursor.execute
+_execute_async: Final[Any] = psycopg.AsyncCursor.execute
+
+
+class PsycopgConnection(WatchedConnection):
+    """The state of a psycopg connection. It does not keep the connection open."""
+
+    def __init__(self, connection: psycopg.BaseConnection[Any]) -> None:
+        self._connection = weakref.ref(connection)
+        super().__init__()
+
+    def is_closed(self) -> bool:
+        connection = self._connection()
+        return connection is None or connection.pgconn.transaction_status == TransactionStatus.UNKNOWN
+
+    def in_transaction(self) -> bool:
+        if (connection := self._connection()) is None:
+            return False
+        # In pipeline mode, statements stay uncommitted until the next synchronization point.
+        status = connection.pgconn.transaction_status
+        return status in _BUSY or (
+            status == TransactionStatus.IDLE and bool(connection.pgconn.pipeline_status)
+        )
+
+    def is_autocommit(self) -> bool:
+        return (connection := self._connection()) is None or connection.autocommit
+
+    def driver_uses_snapshot(self) -> bool | None:
+        level = None if (connection := self._connection()) is None else connection.isolation_level
+        return None if level is None else level >= psycopg.IsolationLevel.REPEATABLE_READ
+
+
+def watch(connection: psycopg.BaseConnection[Any]) -> WatchedConnection:
+    """Start watching a connection, unless it is watched, and return its state."""
+    watched: WatchedConnection | None = getattr(connection, _ATTRIBUTE, None)
+    if watched is None:
+        watched = vars(connection).setdefault(_ATTRIBUTE, PsycopgConnection(connection))
+    return watched
+
+
+def watch_pool(pool: Any) -> None:
+    """Watch every connection that a psycopg_pool pool hands out from now on."""
+    if vars(pool).get(_ATTRIBUTE):
+        return
+    getconn = pool.getconn
+
+    def get(*args: Any, **kwargs: Any) -> Any:
+        watch(connection := getconn(*args, **kwargs)).join()
+        return connection
+
+    async def get_async(*args: Any, **kwargs: Any) -> Any:
+        watch(connection := await getconn(*args, **kwargs)).join()
+        return connection
+
+    pool.getconn = get_async if inspect.iscoroutinefunction(getconn) else get
+    setattr(pool, _ATTRIBUTE, True)
+
+
+def has_uncommitted_writes(connection: psycopg.Connection[Any]) -> bool:
+    """Query the server if a transaction is open. A failed or busy transaction counts as writing."""
+    if (status := connection.pgconn.transaction_status) != TransactionStatus.INTRANS:
+        return status in _BUSY
+    return bool(query_value(connection, HAS_WRITTEN_SQL))
+
+
+async def has_uncommitted_writes_async(connection: psycopg.AsyncConnection[Any]) -> bool:
+    """Async version of :func:`has_uncommitted_writes`."""
+    if (status := connection.pgconn.transaction_status) != TransactionStatus.INTRANS:
+        return status in _BUSY
+    return bool(await _query_value_async(connection, HAS_WRITTEN_SQL))
+
+
+def query_value(connection: psycopg.Connection[Any], sql: str) -> Any:
+    """Return the single value of a query that the hooks do not see."""
+    with psycopg.Cursor(connection, row_factory=tuple_row) as cursor:
+        return _decode(_execute(cursor, sql, prepare=False).fetchone()[0])
+
+
+async def _query_value_async(connection: psycopg.AsyncConnection[Any], sql: str) -> Any:
+    async with psycopg.AsyncCursor(connection, row_factory=tuple_row) as cursor:
+        return _decode((await (await _execute_async(cursor, sql, prepare=False)).fetchone())[0])
+
+
+def _decode(value: Any) -> Any:
+    return value.decode() if isinstance(value, bytes) else value  # SQL_ASCII connections return bytes
+
+
+def _next_probe(connection: Any, watched: WatchedConnection) -> str | None:
+    probe = watched.next_probe()
+    is_usable = probe and connection.pgconn.transaction_status in _USABLE
+    return probe if is_usable and not connection.pgconn.pipeline_status else None
+
+
+def _effects(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Effects:
+    query = args[0] if args else kwargs.get("query", kwargs.get("statement"))
+    try:
+        return classify(query.as_bytes(cursor) if isinstance(query, Composable) else query)
+    except Exception:  # psycopg raises the same error when it converts the query
+        return UNKNOWN
+
+
+@contextlib.contextmanager
+def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Iterator[None]:
+    connection = cursor.connection
+    if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
+        yield
+        return
+    while probe := _next_probe(connection, watched):
+        watched.learn(probe, query_value(connection, probe))
+    watched.start(effects := _effects(cursor, args, kwargs))
+    try:
+        yield
+    finally:
+        watched.finish(effects)
+
+
+@contextlib.asynccontextmanager
+async def _statement_async(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> AsyncIterator[None]:
+    connection = cursor.connection
+    if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
+        yield
+        return
+    while probe := _next_probe(connection, watched):
+        watched.learn(probe, await _query_value_async(connection, probe))
+    watched.start(effects := _effects(cursor, args, kwargs))
+    try:
+        yield
+    finally:
+        watched.finish(effects)
+
+
+def _wrap_execute(method: Any) -> Any:
+    def execute(self: Any, *args: Any, **kwargs: Any) -> Any:
+        with _statement(self, args, kwargs):
+            return method(self, *args, **kwargs)
+
+    async def execute_async(self: Any, *args: Any, **kwargs: Any) -> Any:
+        async with _statement_async(self, args, kwargs):
+            return await method(self, *args, **kwargs)
+
+    return execute, execute_async
+
+
+def _wrap_copy(method: Any) -> Any:
+    def copy(self: Any, *args: Any, **kwargs: Any) -> Iterator[Any]:
+        with _statement(self, args, kwargs), method(self, *args, **kwargs) as operation:
+            yield operation
+
+    async def copy_async(self: Any, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
+        async with _statement_async(self, args, kwargs), method(self, *args, **kwargs) as operation:
+            yield operation
+
+    return contextlib.contextmanager(copy), contextlib.asynccontextmanager(copy_async)
+
+
+def _wrap_stream(method: Any) -> Any:
+    def stream(self: Any, *args: Any, **kwargs: Any) -> Iterator[Any]:
+        with _statement(self, args, kwargs):
+            yield from method(self, *args, **kwargs)
+
+    async def stream_async(self: Any, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
+        async with (
+            _statement_async(self, args, kwargs),
+            contextlib.aclosing(method(self, *args, **kwargs)) as rows,
+        ):
+            async for row in rows:
+                yield row
+
+    return stream, stream_async
+
+
+def _wrap_control(method: Any, effects: Effects | None = None) -> Any:
+    """Wrap a method of a connection or a pipeline that can begin or end a transaction."""
+
+    def report(owner: Any) -> None:
+        if (watched := getattr(getattr(owner, "_conn", owner), _ATTRIBUTE, None)) is None:
+            return
+        if effects is None:
+            watched.observe()
+        else:
+            watched.start(effects)
+            watched.finish(effects)
+
+    def control(self: Any, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return method(self, *args, **kwargs)
+        finally:
+            report(self)
+
+    async def control_async(self: Any, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return await method(self, *args, **kwargs)
+        finally:
+            report(self)
+
+    return control, control_async
+
+
+def _install() -> None:
+    cursors, connections = (
+        (psycopg.Cursor, psycopg.AsyncCursor),
+        (psycopg.Connection, psycopg.AsyncConnection),
+    )
+    wrappers: list[tuple[tuple[type, type], str, Callable[[Any], Any]]] = [
+        (cursors, "execute", _wrap_execute),
+        (cursors, "executemany", _wrap_execute),
+        (cursors, "copy", _wrap_copy),
+        (cursors, "stream", _wrap_stream),
+        ((psycopg.ServerCursor, psycopg.AsyncServerCursor), "execute", _wrap_execute),
+        (connections, "wait", _wrap_control),  # every exchange with the server passes through it
+        (connections, "commit", functools.partial(_wrap_control, effects=Effects(commits=True))),
+        (connections, "tpc_commit", functools.partial(_wrap_control, effects=Effects(writes=True))),
+        ((psycopg.Pipeline, psycopg.AsyncPipeline), "__exit__", _wrap_control),
+    ]
+    for classes, name, wrap in wrappers:
+        for is_async, owner in enumerate(classes):
+            attribute = name.replace("__exit__", "__aexit__") if is_async else name
+            method = getattr(owner, attribute)
+            setattr(owner, attribute, functools.wraps(method)(wrap(method)[is_async]))
+
+
+_install()

@@ -1,0 +1,188 @@
+"""Watches SQLAlchemy's PostgreSQL connections and all sessions. Importing this module installs the hooks."""
+
+from __future__ import annotations
+
+import functools
+import weakref
+from typing import Any, Final
+
+from sqlalchemy import Connection, Engine, Pool, RootTransaction, event
+from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy.orm.attributes import instance_state
+from sqlalchemy.orm.identity import WeakInstanceDict
+
+from pycluster.client.patterns.database import transactions
+from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg
+from pycluster.client.patterns.database.statements import classify
+from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, WRITING, WatchedConnection
+from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.tracker import TransactionState
+
+_KEY: Final = "_pycluster_watched"
+_STALE_OBJECT: Final = (
+    "its loader got a {} from the identity map of a Session that had loaded it earlier; open a new Session "
+    "in the loader, or select columns"
+)
+
+
+def is_connection(candidate: object) -> bool:
+    """Return whether ``candidate`` is a blocking session, connection or engine."""
+    return isinstance(candidate, (Session, scoped_session, Connection, Engine))
+
+
+def has_uncommitted_writes(source: Any) -> bool:
+    """Check a session's unflushed changes, and query the server if a transaction is open."""
+    source = source() if isinstance(source, scoped_session) else source
+    if isinstance(source, Session):
+        is_changed = source.new or source.deleted or any(map(source.is_modified, source.dirty))
+        return bool(is_changed) or any(map(has_uncommitted_writes, _connections_of(source)))
+    if isinstance(source, Engine) or (watched := _watch(source)) is None or not watched.in_transaction():
+        return False
+    return bool(source.exec_driver_sql(transactions.HAS_WRITTEN_SQL).scalar())
+
+
+def _connections_of(session: Session) -> set[Connection]:
+    transaction = session.get_transaction()
+    return set() if transaction is None else {entry[0] for entry in list(transaction._connections.values())}
+
+
+def _watch(connection: Connection) -> WatchedConnection | None:
+    if connection.dialect.name != "postgresql" or connection.closed or connection.invalidated:
+        return None
+    pooled = connection.connection
+    if (watched := pooled.info.get(_KEY)) is None:
+        driver: Any = pooled.driver_connection
+        if is_psycopg(driver):
+            watched = _watch_psycopg(driver)
+        else:
+            watched = DbapiConnection(pooled.dbapi_connection, driver)
+            _wrap_dialect(connection.dialect)
+        pooled.info[_KEY] = watched
+    return watched  # type: ignore[no-any-return]
+
+
+def _watch_psycopg(driver: Any) -> WatchedConnection:
+    from pycluster.client.patterns.database import psycopg_hooks
+
+    return psycopg_hooks.watch(driver)
+
+
+def _wrap_dialect(dialect: Any) -> None:
+    """Record the statements and commits of another driver. No event is sent after a commit."""
+    if vars(dialect).get(_KEY):
+        return
+    setattr(dialect, _KEY, True)
+
+    def execute(method: Any, cursor: Any, statement: str, *args: Any, **kwargs: Any) -> Any:
+        context = kwargs.get("context", args[-1] if args else None)
+        connection = getattr(context, "root_connection", None)
+        if not isinstance(watched := connection and _watch(connection), DbapiConnection):
+            return method(cursor, statement, *args, **kwargs)
+        with watched.statement(classify(statement)):
+            return method(cursor, statement, *args, **kwargs)
+
+    def commit(method: Any, pooled: Any) -> None:
+        watched = getattr(pooled, "info", None)
+        try:
+            method(pooled)
+        finally:
+            if isinstance(watched, dict) and _KEY in watched:
+                watched[_KEY].observe()
+
+    def commit_prepared(method: Any, *args: Any, **kwargs: Any) -> None:
+        try:
+            method(*args, **kwargs)
+        finally:
+            transactions.record_commit()
+
+    for name in ("do_execute", "do_executemany", "do_execute_no_params"):
+        setattr(dialect, name, functools.partial(execute, getattr(dialect, name)))
+    dialect.do_commit = functools.partial(commit, dialect.do_commit)
+    dialect.do_commit_twophase = functools.partial(commit_prepared, dialect.do_commit_twophase)
+
+
+def _on_checkout(_dbapi_connection: Any, record: Any, _proxy: Any) -> None:
+    if is_psycopg(driver := record.driver_connection):  # also covers `Engine.raw_connection()`
+        _watch_psycopg(driver)
+
+
+def _on_begin(connection: Connection) -> None:
+    if _watch(connection) is not None:
+        reference = weakref.ref(connection)
+        transactions.join(reference, functools.partial(_report_connection, reference))
+
+
+def _report_connection(reference: weakref.ref[Connection]) -> TransactionState | None:
+    if (connection := reference()) is None or (watched := _watch(connection)) is None:
+        return None
+    return watched.report() or (
+        SNAPSHOT if connection.in_transaction() and _is_snapshot(connection) else CURRENT
+    )
+
+
+def _is_snapshot(bind: Engine | Connection) -> bool:
+    level = bind.get_execution_options().get("isolation_level")
+    return transactions.is_snapshot_level(level or getattr(bind.dialect, "default_isolation_level", None))
+
+
+def _join_session(session: Session, _transaction: object = None) -> None:
+    reference = weakref.ref(session)
+    transactions.join(reference, functools.partial(_report_session, reference))
+
+
+def _report_session(reference: weakref.ref[Session]) -> TransactionState | None:
+    if (session := reference()) is None:
+        return None
+    if (transaction := session._transaction) is None:
+        return CURRENT
+    if not session._is_clean():  # a query would flush these changes first
+        return WRITING
+    if not transaction._connections:
+        return SNAPSHOT if session.bind is not None and _is_snapshot(session.bind) else CURRENT
+    states = (_watch(connection) for connection in _connections_of(session))
+    return max((watched.report() or CURRENT for watched in states if watched is not None), default=CURRENT)
+
+
+def _wrap_identity_map() -> None:
+    """Detect a loader that gets an object from before its load. Queries do not refresh such an object."""
+    get = WeakInstanceDict.get
+
+    @functools.wraps(get)
+    def get_and_check(self: Any, key: Any, default: Any = None) -> Any:
+        found = get(self, key, default)
+        for load in running_loads.get():
+            if (self, key) in load.fresh_objects:
+                continue
+            state = None if found is default else instance_state(found)
+            if state is None or state.dict.keys().isdisjoint(state.manager):  # missing or expired
+                load.fresh_objects.add((self, key))
+            else:
+                load.problem = _STALE_OBJECT.format(type(found).__name__)
+        return found
+
+    WeakInstanceDict.get = get_and_check  # type: ignore[method-assign]
+
+
+def _install() -> None:
+    initialize = Session.__init__
+
+    # The task that creates a session takes part in its transactions, even if child tasks run the statements.
+    @functools.wraps(initialize)
+    def initialize_and_join(self: Session, *args: Any, **kwargs: Any) -> None:
+        initialize(self, *args, **kwargs)
+        _join_session(self)
+
+    Session.__init__ = initialize_and_join  # type: ignore[method-assign]
+    _wrap_identity_map()
+    event.listen(Session, "after_transaction_create", _join_session)
+    event.listen(Pool, "checkout", _on_checkout)
+    event.listen(Engine, "begin", _on_begin)
+    event.listen(Engine, "begin_twophase", lambda connection, _xid: _on_begin(connection))
+    for existing in transactions.instances_of(Engine, RootTransaction, *RootTransaction.__subclasses__()):
+        if getattr(existing, "is_active", False) and (watched := _watch(existing.connection)):
+            watched.adopt()
+        elif hasattr(existing, "dialect") and existing.dialect.name == "postgresql":
+            transactions.record_commit()
+
+
+_install()

@@ -1,0 +1,225 @@
+"""Tracks the transactions of the calling thread or task, and the commits of the process.
+
+The state is shared by all :class:`Database` instances, because a connection does not reveal which follower
+follows its database. A commit in another database only causes an unnecessary wait or load.
+"""
+
+from __future__ import annotations
+
+import abc
+import functools
+import gc
+import time
+import weakref
+from collections.abc import Callable, Hashable, Mapping
+from contextvars import ContextVar
+from typing import Any, Final, TypeAlias
+
+from pycluster.client.errors import UsageError
+from pycluster.client.patterns.database.statements import Effects
+from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker, TransactionState
+
+Report: TypeAlias = Callable[[], TransactionState | None]
+"""Returns the state of a transaction or session, or None once it has ended."""
+
+CURRENT: Final = TransactionState.CURRENT
+SNAPSHOT: Final = TransactionState.SNAPSHOT
+WRITING: Final = TransactionState.WRITING
+HAS_WRITTEN_SQL: Final = "SELECT txid_current_if_assigned() IS NOT NULL"
+_SHOW_DEFAULT: Final = "SHOW default_transaction_isolation"
+_SHOW_CURRENT: Final = "SHOW transaction_isolation"
+
+_joined: ContextVar[Mapping[Hashable, Report]] = ContextVar("_joined", default={})  # noqa: B039  never mutated
+_adopted: dict[Hashable, Report] = {}
+_trackers: set[weakref.ref[FreshnessTracker]] = set()
+_last_commit_ns = 0
+
+
+def register(tracker: FreshnessTracker) -> None:
+    """Report this process's transactions and commits to ``tracker`` for as long as it exists."""
+    tracker.transaction_checks.append(caller_state)
+    _trackers.add(weakref.ref(tracker, _trackers.discard))
+    if _last_commit_ns:
+        tracker.last_commit = Barrier(_last_commit_ns)
+
+
+def record_commit() -> None:
+    """Make later cached calls in this process reflect everything that has been committed by now."""
+    global _last_commit_ns
+    _last_commit_ns = time.monotonic_ns()
+    for reference in _trackers.copy():
+        if (tracker := reference()) is not None:
+            tracker.record_commit()
+
+
+def caller_state() -> TransactionState:
+    """Return the worst state of the transactions that the calling thread or task takes part in."""
+    worst = CURRENT
+    for report in _joined.get().values():
+        if (state := report()) and state > worst:
+            worst = state
+    if _adopted:
+        for key, report in _adopted.copy().items():
+            if (state := report()) is None:
+                _adopted.pop(key, None)
+            else:
+                worst = max(worst, state)
+    return worst
+
+
+def join(key: Hashable, report: Report) -> None:
+    """Make the calling thread or task, and the tasks that it starts, take part in a transaction."""
+    joined = _joined.get()
+    if key not in joined:
+        _joined.set({other: one for other, one in joined.items() if one() is not None} | {key: report})
+
+
+def instances_of(*classes: type) -> list[Any]:
+    """Return the existing instances of these classes. It scans the heap, so call it once per process."""
+    return [one for one in gc.get_referrers(*classes) if type(one) in classes]
+
+
+def is_snapshot_level(name: str | None) -> bool:
+    """Return whether an isolation level, in any library's spelling, keeps one snapshot per transaction."""
+    return name is not None and name.lower().startswith(("repeatable", "serializable"))
+
+
+def uncommitted_writes_error() -> UsageError:
+    """Return the error for a ``sync`` that comes before the commit."""
+    return UsageError(
+        "the connection has uncommitted writes, which sync() cannot wait for; call it after the commit, for "
+        "example in Django's transaction.on_commit()"
+    )
+
+
+class WatchedConnection(abc.ABC):
+    """The transaction state of one connection.
+
+    For each statement, a hook runs the queries that :meth:`next_probe` requests, and calls :meth:`start` and
+    :meth:`finish`. After anything else that can begin or end a transaction, it calls :meth:`observe`.
+    """
+
+    def __init__(self) -> None:
+        self._number = self._running = 0
+        self._default_is_snapshot: bool | None = None
+        self._reset()
+        # The earlier statements of an open transaction are unknown.
+        self._is_open = self._wrote = self.in_transaction()
+
+    @abc.abstractmethod
+    def is_closed(self) -> bool:
+        """Return whether the connection is closed."""
+
+    @abc.abstractmethod
+    def in_transaction(self) -> bool:
+        """Return whether a transaction or a statement is in progress, without I/O."""
+
+    @abc.abstractmethod
+    def is_autocommit(self) -> bool:
+        """Return whether the driver sends statements without starting a transaction."""
+
+    @abc.abstractmethod
+    def driver_uses_snapshot(self) -> bool | None:
+        """Return whether the driver's isolation level keeps a snapshot, or None if it sets no level."""
+
+    def _reset(self) -> None:
+        self._is_open = self._wrote = self._began_by_sql = self._set_snapshot = self._set_default = False
+        self._verified_snapshot: bool | None = None
+        self._started_ns = 0
+
+    def next_probe(self) -> str | None:
+        """Return a query to run before the next statement, if any. Pass its result to :meth:`learn`.
+
+        SHOW takes no snapshot, so the application can still send SET TRANSACTION.
+        """
+        if self._wrote or (not self._is_open and self.is_autocommit()):
+            return None
+        if self._default_is_snapshot is None:
+            return _SHOW_DEFAULT
+        # A function or a configuration reload can change the level unnoticed, so verify it before storing.
+        loads = running_loads.get()
+        is_older = self._is_open and loads and self._started_ns < loads[-1].started_ns
+        return _SHOW_CURRENT if is_older and self._verified_snapshot is None else None
+
+    def learn(self, probe: str, level: str) -> None:
+        """Record the result of a query from :meth:`next_probe`."""
+        if probe == _SHOW_DEFAULT:
+            self._default_is_snapshot = is_snapshot_level(level)
+        else:
+            self._verified_snapshot = is_snapshot_level(level)
+
+    def default_probe(self) -> str | None:
+        """Return the query for the session's default isolation level, unless that is known."""
+        return _SHOW_DEFAULT if self._default_is_snapshot is None else None
+
+    def uses_snapshot(self) -> bool:
+        """Return whether the open transaction, or else the next one, may keep one snapshot."""
+        if self._set_snapshot or self._verified_snapshot is not None:
+            return self._set_snapshot or bool(self._verified_snapshot)
+        chosen = self.driver_uses_snapshot()
+        if chosen is None or self._began_by_sql:
+            return bool(chosen) or self._default_is_snapshot is not False
+        return chosen
+
+    def start(self, effects: Effects) -> None:
+        """Record that a statement is about to be sent."""
+        self.observe()
+        self._running += 1
+        if not self._is_open:
+            self._started_ns = time.monotonic_ns()
+        for load in running_loads.get():
+            if self._started_ns < load.started_ns and (self._wrote or self.uses_snapshot()):
+                load.problem = (
+                    "its loader used an earlier transaction that has a snapshot or may have written"
+                )
+            load.write_checks[self, self._number] = functools.partial(self._is_writing, self._number)
+        self._wrote |= effects.writes
+        self._began_by_sql |= effects.begins
+        self._set_snapshot |= effects.sets_snapshot
+        self._set_default |= effects.sets_default
+
+    def finish(self, effects: Effects) -> None:
+        """Record that the statement has succeeded or failed."""
+        self._running -= 1
+        if effects.commits and self._wrote:
+            record_commit()
+        self.observe()
+
+    def observe(self) -> None:
+        """Detect the start or the end of a transaction. A rollback counts as a commit, which is harmless."""
+        if self.in_transaction():
+            if not self._is_open:
+                self._is_open, self._started_ns = True, self._started_ns or time.monotonic_ns()
+            self.join()
+            return
+        if self._wrote:
+            record_commit()
+        if not self._running and (self._is_open or self._started_ns):
+            if self._set_default:
+                self._default_is_snapshot = None
+            self._number += 1
+            self._reset()
+
+    def join(self) -> None:
+        """Make the caller take part in the open transaction, or else in the next one."""
+        if (key := (self, self._number)) not in _joined.get():
+            join(key, functools.partial(self.report, self._number))
+
+    def adopt(self) -> None:
+        """Make all callers take part in a transaction that was open before the hooks were installed."""
+        if self._is_open:
+            _adopted[self] = functools.partial(self.report, self._number)
+
+    def report(self, number: int | None = None) -> TransactionState | None:
+        """Return the state of the transaction with this number, or of the current one. See ``Report``."""
+        if self._is_open and not self.in_transaction():  # closed, or committed without a hook
+            self.observe()
+        if number not in (None, self._number) or self.is_closed():
+            return None
+        if not self._is_open:
+            return CURRENT
+        return WRITING if self._wrote else SNAPSHOT if self.uses_snapshot() else CURRENT
+
+    def _is_writing(self, number: int) -> bool:
+        return self.report(number) is WRITING

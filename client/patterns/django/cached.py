@@ -1,0 +1,177 @@
+"""The Django backend's ``cached`` decorator and its tags."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar, Unpack, overload
+
+from asgiref.sync import markcoroutinefunction, sync_to_async
+from django.db.models.query import QuerySet, RawQuerySet
+from django.http.response import HttpResponseBase
+
+from pycluster.client.errors import UsageError
+from pycluster.client.patterns.cache.cached_function import (
+    CachedFunction,
+    DecoratedFunction,
+    check_async,
+    check_blocking,
+    copy_function_metadata,
+)
+from pycluster.client.patterns.cache.lookup import CacheRequest
+from pycluster.client.patterns.cache.naming import FunctionRegistry
+from pycluster.client.patterns.cache.policy import Policy, PolicySettings
+from pycluster.client.patterns.django.backend import Backend
+from pycluster.client.patterns.django.clients import CLIENTS
+from pycluster.client.patterns.django.key_pattern import infer_key_pattern
+from pycluster.client.patterns.freshness.rows import Rows
+from pycluster.client.patterns.steps.durations import Duration
+
+P = ParamSpec("P")
+Q = ParamSpec("Q")
+R = TypeVar("R")
+S = TypeVar("S")
+
+CLEAR_TAG: Final = "django.clear"
+"""A tag of all cached results if ``clear()`` cannot recognise the keys that KEY_FUNCTION returns."""
+
+_registries: dict[tuple[str, str], FunctionRegistry] = {}
+
+
+class CachingBackend(Backend):
+    """The methods of the Django backend that correspond to those of :class:`Cache`."""
+
+    def cached(
+        self,
+        ttl: Duration,
+        *,
+        key: str | None = None,
+        tags: Sequence[str] = (),
+        depends: Sequence[Rows] = (),
+        **policy: Unpack[PolicySettings],
+    ) -> Callable[[Callable[P, R]], DjangoCached[P, R]]:
+        """Return a decorator that caches the results of a ``def`` or ``async def`` function.
+
+        The arguments are those of :meth:`Cache.cached`. KEY_PREFIX, VERSION and KEY_FUNCTION apply to the
+        key. A returned QuerySet is evaluated. The decorated function has the methods ``invalidate``,
+        ``ainvalidate`` and ``key``, which take the function's arguments.
+
+        Raises:
+            UsageError: the settings are invalid, or the function is a view.
+        """
+        cache_policy = Policy.of(ttl, **policy)
+        if not isinstance(tags, str) and infer_key_pattern(self.make_key, self.version).is_incomplete:
+            tags = (*tags, CLEAR_TAG)
+        registry = _registries.setdefault((self._config.name, self.key_prefix), FunctionRegistry())
+
+        def decorate(function: Callable[P, R]) -> DjangoCached[P, R]:
+            is_async = inspect.iscoroutinefunction(function)
+            (check_async if is_async else check_blocking)(function)
+            if key is None and next(iter(inspect.signature(function).parameters), None) == "request":
+                raise _view_error(function)
+            prefix, serializer = self._values.tag_prefix, self._cache_options["serializer"]
+            site = CachedFunction(
+                function, key, tags, prefix, cache_policy, registry, serializer, None, depends
+            )
+            return DjangoCached(self, site, is_async)
+
+        return decorate
+
+    def invalidate(self, tag: str, *tags: str) -> None:
+        """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""
+        self._run(self._tag_key(tag), self._values.invalidate((tag, *tags)), None)
+
+    async def ainvalidate(self, tag: str, *tags: str) -> None:
+        """Async version of :meth:`invalidate`."""
+        await self._arun(self._tag_key(tag), self._values.invalidate((tag, *tags)), None)
+
+    def _tag_key(self, tag: str) -> str:
+        return f"{self._values.tag_prefix}tag:{tag}"
+
+
+class DjangoCached(DecoratedFunction, Generic[P, R]):
+    """A function whose results are stored in a Django cache. All threads use the backend that created it."""
+
+    def __init__(self, backend: Backend, site: CachedFunction, is_async: bool) -> None:
+        copy_function_metadata(self, site.function)
+        if is_async:
+            markcoroutinefunction(self)
+        self._backend, self._site, self._is_async, self._bound = backend, site, is_async, ()
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Return the cached result, or call the function on a miss."""
+        call_args = self._bound + args
+        if self._is_async:
+            return self._call_async(call_args, kwargs)  # type: ignore[return-value]  # R is a coroutine
+        cache = CLIENTS.blocking_cache(self._backend._config, self._backend._cache_options)
+        result: R = cache.fetch(
+            self._request(call_args, kwargs), functools.partial(self._load, call_args, kwargs)
+        )
+        return result
+
+    async def _call_async(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
+        cache = CLIENTS.async_cache(self._backend._config, self._backend._cache_options)
+        return await cache.fetch(
+            self._request(args, kwargs), functools.partial(self._load_async, args, kwargs)
+        )
+
+    def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
+        """Return the key for these arguments, as the cache's other methods expect it."""
+        key, _ = self._site.identify(self._bound + args, kwargs)
+        return key.removeprefix(self._backend._values.tag_prefix)
+
+    def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Delete the cached result for these arguments. A result that is being computed is not stored."""
+        name = self._backend.make_key(self.key(*args, **kwargs))
+        self._backend._run(name, self._backend._values.delete([name]), 0)
+
+    async def ainvalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Async version of :meth:`invalidate`."""
+        name = self._backend.make_key(self.key(*args, **kwargs))
+        await self._backend._arun(name, self._backend._values.delete([name]), 0)
+
+    @overload
+    def __get__(self, instance: None, owner: type) -> Self: ...
+    @overload
+    def __get__(self: DjangoCached[Concatenate[S, Q], R], instance: S, owner: type) -> DjangoCached[Q, R]: ...
+    def __get__(self, instance: Any, owner: type) -> Any:
+        if instance is None:
+            return self
+        method = DjangoCached[..., R](self._backend, self._site, self._is_async)
+        method._bound = (instance,)
+        return method
+
+    def _request(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> CacheRequest:
+        key, variant = self._site.identify(args, kwargs)
+        # KEY_FUNCTION runs for each call, because it may depend on the request, as with tenants.
+        name = self._backend.make_key(key.removeprefix(self._backend._values.tag_prefix))
+        return self._site.request_for(name, variant, args, kwargs)
+
+    def _load(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
+        result = self._site.function(*args, **kwargs)
+        return _evaluate(result) if self._is_lazy(result) else result
+
+    async def _load_async(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
+        result = await self._site.function(*args, **kwargs)
+        return await sync_to_async(_evaluate)(result) if self._is_lazy(result) else result
+
+    def _is_lazy(self, result: object) -> bool:
+        """Return whether a result is an unevaluated query. Raises UsageError for a response."""
+        if isinstance(result, HttpResponseBase):
+            raise _view_error(self._site.function)
+        return isinstance(result, (QuerySet, RawQuerySet)) and result._result_cache is None
+
+
+def _evaluate(query: Any) -> Any:
+    """Run a copy of the query. The original may be a global, which would keep its rows forever."""
+    evaluated = query.all() if isinstance(query, QuerySet) else query._clone()
+    len(evaluated)
+    return evaluated
+
+
+def _view_error(function: Callable[..., object]) -> UsageError:
+    return UsageError(
+        f"cannot cache the view {getattr(function, '__qualname__', function)}, because a response can depend "
+        "on the request's method, user and headers; move its queries to a cached function that the view calls"
+    )
