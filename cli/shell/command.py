@@ -104,7 +104,7 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     elif port or click.get_current_context().get_parameter_source("path") is ParameterSource.COMMANDLINE:
         raise InputError("--url cannot be combined with --dir or --port")
     else:
-        endpoint = _url_endpoint(url)
+        endpoint = url_endpoint(url)
         node = endpoint[0][0] if len(endpoint[0]) == 1 else None
     is_raw = not sys.stdout.isatty() if raw is None else raw
     try:
@@ -217,7 +217,8 @@ def _proxy_password(directory: "ClusterDirectory", config: "ClusterConfig", port
     return stored
 
 
-def _url_endpoint(url: str) -> "Endpoint":
+def url_endpoint(url: str) -> "Endpoint":
+    """Parse a `--url` value. Raises InputError."""
     from pycluster.client.errors import UsageError
     from pycluster.client.url import parse_url
     from pycluster.runtime.secret_settings import client_password

@@ -1,7 +1,10 @@
 from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 from client_servers.timeouts import long_default_timeouts  # noqa: F401
+from support.followed_database import FollowedDatabase
 
 from pycluster.chaos.postgres import PostgresError, PostgresServer, find_programs
 from pycluster.supervisor.testing.local_cluster import LocalCluster
@@ -23,3 +26,12 @@ def cache_cluster() -> Iterator[LocalCluster]:
     """A cluster shared by all tests. Each test must use its own database name and key prefix."""
     with LocalCluster(nodes=3, replicas=0) as cluster:
         yield cluster
+
+
+@pytest.fixture
+def database(
+    postgres: PostgresServer, cache_cluster: LocalCluster, tmp_path: Path
+) -> Iterator[FollowedDatabase]:
+    """A new database. Create tables with `execute`, and then start a follower with `follow`."""
+    with closing(FollowedDatabase(postgres, cache_cluster.url, tmp_path)) as created:
+        yield created

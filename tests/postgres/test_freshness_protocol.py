@@ -164,10 +164,16 @@ def test_newest_subscription_replaces_another_but_not_that_of_another_database(s
     with pytest.raises(SupersededError, match="--name"):
         shop.beat(Publisher(Subscription(shop.subscription.database, "other", 1, (ORDERS,))))
     shop.orders(1)
-    shop.beat(Publisher(Subscription(shop.subscription.database, "source", 2, (ORDERS,))))
+    shop.beat(Publisher(Subscription(shop.subscription.database, "source", 1, (ORDERS,), partitions=8)))
     assert not shop.is_hit(1)
     with pytest.raises(SupersededError, match="same arguments"):
         shop.beat()
+
+
+def test_follower_of_a_deposed_primary_is_superseded_even_if_it_started_later(shop):
+    shop.beat(Publisher(Subscription(shop.subscription.database, "source", 2, (ORDERS,)), started_ms=1))
+    with pytest.raises(SupersededError, match="later timeline"):
+        shop.beat(Publisher(shop.subscription))
 
 
 def test_process_reads_its_own_commit_even_if_the_follower_is_stalled(shop):

@@ -40,7 +40,8 @@ _GAP, _NEW_GENERATION, _RENEWED = b"gap", b"new", b"renewed"
 # Both scripts start with a deletion, because a script that has written is not stopped by a full memory.
 
 # KEYS: the subscription and its holder. ARGV: the subscription, its source, and the follower's start time,
-# which is 0 at first. The holder's value is its stamp, its start time and its source.
+# which is 0 at first. The holder's value is its stamp, its start time and its source. An encoded
+# subscription ends with its timeline.
 _CLAIM_SCRIPT: Final = Script(
     f"""
 local stamp, source, started = ARGV[1]:sub(1, {LEASE_GENERATION_OFFSET}), ARGV[2], tonumber(ARGV[3])
@@ -48,7 +49,10 @@ local holder = redis.call('GET', KEYS[2])
 if holder then
     local other_started, other_source = holder:match('^(%d+) (.*)', {LEASE_GENERATION_OFFSET + 1})
     if other_source and other_source ~= source then return 'source' end
-    if other_source and started > 0 and tonumber(other_started) > started then
+    local timeline = tonumber(ARGV[1]:match('(%d+)}}$'))
+    local other_timeline = tonumber((redis.call('GET', KEYS[1]) or ''):match('(%d+)}}$') or timeline)
+    if other_timeline > timeline then return 'timeline' end
+    if other_source and other_timeline == timeline and started > 0 and tonumber(other_started) > started then
         if holder:sub(1, #stamp) ~= stamp then return 'newer' end
         started = tonumber(other_started)
     end
@@ -98,6 +102,10 @@ class SupersededError(PatternError):
     """A live follower with another subscription has the same name. The caller may retry later."""
 
 
+class NameInUseError(SupersededError):
+    """A live follower of another PostgreSQL database has the same name."""
+
+
 @attrs.define(eq=False)
 class _Partition:
     """This follower's state in one partition.
@@ -130,7 +138,7 @@ class Publisher:
 
     Attributes:
         started_ms: The reference time at which the follower started. If live followers have different
-            subscriptions, the one that started last is used.
+            subscriptions, the one with the latest timeline is used, and then the one that started last.
         generations: The number of times that a partition's dependent values were discarded.
     """
 
@@ -159,12 +167,17 @@ class Publisher:
             self.subscription.source,
             self.started_ms,
         )
-        if reply in (b"source", b"newer"):
+        if reply in (b"source", b"newer", b"timeline"):
             self._partitions = [_Partition(one.sequence) for one in self._partitions]
         if reply == b"source":
-            raise SupersededError(
+            raise NameInUseError(
                 f"another PostgreSQL database is already followed under the name {database.name!r}; "
                 "choose another name with --name"
+            )
+        if reply == b"timeline":
+            raise SupersededError(
+                f"another follower of {database.name!r} has reached a primary with a later timeline; check "
+                "that the connection string leads to the current primary"
             )
         if reply == b"newer":
             raise SupersededError(

@@ -1,0 +1,221 @@
+"""Reads the definitions of the followed tables. The queries use only catalogs, so they lock no table."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import attrs
+
+from pycluster.cdc.connection import VERSION_MIN, Connection
+from pycluster.cdc.errors import ConfigurationError
+
+PUBLICATION: Final = "pycluster"
+
+TREE_SQL: Final = f"""
+WITH RECURSIVE roots AS MATERIALIZED (
+    SELECT name, coalesce(
+        (SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+         WHERE n.nspname = split_part(name, '.', 1)::name
+           AND c.relname = substr(name, nullif(strpos(name, '.'), 0) + 1)::name),
+        (SELECT c.oid FROM pg_class c WHERE c.relname = name::name AND pg_table_is_visible(c.oid))
+    ) AS oid
+    FROM json_array_elements_text($1::json) AS name
+), publication AS MATERIALIZED (
+    SELECT p.oid, p.xmin AS version, p AS fields FROM pg_publication p WHERE pubname = '{PUBLICATION}'
+), tree AS (
+    SELECT name, oid FROM roots WHERE oid IS NOT NULL
+    UNION
+    SELECT name, unnest(ARRAY(SELECT inhrelid FROM pg_inherits WHERE inhparent = tree.oid)) FROM tree
+), members AS (
+    SELECT name, oid FROM tree
+    UNION ALL
+    SELECT '', prrelid FROM pg_publication_rel
+    WHERE prpubid = (SELECT oid FROM publication) AND prrelid NOT IN (SELECT oid FROM tree)
+)
+"""
+"""Common table expressions. `$1` is a JSON array of table names. `members` has each table with its partitions
+and inheritance children, and the publication's other tables under an empty name.
+"""
+
+# `to_jsonb` reads the catalog columns that older versions lack.
+_CATALOG_SQL: Final = f"""{TREE_SQL}
+SELECT json_build_object(
+    'server', (
+        SELECT json_build_object(
+            'version', current_setting('server_version_num')::int / 10000,
+            'wal_level', current_setting('wal_level'),
+            'synchronous_standby_names', current_setting('synchronous_standby_names'),
+            'role', rolname,
+            'can_replicate', rolsuper OR rolreplication OR EXISTS (
+                SELECT FROM pg_roles r WHERE r.rolname = 'rds_replication' AND pg_has_role(r.oid, 'USAGE')),
+            'denied_functions', ARRAY(
+                SELECT oid::regprocedure::text FROM pg_proc
+                WHERE proname = 'pg_logical_emit_message' AND proargtypes[2] = 'text'::regtype
+                  AND NOT has_function_privilege(oid, 'EXECUTE')))
+        FROM pg_roles WHERE rolname = current_user),
+    'publication', (
+        SELECT json_build_object(
+            'version', concat(oid, ' ', version),
+            'has_all_tables', (fields).puballtables,
+            'has_all_changes', (fields).pubinsert AND (fields).pubupdate AND (fields).pubdelete
+                AND (fields).pubtruncate AND NOT (fields).pubviaroot,
+            'has_generated_columns', coalesce(to_jsonb(fields) ->> 'pubgencols' = 's', false))
+        FROM publication),
+    'trees', (
+        SELECT json_object_agg(name, ARRAY(
+            SELECT t.oid::int8 FROM tree t WHERE t.name = roots.name ORDER BY t.oid <> roots.oid, t.oid))
+        FROM roots),
+    'columns', (
+        SELECT json_object_agg(name, ARRAY(
+            SELECT json_build_object(
+                'name', attname,
+                'type', format_type(atttypid, atttypmod),
+                'base_type', (
+                    WITH RECURSIVE types AS (
+                        SELECT t.* FROM pg_type t WHERE t.oid = atttypid
+                        UNION ALL SELECT t.* FROM pg_type t JOIN types ON t.oid = types.typbasetype)
+                    SELECT CASE
+                        WHEN typtype = 'e' THEN 'anyenum'
+                        WHEN typnamespace = 'pg_catalog'::regnamespace THEN typname
+                        WHEN (SELECT prosrc FROM pg_proc WHERE oid = typinput) = 'textin'
+                            AND typname = 'citext' THEN typname
+                        ELSE '' END
+                    FROM types WHERE typtype <> 'd'),
+                'is_deterministic', coalesce(
+                    (SELECT collisdeterministic FROM pg_collation WHERE oid = attcollation), true))
+            FROM pg_attribute WHERE attrelid = roots.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum))
+        FROM roots),
+    'relations', ARRAY(
+        SELECT json_build_object(
+            'oid', c.oid::int8, 'schema', nspname, 'name', relname, 'kind', relkind,
+            'is_visible', pg_table_is_visible(c.oid),
+            'is_logged', relpersistence = 'p',
+            'has_children', relkind = 'p' OR relhassubclass,
+            'has_full_identity', relreplident = 'f',
+            'identity', ARRAY(
+                SELECT attname FROM pg_index JOIN pg_attribute ON attrelid = indrelid
+                WHERE indrelid = c.oid AND indisvalid AND indislive AND indimmediate
+                  AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
+                  AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END
+                ORDER BY attnum),
+            'generated', (
+                SELECT coalesce(json_object_agg(attname, attgenerated), '{{}}') FROM pg_attribute
+                WHERE attrelid = c.oid AND attgenerated <> '' AND NOT attisdropped),
+            'membership', coalesce(m.oid || ' ' || m.xmin::text, ''),
+            'is_filtered', coalesce(to_jsonb(m) ->> 'prqual', to_jsonb(m) ->> 'prattrs') IS NOT NULL,
+            'has_other_column_list', EXISTS (
+                SELECT FROM pg_publication_rel o
+                WHERE o.prrelid = c.oid
+                  AND o.oid IS DISTINCT FROM m.oid AND to_jsonb(o) ->> 'prattrs' IS NOT NULL))
+        FROM pg_class c
+        JOIN pg_namespace n ON n.oid = relnamespace
+        LEFT JOIN pg_publication_rel m ON m.prrelid = c.oid AND m.prpubid = (SELECT oid FROM publication)
+        WHERE c.oid IN (SELECT oid FROM members)
+        ORDER BY c.oid),
+    'has_other_publications', EXISTS (SELECT FROM pg_publication WHERE pubname <> '{PUBLICATION}'))
+"""
+
+
+@attrs.frozen(kw_only=True)
+class Server:
+    """The server's settings and the role's rights. `version` is the major version."""
+
+    version: int
+    wal_level: str
+    synchronous_standby_names: str
+    role: str
+    can_replicate: bool
+    denied_functions: list[str]
+
+
+@attrs.frozen(kw_only=True)
+class Publication:
+    """The follower's publication. `version` changes whenever its options do."""
+
+    version: str
+    has_all_tables: bool
+    has_all_changes: bool
+    has_generated_columns: bool
+
+
+@attrs.frozen(kw_only=True)
+class Column:
+    """A column. `base_type` is the type under any domains, or empty if it is user-defined."""
+
+    name: str
+    type: str
+    base_type: str
+    is_deterministic: bool
+
+
+@attrs.frozen(kw_only=True)
+class Relation:
+    """A table, a partition or another row of `pg_class`.
+
+    Attributes:
+        kind: The `relkind`.
+        is_visible: Whether the search path finds it without its schema.
+        identity: The columns of the index that is its replica identity, if there is one.
+        generated: The generated columns: "s" for stored, "v" for virtual.
+        membership: The version of its entry in the publication, or empty if it has none.
+        is_filtered: Whether that entry has a row filter or a column list.
+        has_other_column_list: Whether another publication has only some of its columns.
+    """
+
+    oid: int
+    schema: str
+    name: str
+    kind: str
+    is_visible: bool
+    is_logged: bool
+    has_children: bool
+    has_full_identity: bool
+    identity: list[str]
+    generated: dict[str, str]
+    membership: str
+    is_filtered: bool
+    has_other_column_list: bool
+
+    @property
+    def full_name(self) -> str:
+        """The schema and the name, without quotes."""
+        return f"{self.schema}.{self.name}"
+
+
+@attrs.frozen(kw_only=True)
+class Catalog:
+    """One consistent reading of the catalog.
+
+    Attributes:
+        trees: For each requested name, the table followed by its descendants. Empty if it does not exist.
+        columns: For each requested name, the table's columns by name.
+        relations: All of those relations, and the other tables of the publication.
+    """
+
+    server: Server
+    publication: Publication | None
+    has_other_publications: bool
+    trees: Mapping[str, list[Relation]]
+    columns: Mapping[str, Mapping[str, Column]]
+    relations: list[Relation]
+
+
+def read_catalog(connection: Connection, names: Iterable[str]) -> Catalog:
+    """Read the definitions of the named tables. Raises FollowerError."""
+    if (version := connection.pgconn.server_version // 10_000) < VERSION_MIN:
+        raise ConfigurationError(f"the server is PostgreSQL {version}; upgrade it to {VERSION_MIN} or later")
+    fields: dict[str, Any] = json.loads(connection.query(_CATALOG_SQL, json.dumps(list(names)))[0][0])
+    relations = {one["oid"]: Relation(**one) for one in fields["relations"]}
+    return Catalog(
+        server=Server(**fields["server"]),
+        publication=fields["publication"] and Publication(**fields["publication"]),
+        has_other_publications=fields["has_other_publications"],
+        trees={name: [relations[oid] for oid in oids] for name, oids in fields["trees"].items()},
+        columns={
+            name: {one["name"]: Column(**one) for one in columns}
+            for name, columns in fields["columns"].items()
+        },
+        relations=list(relations.values()),
+    )

@@ -1,0 +1,27 @@
+"""The follower's errors, with one class for each way in which it reacts. Messages contain no secrets."""
+
+from __future__ import annotations
+
+
+class FollowerError(Exception):
+    """The follower cannot continue with its current connections. It connects again after a delay."""
+
+
+class ConfigurationError(FollowerError):
+    """An argument, or the database's configuration, must be fixed. A follower that is starting exits."""
+
+
+class QueryError(FollowerError):
+    """PostgreSQL has rejected a statement.
+
+    Attributes:
+        sqlstate: PostgreSQL's error code, or an empty string if the connection was lost.
+    """
+
+    def __init__(self, message: str, sqlstate: str) -> None:
+        super().__init__(message)
+        self.sqlstate = sqlstate
+
+
+class SchemaChangedError(FollowerError):
+    """DDL has changed the subscription or its tables' sources, which requires a new stream."""

@@ -1,0 +1,274 @@
+"""Decides from the catalog which tables can be followed, and which SQL is missing. Does no I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from pycluster.cdc.catalog import PUBLICATION, Catalog, Column, Relation
+from pycluster.cdc.connection import APPLICATION_NAME
+from pycluster.client.patterns.freshness.column_values import Kind
+from pycluster.client.patterns.freshness.subscription import FollowedTable
+
+_KINDS: Final = {
+    **dict.fromkeys(("int2", "int4", "int8"), Kind.INTEGER),
+    **dict.fromkeys(("text", "varchar", "bpchar", "anyenum"), Kind.TEXT),
+    "numeric": Kind.NUMERIC,
+    "citext": Kind.CITEXT,
+    "uuid": Kind.UUID,
+    "bool": Kind.BOOLEAN,
+    "date": Kind.DATE,
+}
+_TABLE, _PARTITIONED_TABLE = "r", "p"
+_OTHER_RELATIONS: Final = {
+    "v": "is a view; follow the tables that it reads",
+    "m": "is a materialized view, whose changes PostgreSQL does not publish; use a TTL or a table",
+    "f": "is a foreign table, whose changes PostgreSQL does not publish; follow the database that stores it",
+}
+_FIRST_USER_OID: Final = 16_384
+_GENERATED_COLUMNS_VERSION: Final = 18
+"""Since this version, updates fail if the replica identity has a generated column that is not published."""
+
+
+@attrs.frozen
+class Problem:
+    """Something that prevents following, and the statements that fix it, if there are any."""
+
+    message: str
+    statements: tuple[str, ...] = ()
+
+
+@attrs.define(kw_only=True)
+class Plan:
+    """What can be followed at one moment.
+
+    Attributes:
+        tables: The tables that can be followed now, by the names that the user gave.
+        sources: The followed tables that contain the rows of each relation, by its OID.
+        parents: The relations of each followed table that can gain or lose partitions, by its name.
+        coverage: Identifies how each relation is published. A stream has all changes of a later plan only if
+            that plan's coverage is a subset: open transactions are decoded with their earlier catalog.
+        server_problems: Problems that prevent following any table.
+        table_problems: Problems that only the user can fix, and that exclude a table.
+        removals: Published tables whose updates now fail. The follower fixes these if it may.
+        additions: Tables that only need to be published. The follower fixes these if it may.
+    """
+
+    tables: dict[str, FollowedTable] = attrs.Factory(dict)
+    sources: dict[int, list[FollowedTable]] = attrs.Factory(dict)
+    parents: dict[str, list[int]] = attrs.Factory(dict)
+    coverage: set[tuple[object, ...]] = attrs.Factory(set)
+    server_problems: list[Problem] = attrs.Factory(list)
+    table_problems: list[Problem] = attrs.Factory(list)
+    removals: list[Problem] = attrs.Factory(list)
+    additions: list[Problem] = attrs.Factory(list)
+
+    @property
+    def problems(self) -> list[Problem]:
+        """All problems, in the order in which their statements must run."""
+        return [*self.server_problems, *self.removals, *self.table_problems, *self.additions]
+
+
+def make_plan(catalog: Catalog, wanted: Mapping[str, Sequence[str]]) -> Plan:
+    """Check the server and the `wanted` columns of each table."""
+    plan = Plan(server_problems=list(_server_problems(catalog)))
+    publication = catalog.publication
+    failing = [one for one in catalog.relations if one.membership and _rejects_updates(one, catalog)]
+    for relation in failing:
+        message = f"updates of {relation.full_name} fail, because it is published without a usable identity"
+        plan.removals.append(Problem(message, (_alter_publication("DROP", [relation]),)))
+    unpublished: dict[int, Relation] = {}
+    later: dict[int, Relation] = {}
+    for name, tree in catalog.trees.items():
+        if not tree:
+            message = f"table {name} does not exist; names are case-sensitive, and may need their schema"
+            plan.table_problems.append(Problem(message))
+            continue
+        # The same table may be given with and without its schema.
+        same = [other for other, found in catalog.trees.items() if found[:1] == tree[:1]]
+        columns = sorted({column for other in same for column in wanted[other]})
+        problems = list(_table_problems(tree, columns, catalog.columns[name], catalog))
+        plan.table_problems += [one for one in problems if one not in plan.table_problems]
+        missing = {
+            one.oid: one
+            for one in tree
+            if one.kind == _TABLE
+            and (not one.membership or one in failing)
+            and not (publication and publication.has_all_tables)
+        }
+        if all(one.statements for one in problems):
+            (later if problems else unpublished).update(missing)
+        if publication and not problems and not missing:
+            kinds = {column: _KINDS[catalog.columns[name][column].base_type] for column in columns}
+            _add_table(plan, name, tree, kinds, publication.version)
+    _add_publication_problems(plan, catalog, unpublished, later)
+    return plan
+
+
+def describe(problems: Sequence[Problem]) -> str:
+    """Return a message for each problem, followed by all SQL statements."""
+    lines = [one.message for one in problems]
+    if statements := dict.fromkeys(statement for one in problems for statement in one.statements):
+        lines += [
+            "Run this SQL as a superuser, or as the owner of the tables where that suffices:",
+            *statements,
+        ]
+    return "\n".join(lines)
+
+
+def is_synchronous_standby(standby_names: str) -> bool:
+    """Return whether this value of `synchronous_standby_names` matches the follower."""
+    names = re.findall(r'"(?:[^"]|"")*"|[^\s,()"]+', standby_names)
+    return any(name.strip('"').lower() in ("*", APPLICATION_NAME) for name in names)
+
+
+def _add_table(plan: Plan, name: str, tree: list[Relation], kinds: dict[str, Kind], version: str) -> None:
+    root = tree[0]
+    table = FollowedTable(root.full_name, kinds, (root.name,) if root.is_visible else ())
+    is_repeated = table in plan.tables.values()
+    plan.tables[name] = table
+    for relation in () if is_repeated else tree:
+        plan.coverage.add((table.name, relation.oid, relation.membership, relation.has_children, version))
+        if relation.kind == _TABLE:
+            plan.sources.setdefault(relation.oid, []).append(table)
+        if relation.has_children:
+            plan.parents.setdefault(table.name, []).append(relation.oid)
+
+
+def _server_problems(catalog: Catalog) -> Iterator[Problem]:
+    server, role = catalog.server, _quote(catalog.server.role)
+    if server.wal_level != "logical":
+        yield Problem(
+            f"wal_level is {server.wal_level}, but must be logical; restart PostgreSQL after changing it",
+            ("ALTER SYSTEM SET wal_level = logical;",),
+        )
+    if not server.can_replicate:
+        yield Problem(f"role {server.role} may not replicate", (f"ALTER ROLE {role} REPLICATION;",))
+    for function in server.denied_functions:
+        yield Problem(
+            f"role {server.role} may not send heartbeats",
+            (f"GRANT EXECUTE ON FUNCTION {function} TO {role};",),
+        )
+    if is_synchronous_standby(server.synchronous_standby_names):
+        yield Problem(
+            f"synchronous_standby_names is '{server.synchronous_standby_names}', so the follower would "
+            "confirm commits as a synchronous standby without storing them; list the standbys by name"
+        )
+    if catalog.publication and not catalog.publication.has_all_changes:
+        options = "publish = 'insert, update, delete, truncate', publish_via_partition_root = false"
+        yield Problem(
+            f"publication {PUBLICATION} omits some changes",
+            (f"ALTER PUBLICATION {_quote(PUBLICATION)} SET ({options});",),
+        )
+
+
+def _table_problems(
+    tree: list[Relation], wanted: Sequence[str], columns: Mapping[str, Column], catalog: Catalog
+) -> Iterator[Problem]:
+    root = tree[0]
+    for relation in tree:
+        if relation.kind not in (_TABLE, _PARTITIONED_TABLE) or relation.oid < _FIRST_USER_OID:
+            reason = _OTHER_RELATIONS.get(relation.kind, "is not a table that PostgreSQL can publish")
+            yield Problem(f"{relation.full_name} {reason}")
+            return
+    usable = []
+    for name in wanted:
+        fix = "depend on another column or on the whole table, and remove it from --table"
+        if (column := columns.get(name)) is None:
+            yield Problem(f"table {root.full_name} has no column {name}; it has {', '.join(columns)}")
+        elif column.base_type not in _KINDS:
+            yield Problem(f"column {root.full_name}.{name} has the unsupported type {column.type}; {fix}")
+        elif not column.is_deterministic:
+            yield Problem(f"column {root.full_name}.{name} has a nondeterministic collation; {fix}")
+        elif any(name in one.generated for one in tree):
+            yield Problem(f"column {root.full_name}.{name} is generated; {fix}")
+        else:
+            usable.append(name)
+    for relation in tree:
+        if relation.kind == _TABLE:
+            yield from _storage_problems(relation, usable, catalog)
+
+
+def _storage_problems(relation: Relation, columns: Sequence[str], catalog: Catalog) -> Iterator[Problem]:
+    name, quoted = relation.full_name, _quote_relation(relation)
+    if not relation.is_logged:
+        yield Problem(f"table {name} is unlogged", (f"ALTER TABLE {quoted} SET LOGGED;",))
+    if relation.is_filtered:
+        statements = (_alter_publication("DROP", [relation]), _alter_publication("ADD", [relation]))
+        yield Problem(f"publication {PUBLICATION} has a row filter or a column list for {name}", statements)
+    uncovered = [] if relation.has_full_identity else [one for one in columns if one not in relation.identity]
+    if not relation.has_full_identity and not relation.identity:
+        message = f"table {name} has no replica identity, so publishing it would make its updates fail"
+    elif _rejects_updates(relation, catalog):
+        message = f"the replica identity of {name} has a generated column, which would make its updates fail"
+    elif uncovered:
+        message = f"the replica identity of {name} lacks the old values of {', '.join(uncovered)}"
+    else:
+        return
+    full = attrs.evolve(relation, has_full_identity=True)
+    has_stored_columns = catalog.server.version >= _GENERATED_COLUMNS_VERSION and relation.generated
+    if not (
+        _rejects_updates(full, catalog)
+        or relation.has_other_column_list
+        or (has_stored_columns and catalog.has_other_publications)
+    ):
+        yield Problem(message, (f"ALTER TABLE {quoted} REPLICA IDENTITY FULL;",))
+    else:
+        yield Problem(
+            f"{message}. REPLICA IDENTITY FULL is unsafe with its generated columns or other publications; "
+            "create a unique index that has the followed columns, which must be NOT NULL, and run "
+            f"ALTER TABLE {quoted} REPLICA IDENTITY USING INDEX with it"
+        )
+
+
+def _rejects_updates(relation: Relation, catalog: Catalog) -> bool:
+    """Return whether UPDATE and DELETE fail while the relation is in the publication."""
+    if relation.kind != _TABLE:
+        return False
+    if not relation.has_full_identity and not relation.identity:
+        return True
+    published = "s" if catalog.publication is None or catalog.publication.has_generated_columns else ""
+    return catalog.server.version >= _GENERATED_COLUMNS_VERSION and any(
+        storage != published and (relation.has_full_identity or column in relation.identity)
+        for column, storage in relation.generated.items()
+    )
+
+
+def _add_publication_problems(
+    plan: Plan, catalog: Catalog, unpublished: Mapping[int, Relation], later: Mapping[int, Relation]
+) -> None:
+    """Add the SQL that publishes the `unpublished` relations, and the `later` ones once they are fixed."""
+    create: tuple[str, ...] = ()
+    if catalog.publication is None:
+        has_option = catalog.server.version >= _GENERATED_COLUMNS_VERSION
+        options = " WITH (publish_generated_columns = stored)" if has_option else ""
+        create = (f"CREATE PUBLICATION {_quote(PUBLICATION)}{options};",)
+    remaining = [relation for oid, relation in later.items() if oid not in unpublished]
+    for problems, relations in ((plan.additions, unpublished.values()), (plan.table_problems, remaining)):
+        if relations:
+            message = f"publication {PUBLICATION} lacks {_list_names(relations)}"
+            problems.append(Problem(message, (*create, _alter_publication("ADD", relations))))
+    if create and not plan.additions and not plan.table_problems:
+        plan.additions.append(Problem(f"publication {PUBLICATION} does not exist", create))
+
+
+def _list_names(relations: Collection[Relation]) -> str:
+    names = [one.full_name for one in relations]
+    return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
+
+
+def _alter_publication(action: str, relations: Iterable[Relation]) -> str:
+    # A published parent would also publish future partitions, whose updates fail without a replica identity.
+    tables = ", ".join(f"ONLY {_quote_relation(one)}" for one in relations)
+    return f"ALTER PUBLICATION {_quote(PUBLICATION)} {action} TABLE {tables};"
+
+
+def _quote_relation(relation: Relation) -> str:
+    return f"{_quote(relation.schema)}.{_quote(relation.name)}"
+
+
+def _quote(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'

@@ -1,0 +1,195 @@
+"""The loop for one uninterrupted stream: reads commits, waits for their visibility, and publishes."""
+
+from __future__ import annotations
+
+import select
+import time
+from collections.abc import Sequence
+from typing import Final, NoReturn, TypeVar
+
+import attrs
+
+from pycluster.cdc.barriers import BarrierListener
+from pycluster.cdc.commit_queue import Batch, CommitQueue, Snapshot
+from pycluster.cdc.connection import TIMEOUT_S, Connection
+from pycluster.cdc.errors import ConfigurationError, FollowerError
+from pycluster.cdc.heartbeats import Heartbeat, HeartbeatSender
+from pycluster.cdc.pgoutput import ChangeDecoder
+from pycluster.cdc.plan import describe
+from pycluster.cdc.replicas import Replica
+from pycluster.cdc.server_watch import ServerWatch
+from pycluster.cdc.status import StatusReporter
+from pycluster.cdc.stream import ReplicationStream
+from pycluster.client.errors import AuthenticationError, ClusterError, NoPermissionError
+from pycluster.client.patterns.freshness.publisher import Publisher, SupersededError
+from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+from pycluster.client.patterns.steps.steps import Steps
+from pycluster.client.routing.circuit_breaker import RetryBudget
+
+R = TypeVar("R")
+
+HEARTBEAT_INTERVAL_S: Final = 0.2
+BARRIER_INTERVAL_S: Final = 0.005
+"""The minimum time between a heartbeat and the next one for a barrier, which bounds the cost of a flood."""
+READ_INTERVAL_S: Final = 0.002
+"""The minimum time between two reads of a busy stream, so that its commits share round trips."""
+VISIBILITY_INTERVAL_S_MAX: Final = 0.05
+STALL_S: Final = 2
+"""The status reports the cause once commits have waited for this long."""
+CACHE_BUDGET: Final = RetryBudget(2_000, 16)
+"""Short enough for the follower to confirm WAL while the cache is down."""
+
+
+@attrs.frozen
+class _InFlight:
+    """A heartbeat that has not come back yet. `as_of_ms` is 0 if it must not renew the leases."""
+
+    heartbeat: Heartbeat
+    as_of_ms: int
+    sent_s: float
+
+
+@attrs.define(kw_only=True, eq=False)
+class Session:
+    """One stream and its publisher. After any error, the follower needs a new session."""
+
+    control: Connection
+    stream: ReplicationStream
+    replicas: Sequence[Replica]
+    heartbeats: HeartbeatSender
+    decoder: ChangeDecoder
+    publisher: Publisher
+    driver: BlockingDriver
+    barriers: BarrierListener
+    watch: ServerWatch
+    status: StatusReporter
+
+    _queue: CommitQueue = attrs.field(factory=CommitQueue, init=False)
+    _in_flight: dict[bytes, _InFlight] = attrs.field(factory=dict, init=False)
+    _first_xid: int = attrs.field(default=0, init=False)
+    _is_ready: bool = attrs.field(default=False, init=False)
+    """Whether loaders see all commits that precede the stream."""
+    _started_s: float = attrs.field(factory=time.monotonic, init=False)
+    _heartbeat_s: float = attrs.field(default=0, init=False)
+    _progress_s: float = attrs.field(factory=time.monotonic, init=False)
+    """When the queue was last empty, or last released a batch."""
+    _release_due_s: float = attrs.field(default=0, init=False)
+    _cache_error: str = attrs.field(default="", init=False)
+
+    def run(self) -> NoReturn:
+        """Follow until an error occurs. Raises FollowerError or SupersededError."""
+        self.control.prepare("snapshot", "SELECT pg_current_snapshot()")
+        has_barrier = False
+        while True:
+            self.watch.check()
+            if has_barrier:
+                self.barriers.take()
+            if has_barrier or time.monotonic() >= self._heartbeat_s + HEARTBEAT_INTERVAL_S:
+                self._send_heartbeat()
+                self._report_state()
+            read_s, message_count = time.monotonic(), self._read()
+            if self._queue and time.monotonic() >= self._release_due_s:
+                self._release()
+            if message_count and self.stream.is_drained and not self._in_flight:
+                time.sleep(max(0, read_s + READ_INTERVAL_S - time.monotonic()))
+            has_barrier = self._wait()
+
+    def _wait(self) -> bool:
+        """Wait until there is work. Return whether a barrier needs a heartbeat now."""
+        now_s, poller = time.monotonic(), select.poll()
+        poller.register(self.stream.socket, select.POLLIN)
+        due_s = self._heartbeat_s + HEARTBEAT_INTERVAL_S if self.stream.is_drained else now_s
+        if self._queue:
+            due_s = min(due_s, self._release_due_s)
+        if now_s < self._heartbeat_s + BARRIER_INTERVAL_S:
+            due_s = min(due_s, self._heartbeat_s + BARRIER_INTERVAL_S)
+        elif not self._in_flight:  # otherwise the request waits until the stream has caught up
+            poller.register(self.barriers.descriptor, select.POLLIN)
+        events = poller.poll(max(0, due_s - now_s) * 1_000)
+        return any(descriptor == self.barriers.descriptor for descriptor, _ in events)
+
+    def _send_heartbeat(self) -> None:
+        oldest = next(iter(self._in_flight.values()), None)
+        if oldest is not None and self._heartbeat_s > oldest.sent_s + TIMEOUT_S:
+            raise FollowerError(f"the replication stream is silent or more than {TIMEOUT_S} s behind")
+        started_s = time.monotonic()
+        as_of_ms = self._run_steps(self.publisher.begin_heartbeat()) if self._is_ready else None
+        heartbeat = self.heartbeats.send()
+        self._first_xid = self._first_xid or heartbeat.xid
+        # If the cache is slow, the stream still gets a full interval.
+        self._heartbeat_s = started_s if as_of_ms else time.monotonic()
+        self._in_flight[heartbeat.content] = _InFlight(heartbeat, as_of_ms or 0, time.monotonic())
+        # The heartbeat has just verified that the follower does not count as a synchronous standby.
+        self.stream.confirm(self.decoder.received_lsn)
+
+    def _read(self) -> int:
+        """Queue the commits that have arrived, and return the number of messages."""
+        messages, counted_rows = self.stream.read(), self.decoder.changed_rows
+        batch = self.decoder.decode(messages)
+        self.status.changed_rows += self.decoder.changed_rows - counted_rows
+        is_needed = bool(batch.changed_tables)
+        while batch.heartbeats:
+            if (own := self._in_flight.pop(batch.heartbeats.pop(), None)) is not None:
+                batch.as_of_ms, is_needed = batch.as_of_ms or own.as_of_ms, True
+                batch.invalid_tables |= own.heartbeat.altered_tables
+        if is_needed:
+            if not self._queue:
+                self._progress_s = self._release_due_s = time.monotonic()
+            self._queue.append(batch)
+        return len(messages)
+
+    def _release(self) -> None:
+        replayed_lsn = self._queue.last_lsn
+        for replica in self.replicas:
+            if replica.replayed_lsn < self._queue.last_lsn:
+                replica.poll()
+            replayed_lsn = min(replayed_lsn, replica.replayed_lsn)
+        snapshot = Snapshot.parse(self.control.execute("snapshot")[0][0])
+        if (batch := self._queue.release(snapshot, replayed_lsn)) is not None:
+            self._publish(batch)
+            self._progress_s = time.monotonic()
+            # The stream omits commits that precede its start, but those too can still be invisible. They have
+            # lower IDs than the first heartbeat, and precede every batch in the WAL.
+            if not self._is_ready and snapshot.xmin > self._first_xid > 0:
+                self._is_ready, self._heartbeat_s = True, 0
+        now_s = time.monotonic()
+        self._release_due_s = now_s + min((now_s - self._progress_s) / 4, VISIBILITY_INTERVAL_S_MAX)
+
+    def _publish(self, batch: Batch) -> None:
+        publisher, generations = self.publisher, self.publisher.generations
+        tables = publisher.subscription.tables_by_name
+        invalid = [tables[name] for name in batch.invalid_tables]
+        batch.tags.update(tables[name].tag for name in batch.changed_tables)
+        if batch.tags or invalid or batch.as_of_ms:
+            self._run_steps(publisher.publish(batch.tags, invalid, batch.as_of_ms or None))
+        self.status.generations += publisher.generations - generations
+        if batch.as_of_ms and publisher.as_of_ms == batch.as_of_ms:
+            self.status.as_of_ms, self._cache_error = batch.as_of_ms, ""
+            self._report_state()
+
+    def _run_steps(self, steps: Steps[R]) -> R | None:
+        """Return None if the cache has failed. The publisher then treats the affected partitions as a gap."""
+        try:
+            return self.driver.run(steps, hurry=CACHE_BUDGET)
+        except SupersededError:
+            raise
+        except (AuthenticationError, NoPermissionError) as exc:
+            raise ConfigurationError(
+                f"the cache denies access: {exc}; allow scripts on the keys cdc:*"
+            ) from exc
+        except ClusterError as exc:
+            self._cache_error = self._cache_error or f"cannot write to the cache: {exc}"
+            return None
+
+    def _report_state(self) -> None:
+        is_slow = time.monotonic() > self._progress_s + STALL_S
+        if self._cache_error:
+            self.status.set_state("failed", self._cache_error)
+        elif is_slow and self._queue:
+            late = [one.label for one in self.replicas if one.replayed_lsn < self._queue.first_lsn]
+            cause = f"{' and '.join(late)} to replay commits" if late else "a synchronous standby"
+            self.status.set_state("failed", f"waiting for {cause}")
+        elif self.publisher.as_of_ms:
+            self.status.set_state("following", describe(self.heartbeats.plan.problems))
+        elif not self._is_ready and time.monotonic() > self._started_s + STALL_S:
+            self.status.set_state("starting", "waiting for open transactions that have written")

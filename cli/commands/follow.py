@@ -1,0 +1,230 @@
+"""`pycluster follow`: invalidates cached values when the rows of a PostgreSQL database change."""
+
+import contextlib
+import os
+import signal
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+from click.core import ParameterSource
+
+from pycluster.cdc.errors import ConfigurationError, FollowerError
+from pycluster.cli.options.common import directory_option
+from pycluster.runtime.reporting import logs
+from pycluster.supervisor.errors import InputError, SupervisorError
+
+if TYPE_CHECKING:
+    from pycluster.cdc.options import FollowerOptions
+    from pycluster.client import Cluster
+
+DSN_ENV_VAR = "PYCLUSTER_FOLLOW_DSN"
+REPLICAS_ENV_VAR = "PYCLUSTER_FOLLOW_REPLICAS"
+LIBPQ_ENV_VARS = ("PGHOST", "PGHOSTADDR", "PGDATABASE", "PGSERVICE")
+# Repeated from the client, which `--help` must not import.
+PARTITIONS_DEFAULT = 16
+PARTITIONS_MAX = 256
+
+_FILE = click.Path(path_type=Path, dir_okay=False)
+
+
+@click.command()
+@click.argument("dsns", metavar="[DSN]", nargs=-1)
+@click.option(
+    "--table",
+    "tables",
+    metavar="NAME[:COLUMN,...]",
+    multiple=True,
+    help="A table to follow, and the columns that dependencies select its rows by. May be repeated.",
+)
+@click.option("--name", metavar="NAME", help="The name that clients use.  [default: the database's name]")
+@click.option("--dsn-file", type=_FILE, help=f"Read the DSN from this file.  [default: ${DSN_ENV_VAR}]")
+@click.option(
+    "--replica",
+    "replicas",
+    metavar="DSN",
+    multiple=True,
+    help="A PostgreSQL standby that loaders read from. May be repeated.",
+)
+@click.option(
+    "--replica-file",
+    type=_FILE,
+    help=f"Read the standbys' DSNs from this file, one per line.  [default: ${REPLICAS_ENV_VAR}]",
+)
+@click.option(
+    "--partitions",
+    type=click.IntRange(1, PARTITIONS_MAX),
+    default=PARTITIONS_DEFAULT,
+    show_default=True,
+    help="Number of hash slots that hold the dependencies.",
+)
+@click.option("--check", is_flag=True, help="Only check the database, and print the SQL that it needs.")
+@click.option(
+    "--forget", metavar="NAME", help="Remove the status and keys of a database that is not followed."
+)
+@directory_option
+@click.option(
+    "-u",
+    "--url",
+    metavar="URL",
+    help="Use the cache at redis://[USER:PASSWORD@]HOST:PORT[/DB] instead of the local cluster. The password "
+    "defaults to $REDISCLI_AUTH.",
+)
+@click.option("--log-format", type=click.Choice(logs.LOG_FORMATS), default="text", help="Log format.")
+def follow(
+    *,
+    dsns: tuple[str, ...],
+    tables: tuple[str, ...],
+    name: str | None,
+    dsn_file: Path | None,
+    replicas: tuple[str, ...],
+    replica_file: Path | None,
+    partitions: int,
+    check: bool,
+    forget: str | None,
+    path: Path,
+    url: str | None,
+    log_format: logs.LogFormat,
+) -> None:
+    """Invalidate cached values when PostgreSQL rows change.
+
+    Reads the database's logical replication stream until it is stopped, and reconnects after outages. DSN is
+    a libpq connection string; ~/.pgpass and the PG* variables apply. Requires `pycluster[postgres]`.
+
+    Exit status: 0 when stopped, 2 for invalid input or a database that is not set up.
+
+    \b
+    Examples:
+      pycluster follow postgresql://db/shop --table orders:id,user_id --check
+      pycluster follow postgresql://db/shop --table orders:id,user_id --table products
+      pycluster follow --forget shop
+    """
+    from pycluster.runtime.lifecycle.process_title import set_process_title
+
+    set_process_title("follow", short_name="pycluster-cdc")  # the arguments may contain passwords
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    logs.setup("follow", log_format=log_format)
+    from pycluster.client.errors import ClusterError, UsageError
+
+    try:
+        if forget is not None:
+            if dsns or tables or check:
+                raise InputError("--forget cannot be combined with a DSN, --table or --check")
+            _forget(_connect_to_cache(path, url), forget)
+            return
+        options = _parse_options(dsns, dsn_file, replicas, replica_file, tables, name, partitions)
+        set_process_title(f"follow {options.database.name}", short_name="pycluster-cdc")
+        if check:
+            _check(options)
+        else:
+            _follow(_connect_to_cache(path, url), options)
+    except (ConfigurationError, UsageError) as exc:
+        # Unlike other errors, this one keeps its lines, so that the SQL can be copied.
+        click.echo(f"pycluster: {exc}", err=True)
+        sys.exit(2)
+    except (FollowerError, ClusterError) as exc:
+        raise SupervisorError(str(exc)) from None
+
+
+def _follow(client: "Cluster[bytes]", options: "FollowerOptions") -> None:
+    from pycluster.cdc.follower import Follower
+    from pycluster.runtime.reporting.output import enable_output_dropping
+
+    enable_output_dropping()
+    with contextlib.suppress(KeyboardInterrupt):
+        Follower(client, options).run()
+
+
+def _check(options: "FollowerOptions") -> None:
+    from pycluster.cdc.follower import check
+    from pycluster.cdc.plan import describe
+
+    if problems := check(options).problems:
+        raise ConfigurationError(describe(problems))
+    click.echo(f"{options.database.name} is ready to be followed")
+
+
+def _forget(client: "Cluster[bytes]", name: str) -> None:
+    from pycluster.cdc.status import forget
+    from pycluster.client.patterns.freshness.subscription import DatabaseKeys
+
+    if not forget(client, DatabaseKeys(name)):
+        raise InputError(f"no database has been followed under the name {name}; see `pycluster status`")
+    click.echo(
+        f"forgot {name}; unless another follower uses it, run `DROP PUBLICATION pycluster` in PostgreSQL"
+    )
+
+
+def _parse_options(
+    dsns: Sequence[str],
+    dsn_file: Path | None,
+    replicas: Sequence[str],
+    replica_file: Path | None,
+    tables: Sequence[str],
+    name: str | None,
+    partitions: int,
+) -> "FollowerOptions":
+    from pycluster.cdc.options import FollowerOptions, parse_tables, read_dsn_file, split_dsn_lines
+    from pycluster.client.patterns.freshness.subscription import DatabaseKeys
+
+    try:
+        from pycluster.cdc.dsn import Dsn
+    except ImportError as exc:
+        raise InputError(f"cannot load psycopg ({exc}); run pip install 'pycluster[postgres]'") from exc
+    columns = parse_tables(tables)
+    if dsn_file is not None:
+        dsns = [*dsns, *read_dsn_file(dsn_file)]
+    elif not dsns:
+        dsns = split_dsn_lines(os.environ.get(DSN_ENV_VAR, ""))
+    if len(dsns) > 1:
+        raise InputError("expected one DSN; quote a DSN that has spaces, and repeat --table for each table")
+    if not dsns and (dsn_file is not None or not any(map(os.environ.get, LIBPQ_ENV_VARS))):
+        raise InputError(f"no DSN; pass postgresql://USER@HOST/DATABASE, or use --dsn-file or {DSN_ENV_VAR}")
+    if replica_file is not None:
+        replicas = [*replicas, *read_dsn_file(replica_file)]
+    elif not replicas:
+        replicas = split_dsn_lines(os.environ.get(REPLICAS_ENV_VAR, ""))
+    primary = Dsn.parse(dsns[0] if dsns else "", "the primary")
+    standbys = tuple(Dsn.parse(text, f"replica {number}") for number, text in enumerate(replicas, 1))
+    if any(one.has_several_hosts for one in standbys):
+        raise InputError("a replica's DSN must have one host; repeat --replica for each standby")
+    if name is not None and "://" in name:
+        raise InputError("--name needs a name, not a connection string")
+    database = DatabaseKeys(primary.database_name() if name is None else name)
+    return FollowerOptions(
+        database=database, primary=primary, replicas=standbys, tables=columns, partitions=partitions
+    )
+
+
+def _connect_to_cache(path: Path, url: str | None) -> "Cluster[bytes]":
+    """Return a client. An unreachable cluster is not an error, but a rejected login is."""
+    from pycluster.cli.shell.command import url_endpoint
+    from pycluster.client import Cluster
+    from pycluster.client.errors import AuthenticationError, NoNodeReachableError, NoPermissionError
+    from pycluster.transfer.endpoints import endpoints_by_port, unreachable_message
+
+    if url is not None:
+        if click.get_current_context().get_parameter_source("path") is ParameterSource.COMMANDLINE:
+            raise InputError("--url cannot be combined with --dir")
+        seeds, settings = url_endpoint(url)
+    elif endpoints := endpoints_by_port(path):
+        seeds, settings = endpoints[min(endpoints)]
+    else:
+        raise InputError(f"the host in {path} has no nodes; use --url with the address of another host")
+    client: Cluster[bytes] = Cluster(
+        *seeds[0], seeds=seeds[1:], **{"client_name": "pycluster-follow", **settings}
+    )
+    try:
+        client.connect()
+    except (AuthenticationError, NoPermissionError) as exc:
+        raise InputError(
+            f"the cache rejected the login: {exc}; check the user and password in --url"
+        ) from exc
+    except NoNodeReachableError as exc:
+        message = unreachable_message("cache", exc, settings)
+        if any(isinstance(cause, (AuthenticationError, NoPermissionError)) for _, cause in exc.causes):
+            raise InputError(message) from exc
+        click.echo(f"warning: {message}", err=True)
+    return client
