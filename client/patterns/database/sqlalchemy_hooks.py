@@ -9,7 +9,6 @@ from typing import Any, Final
 from sqlalchemy import Connection, Engine, Pool, RootTransaction, event
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.attributes import instance_state
-from sqlalchemy.orm.identity import WeakInstanceDict
 
 from pycluster.client.patterns.database import transactions
 from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg
@@ -121,6 +120,8 @@ def _report_connection(reference: weakref.ref[Connection]) -> TransactionState |
 
 
 def _is_snapshot(bind: Engine | Connection) -> bool:
+    if bind.dialect.name != "postgresql":
+        return False
     level = bind.get_execution_options().get("isolation_level")
     return transactions.is_snapshot_level(level or getattr(bind.dialect, "default_isolation_level", None))
 
@@ -145,7 +146,8 @@ def _report_session(reference: weakref.ref[Session]) -> TransactionState | None:
 
 def _wrap_identity_map() -> None:
     """Detect a loader that gets an object from before its load. Queries do not refresh such an object."""
-    get = WeakInstanceDict.get
+    identity_map: Any = type(Session().identity_map)  # its name differs between versions
+    get = identity_map.get
 
     @functools.wraps(get)
     def get_and_check(self: Any, key: Any, default: Any = None) -> Any:
@@ -160,10 +162,11 @@ def _wrap_identity_map() -> None:
                 load.problem = _STALE_OBJECT.format(type(found).__name__)
         return found
 
-    WeakInstanceDict.get = get_and_check  # type: ignore[method-assign]
+    identity_map.get = get_and_check
 
 
 def _install() -> None:
+    _wrap_identity_map()
     initialize = Session.__init__
 
     # The task that creates a session takes part in its transactions, even if child tasks run the statements.
@@ -173,7 +176,6 @@ def _install() -> None:
         _join_session(self)
 
     Session.__init__ = initialize_and_join  # type: ignore[method-assign]
-    _wrap_identity_map()
     event.listen(Session, "after_transaction_create", _join_session)
     event.listen(Pool, "checkout", _on_checkout)
     event.listen(Engine, "begin", _on_begin)
