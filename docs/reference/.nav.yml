@@ -12,6 +12,7 @@ nav:
       - compatibility-files.md
       - compatibility-memcached.md
   - plain-and-proxy-ports.md
+  - postgresql.md
   - Data types:
       - json.md
       - search.md

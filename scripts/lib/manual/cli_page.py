@@ -39,6 +39,7 @@ SEE_ALSO: Final = {
     "acl": "[Users](../../guides/users.md)",
     "cli": "[Routing and restrictions](shell.md)",
     "import": "[Migrating from Redis](../../guides/import.md)",
+    "follow": "[PostgreSQL requirements](../postgresql.md)",
     "backup": "[Back up and restore](../../guides/backup.md)",
     "restore": "[Restore a backup](../../guides/restore.md)",
     "bench": "[Benchmarks](../../benchmarks.md#benchmark-your-own-server)",
