@@ -1,5 +1,6 @@
 """Restores keys: splits RDB files into keys and sends each to the current owner of its slot."""
 
+import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
@@ -34,6 +35,8 @@ REJECTIONS_MAX = 10
 """The maximum number of rejected keys to record per RDB file."""
 _UNKNOWN_TYPE_ERRORS = ("ERR DUMP payload version or checksum are wrong", "ERR Bad data format")
 """RESTORE's errors for a value type that is too new for the server. Such an error affects only one key."""
+_MATCH_FOLLOWER_KEY = re.compile(rb"cdc:\{\d+\}:[^:]+:").match
+"""Matches the tags and leases of `pycluster follow`. Restoring a deleted tag would revive stale values."""
 
 ExistingKeyPolicy = Literal["kept", "replaced"]
 """How to treat keys that already exist in the target."""
@@ -48,6 +51,7 @@ class RestoreCounts:
         replaced: restored keys that overwrote an existing key. Only counted in a dry run.
         already_present: already existed and were left unchanged.
         expired: skipped because they had expired.
+        follower_keys: skipped because `pycluster follow` maintains them.
         unmatched: skipped because they match no pattern.
         rejected: rejected because the target does not support their value.
         unconfirmed: sent, but neither acknowledged nor rejected.
@@ -57,6 +61,7 @@ class RestoreCounts:
     replaced: int = 0
     already_present: int = 0
     expired: int = 0
+    follower_keys: int = 0
     unmatched: int = 0
     rejected: int = 0
     unconfirmed: int = 0
@@ -67,7 +72,8 @@ class RestoreCounts:
     @property
     def processed_count(self) -> int:
         """The total number of keys processed."""
-        return self.restored + self.already_present + self.expired + self.unmatched + self.rejected
+        skipped = self.already_present + self.expired + self.follower_keys + self.unmatched
+        return self.restored + skipped + self.rejected
 
 
 @attrs.frozen(kw_only=True)
@@ -221,6 +227,9 @@ class _PartWorker:
                 continue
             if expiry_ms is not None and expiry_ms <= now_ms:
                 self.counts.expired += 1
+                continue
+            if _MATCH_FOLLOWER_KEY(key):
+                self.counts.follower_keys += 1
                 continue
             yield record
 

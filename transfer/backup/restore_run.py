@@ -432,4 +432,6 @@ def describe_counts(counts: RestoreCounts, *, dry_run: bool) -> str:
         text += f"; {counts.already_present} already existed and are unchanged"
     if counts.expired:
         text += f"; {counts.expired} {'has' if counts.expired == 1 else 'have'} expired"
+    if counts.follower_keys:
+        text += f"; skipped {counts.follower_keys} that `pycluster follow` maintains"
     return text
