@@ -160,6 +160,29 @@ backup:
   restore: ""
   resources: {}
 
+# Runs `pycluster follow`, which invalidates cached values when rows change in PostgreSQL.
+follower:
+  enabled: false
+  # An existing Secret with the connection string of the PostgreSQL primary, and its key.
+  existingSecret: ""
+  dsnKey: dsn
+  # A key in the same Secret with the connection strings of the standbys that applications read from, one per line.
+  replicasKey: ""
+  # The tables to follow, each as NAME[:COLUMN,...].
+  tables: []
+  # The name by which applications refer to the database. If empty, it is the name in the connection string.
+  name: ""
+  # The data that holds the cached values: `cluster` for the shards and cachePort, or `plain` for the data at service.port.
+  # If empty, it is `cluster` with cluster.enabled, and otherwise `plain`.
+  target: ""
+  # The number of pods. With two, the cache stays warm while one restarts.
+  replicas: 2
+  resources:
+    requests:
+      cpu: 100m
+      memory: 128Mi
+  extraEnv: []
+
 podDisruptionBudget:
   enabled: true
   # With three pods, a higher value would allow losing the quorum, which stops all writes.

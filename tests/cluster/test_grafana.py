@@ -104,6 +104,7 @@ FAULTS = {
     "PyclusterSupervisorDown": ('pycluster_supervisor_up{instance="a"}', "0x10"),
     "PyclusterProxyDown": ('pycluster_proxy_up{instance="a"}', "0x10"),
     "PyclusterReplicaBehind": ('pycluster_replica_lag_seconds{instance="a",replica="b"}', "60x10"),
+    "PyclusterFollowerDown": ('pycluster_followers{database="shop"}', "2 0x9"),
     "PyclusterManyFailovers": ('pycluster_failovers_total{reason="exited"}', "0+2x10"),
     "PyclusterWritesLost": ('pycluster_lost_bytes_total{instance="a"}', "0x4 11231x5"),
     "PyclusterLossUnknown": ('pycluster_unknown_losses_total{instance="a"}', "0x4 1x5"),
@@ -155,6 +156,21 @@ def test_scrape_failure_alert_fires_only_for_pycluster_targets(tmp_path: Path) -
     lost = {'up{job="any",instance="a"}': "1 0x9", 'pycluster_info{job="any",instance="a"}': "1 stale"}
     unrelated = {'up{job="any",instance="b"}': "1 0x9", 'pycluster_info{job="any",instance="a"}': "1x10"}
     check_rules(tmp_path, scenario(lost, "PyclusterScrapeFails"), scenario(unrelated))
+
+
+def test_follower_alerts_tell_a_lagging_follower_from_a_dead_one(tmp_path: Path) -> None:
+    def database(followers: int, lag: str) -> dict[str, str]:
+        return {
+            'pycluster_followers{database="shop"}': f"{followers}x10",
+            'pycluster_follower_lag_seconds{database="shop"}': lag,
+        }
+
+    check_rules(
+        tmp_path,
+        scenario(database(2, "0.2x10")),
+        scenario(database(1, "30x10"), "PyclusterFollowerBehind"),
+        scenario(database(0, "0+60x10"), "PyclusterFollowerDown"),
+    )
 
 
 def test_coordination_alert_fires_only_near_a_limit(tmp_path: Path) -> None:

@@ -14,7 +14,8 @@ from support.chart import CHART, ROOT, Objects, helm, render, render_error
 EVERYTHING = (
     "cluster.enabled=true,tls.enabled=true,tls.certManager.enabled=true,metrics.podMonitor.enabled=true,"
     "metrics.prometheusRule.enabled=true,backup.enabled=true,backup.restore=monday,networkPolicy.enabled=true,"
-    "proxy.enabled=true,redisPort.enabled=true,cachePort.enabled=true,memcachedPort.enabled=true"
+    "proxy.enabled=true,redisPort.enabled=true,cachePort.enabled=true,memcachedPort.enabled=true,"
+    "follower.enabled=true,follower.existingSecret=shop,follower.tables={orders}"
 )
 
 

@@ -79,6 +79,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "replica {{ $labels.replica }} is lagging by {{ $value }} s and cannot be promoted"
+      - alert: PyclusterFollowerDown
+        expr: pycluster_followers == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the database {{ $labels.database }} has no follower, so all cached calls that depend on it run their loaders"
+      - alert: PyclusterFollowerBehind
+        expr: pycluster_follower_lag_seconds > 5 and pycluster_followers > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the followers of the database {{ $labels.database }} lag by {{ $value | humanizeDuration }}"
       - alert: PyclusterMemoryFull
         # Replicas never evict, and a primary with an allkeys policy evicts as soon as a write needs memory.
         expr: >

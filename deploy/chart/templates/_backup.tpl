@@ -1,11 +1,6 @@
 {{/* The pod template of a Job that runs `script` with the backup volume mounted. */}}
 {{- define "pycluster.backupPod" -}}
 {{- $values := .root.Values -}}
-{{- $address := include "pycluster.address" .root -}}
-{{- $options := ternary (printf "?ssl_ca_certs=/tls/%s" $values.tls.caPublicKey) "" $values.tls.enabled -}}
-{{- if $values.tls.requireClientCertificate -}}
-{{- $options = printf "%s&ssl_certfile=/tls/%s&ssl_keyfile=/tls/%s" $options $values.tls.serverPublicKey $values.tls.serverKey -}}
-{{- end -}}
 metadata:
   labels:
     app.kubernetes.io/name: {{ include "pycluster.fullname" .root }}-backup
@@ -38,9 +33,9 @@ spec:
         - {name: RESTORE, value: {{ $values.backup.restore | quote }}}
         - {name: TMPDIR, value: /tmp}
         # service.port and the cluster port serve separate keyspaces, so each is backed up to its own directory.
-        - {name: SERVER, value: {{ printf "%s://%s:%v%s" (include "pycluster.scheme" .root) $address $values.service.port $options | quote }}}
+        - {name: SERVER, value: {{ include "pycluster.url" (list .root $values.service.port) | quote }}}
         {{- if $values.cluster.enabled }}
-        - {name: CLUSTER, value: {{ printf "%s://%s:%v%s" (include "pycluster.scheme" .root) $address $values.cluster.port $options | quote }}}
+        - {name: CLUSTER, value: {{ include "pycluster.url" (list .root $values.cluster.port) | quote }}}
         {{- end }}
         {{- with include "pycluster.defaultPasswordKey" .root }}
         - name: REDISCLI_AUTH

@@ -36,6 +36,17 @@
     {{- fail "proxy.port must differ from service.port and cluster.port" -}}
   {{- end -}}
 {{- end -}}
+{{- if .Values.follower.enabled -}}
+  {{- if not .Values.follower.existingSecret -}}
+    {{- fail "follower: the connection string is missing: store it in a Secret, and set follower.existingSecret" -}}
+  {{- end -}}
+  {{- if not .Values.follower.tables -}}
+    {{- fail "follower: there are no tables to follow: set follower.tables" -}}
+  {{- end -}}
+  {{- if and (eq .Values.follower.target "cluster") (not .Values.cluster.enabled) -}}
+    {{- fail "follower: there are no shards: set cluster.enabled=true, or set follower.target=plain" -}}
+  {{- end -}}
+{{- end -}}
 {{- $limit := dig "limits" "memory" "" (.Values.resources | default dict) -}}
 {{- if and .Values.maxmemory $limit -}}
   {{- $ofRedis := dict "k" 1e3 "m" 1e6 "g" 1e9 "kb" 1024 "mb" 1048576 "gb" 1073741824 "ki" 1024 "mi" 1048576 "gi" 1073741824 "kib" 1024 "mib" 1048576 "gib" 1073741824 -}}

@@ -50,6 +50,7 @@ metrics:
   podMonitor: {labels: {}, basicAuth: {}}
   prometheusRule: {labels: {}}
 backup: {schedule: "0 3 * * *", keep: 7, size: 8Gi, restore: "", resources: {}}
+follower: {enabled: false, existingSecret: "", dsnKey: dsn, replicasKey: "", name: "", target: "", replicas: 2}
 podDisruptionBudget: {enabled: true, maxUnavailable: 1}
 networkPolicy: {}
 hosts: {}

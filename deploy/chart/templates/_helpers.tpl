@@ -74,6 +74,15 @@ memcached: {{ .Values.memcachedPort.port }}
 {{- define "pycluster.scheme" -}}
 {{ ternary "rediss" "redis" .Values.tls.enabled }}
 {{- end -}}
+{{/* Takes a list of the root context and a port of the Service; returns its URL for a pod that mounts the certificate at /tls. */}}
+{{- define "pycluster.url" -}}
+{{- $tls := (first .).Values.tls -}}
+{{- $options := ternary (printf "?ssl_ca_certs=/tls/%s" $tls.caPublicKey) "" $tls.enabled -}}
+{{- if and $tls.enabled $tls.requireClientCertificate -}}
+{{- $options = printf "%s&ssl_certfile=/tls/%s&ssl_keyfile=/tls/%s" $options $tls.serverPublicKey $tls.serverKey -}}
+{{- end -}}
+{{ include "pycluster.scheme" (first .) }}://{{ include "pycluster.address" (first .) }}:{{ last . }}{{ $options }}
+{{- end -}}
 
 {{/* The data of the password Secret, as YAML. An existing random password is read back from Kubernetes, so it survives
 upgrades. The result is cached for the render, because the pods' checksum annotation must match it. */}}
