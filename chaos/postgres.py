@@ -35,7 +35,7 @@ _SETTINGS: Final = {
 _NOBODY: Final = 65_534
 
 
-class PostgresError(Exception):
+class PostgresError(OSError):
     """PostgreSQL is not installed, or failed to start."""
 
 

@@ -16,6 +16,7 @@ from pycluster.chaos import planned_steps
 from pycluster.chaos.disks import private_tmpfs
 from pycluster.chaos.faults import describe_unhealthy
 from pycluster.chaos.hosts import PORT, SHARDS, HostCluster
+from pycluster.chaos.matrix.database import SourceDatabase, postgres_problem
 from pycluster.chaos.matrix.ports import CLUSTER_PORTS, Port
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.supervisors import Supervisor
@@ -80,18 +81,21 @@ EVENTUAL = Profile(options=("--appendonly", "yes", "--cluster-node-timeout", "20
 """For events that lose nothing despite asynchronous replication. The long node timeout prevents spurious
 failovers on a busy machine, and is also how long a failover waits for a crashed primary's files.
 """
+LOSSY = Profile(options=())
+"""The defaults: asynchronous replication without persistence, so a failover loses writes."""
 
 
 @attrs.frozen(kw_only=True)
 class Capabilities:
-    """Why this machine cannot provide several hosts, or small disks. An empty reason means that it can."""
+    """Why this machine cannot provide several hosts, small disks or PostgreSQL. Empty means that it can."""
 
     no_hosts: str = ""
     no_disks: str = ""
+    no_postgres: str = ""
 
 
 def probe_capabilities(*, single_host: bool) -> Capabilities:
-    """Try to create a network namespace and to mount a file system."""
+    """Try to create a network namespace and to mount a file system, and look for PostgreSQL."""
     no_hosts, no_disks = "needs several hosts" if single_host else "", ""
     try:
         Lan(1).close()
@@ -102,11 +106,14 @@ def probe_capabilities(*, single_host: bool) -> Capabilities:
             pass
     except OSError as exc:
         no_disks = f"needs to mount a tmpfs, which requires root ({exc})"
-    return Capabilities(no_hosts=no_hosts, no_disks=no_disks)
+    return Capabilities(no_hosts=no_hosts, no_disks=no_disks, no_postgres=postgres_problem())
 
 
 class Deployment(ABC):
     """A running cluster with every kind of port."""
+
+    database: SourceDatabase
+    """Set by the runner before the first workload that needs PostgreSQL."""
 
     def __init__(self, directories: Sequence[ClusterDirectory], addresses: Sequence[str], port: int) -> None:
         self._load(directories)

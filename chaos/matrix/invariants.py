@@ -170,3 +170,29 @@ def check_cursor(command: str, cursor: int) -> None:
     """Check that a double represents ``cursor`` exactly."""
     if not 0 <= cursor < CURSOR_LIMIT:
         raise ViolationError(f"{command} returned the cursor {cursor}, which is not below 2^53")
+
+
+class BoundedStaleness:
+    """An increasing value. A read must reflect each commit that precedes its start by more than
+    ``max_lag_s``, and each commit that was synced before its start.
+    """
+
+    def __init__(self, max_lag_s: float) -> None:
+        self._max_lag_s = max_lag_s
+        self._deadlines: list[tuple[int, float, str]] = []
+
+    def committed(self, value: int, now_s: float) -> None:
+        """Record that the commit of ``value`` has returned."""
+        self._deadlines.append((value, now_s + self._max_lag_s, "max_lag had passed since the commit of"))
+
+    def synced(self, value: int, now_s: float) -> None:
+        """Record that a sync after the commit of ``value`` has returned."""
+        self._deadlines.append((value, now_s, "sync had returned for"))
+
+    def check(self, name: str, found: int, start_s: float) -> None:
+        """Check the result of a read that started at ``start_s``."""
+        for value, deadline_s, event in self._deadlines:
+            if found < value and deadline_s < start_s:
+                raise ViolationError(
+                    f"{name} was read as {found}, {start_s - deadline_s:.3f} s after {event} {value}"
+                )

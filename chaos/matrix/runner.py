@@ -5,15 +5,17 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from pycluster.chaos.matrix.cells import Cell, Result, Status
+from pycluster.chaos.matrix.database import SourceDatabase
 from pycluster.chaos.matrix.deployments import Capabilities, Deployment, Profile, deploy
 from pycluster.chaos.matrix.events import EVENTS
 from pycluster.chaos.matrix.events.base import Event, NotCarriedOutError, Stage
+from pycluster.chaos.matrix.invariants import ViolationError
 from pycluster.chaos.matrix.load import CellRun, Load
 from pycluster.chaos.matrix.ports import KEYSPACES, Port
 from pycluster.chaos.matrix.processes import recovery_problems
 from pycluster.chaos.matrix.selection import Selection
 from pycluster.chaos.matrix.workloads import WORKLOADS
-from pycluster.chaos.matrix.workloads.base import Circumstances
+from pycluster.chaos.matrix.workloads.base import EXPLICIT_ERRORS, Circumstances
 from pycluster.chaos.timeline import RECOVERY_TIMEOUT_S, RecoveryTimeoutError
 from pycluster.client import ClusterError
 from pycluster.runtime.polling import poll
@@ -43,6 +45,9 @@ def run_matrix(
                     cluster.close()
                     running = event.profile, cluster.enter_context(deploy(event.profile, capabilities))
                 deployment = running[1]
+                needs_postgres = any(WORKLOADS[cell.workload].needs_postgres for cell in runnable)
+                if needs_postgres and not hasattr(deployment, "database"):
+                    deployment.database = cluster.enter_context(SourceDatabase())
                 load = Load([CellRun(cell, WORKLOADS[cell.workload], deployment, seed) for cell in runnable])
                 if not _run_event(event, Stage(deployment, load)) or event.profile.zones:
                     running = None
@@ -57,6 +62,10 @@ def exclusion(cell: Cell, capabilities: Capabilities) -> Result | None:
     event, workload = EVENTS[cell.event], WORKLOADS[cell.workload]
     if cell.port not in workload.ports & event.ports or cell.event not in (workload.events or EVENTS):
         return Result(Status.NOT_APPLICABLE)
+    if cell.workload not in (event.workloads or WORKLOADS):
+        return Result(Status.NOT_APPLICABLE)
+    if capabilities.no_postgres and workload.needs_postgres:
+        return Result(Status.SKIPPED, capabilities.no_postgres)
     if capabilities.no_hosts and (event.needs_hosts or cell.port is Port.RELAY):
         return Result(Status.SKIPPED, capabilities.no_hosts)
     if capabilities.no_disks and event.needs_disks:
@@ -79,10 +88,13 @@ def _run_event(event: Event, stage: Stage) -> bool:
         load.start()
         try:
             load.verify(_act_and_recover(event, stage))
+        except ViolationError as exc:
+            load.decide(Status.VIOLATED, str(exc))
+            return False
         except (RecoveryTimeoutError, StartError) as exc:
             load.decide(Status.VIOLATED, f"no recovery: {exc}")
             return False
-        except (NotCarriedOutError, ClusterError, SupervisorError, OSError) as exc:
+        except (NotCarriedOutError, *EXPLICIT_ERRORS, SupervisorError, OSError) as exc:
             load.decide(Status.INCONCLUSIVE, f"the event failed: {exc}")
             return False
     return True

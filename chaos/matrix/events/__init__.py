@@ -6,8 +6,8 @@ from itertools import combinations
 
 import attrs
 
-from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL, PLACED, REPLICA_PER_ZONE
-from pycluster.chaos.matrix.events import data, network, placement, processes, resources
+from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL, LOSSY, PLACED, REPLICA_PER_ZONE
+from pycluster.chaos.matrix.events import data, following, network, placement, processes, resources
 from pycluster.chaos.matrix.events.base import Event
 from pycluster.chaos.matrix.ports import KEYSPACES, SHARDED_PORTS, Port, keyspace_of
 from pycluster.chaos.matrix.processes import PROCESSES, primary_ids, replica_ids
@@ -45,6 +45,28 @@ def _backup_from(port: Port) -> Event:
 _RESTART_PRIMARY = Event(partial(processes.restart_nodes, node_ids=primary_ids), is_planned=True)
 _RESTART_ROLLING = Event(processes.rolling_restart, is_planned=True)
 _MIGRATION = Event(data.migrate, is_planned=True, ports=SHARDED_PORTS)
+_LOSE_WRITES = Event(network.lose_writes, needs_hosts=True)
+_FOLLOWING = {
+    "crash-follower": Event(following.crash_followers),
+    "restart-follower": Event(following.restart_followers),
+    "suspend-follower": Event(following.suspend_followers),
+    "crash-database": Event(following.crash_database),
+    "suspend-database": Event(following.suspend_database),
+    "failover-database": Event(following.fail_over_database),
+    "restore-missing": Event(partial(following.restore_outdated_backup, mode="--missing")),
+    "restore-replace": Event(partial(following.restore_outdated_backup, mode="--replace")),
+    "lossy-failover": _LOSE_WRITES,
+    "lossy-crash-primary": _crash("primary"),
+    "lossy-suspend-primary": _suspend("primary"),
+    "lossy-partition-primary": Event(partial(network.partition, host_index=0), needs_hosts=True),
+    "lossy-failover+crash-follower": Event(
+        partial(following.crash_followers, meanwhile=_LOSE_WRITES.act), needs_hosts=True
+    ),
+    "lossy-failover+suspend-follower": Event(
+        partial(following.suspend_followers, meanwhile=_LOSE_WRITES.act), needs_hosts=True
+    ),
+}
+"""The events for the workload `postgres` alone, which must also be correct if the cluster loses writes."""
 
 EVENTS: Mapping[str, Event] = {
     **{f"crash-{kind}": _crash(kind) for kind in PROCESSES},
@@ -77,6 +99,10 @@ EVENTS: Mapping[str, Event] = {
     "eventual-migration": attrs.evolve(_MIGRATION, profile=EVENTUAL),
     "lag+crash-primary": _lag_then_crash("primary"),
     "lag+crash-primary+bus": _lag_then_crash("bus", "primary"),
+    **{
+        name: attrs.evolve(event, profile=LOSSY, workloads=frozenset({"postgres"}))
+        for name, event in _FOLLOWING.items()
+    },
     "add-host": Event(placement.add_host, is_planned=True, profile=PLACED, needs_hosts=True),
     "drain-host": Event(placement.drain_host, is_planned=True, profile=PLACED, needs_hosts=True),
     "lose-host": Event(placement.lose_host, profile=PLACED, needs_hosts=True),

@@ -43,12 +43,14 @@ class Event:
         is_planned: Whether the event must deliver the reply of every command that has run.
         closes_ports: Whether the event, although planned, leaves some ports unserved for a while.
         ports: The ports whose data the event affects.
+        workloads: The only workloads to run, if the event affects no others or may lose their writes.
     """
 
     act: Callable[[Stage], None]
     is_planned: bool = attrs.field(default=False, kw_only=True)
     closes_ports: bool = attrs.field(default=False, kw_only=True)
     ports: frozenset[Port] = attrs.field(default=ALL_PORTS, kw_only=True)
+    workloads: frozenset[str] | None = attrs.field(default=None, kw_only=True)
     profile: Profile = attrs.field(default=STORE, kw_only=True)
     needs_hosts: bool = attrs.field(default=False, kw_only=True)
     needs_disks: bool = attrs.field(default=False, kw_only=True)

@@ -18,6 +18,7 @@ FAILOVER_TIMEOUT_S = 60.0
 PARTITION_S = 4.0
 LOADING_S = 1.0
 LAG_S = 1.5
+UNNOTICED_LAG_S = 0.5
 FSYNC_S = 2.0
 """With ``appendfsync everysec``, older writes are on disk."""
 
@@ -39,6 +40,19 @@ def partition(stage: Stage, *, host_index: int) -> None:
 def crash_host(stage: Stage) -> None:
     """Kill all processes of the host that runs the primaries, and start it again."""
     _cluster(stage).hosts[0].kill()
+    stage.deployment.start_supervisor()
+
+
+def lose_writes(stage: Stage) -> None:
+    """Block replication so briefly that the replicas stay in sync, and then kill the primaries' host."""
+    cluster = _cluster(stage)
+    first, *others = cluster.hosts
+    with cluster.lan.drop_tcp_except_ports([first.machine], [each.machine for each in others], BUS_PORT):
+        time.sleep(UNNOTICED_LAG_S)
+        first.kill()
+    for _ in poll(FAILOVER_TIMEOUT_S / 6):
+        if first not in cluster.primary_hosts():
+            break
     stage.deployment.start_supervisor()
 
 

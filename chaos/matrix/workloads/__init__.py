@@ -9,6 +9,7 @@ from pycluster.chaos.matrix.workloads.data_types import Filters, Search
 from pycluster.chaos.matrix.workloads.interpreters import Interpreters
 from pycluster.chaos.matrix.workloads.memcached import Memcached
 from pycluster.chaos.matrix.workloads.messaging import Queues, Subscriptions
+from pycluster.chaos.matrix.workloads.postgres import FollowedRows
 from pycluster.chaos.matrix.workloads.scans import CollectionScans, Cursors, KeyScans, Scripts
 from pycluster.chaos.matrix.workloads.settings import Settings
 from pycluster.chaos.matrix.workloads.tracking import Tracking
@@ -24,6 +25,7 @@ WORKLOADS: Mapping[str, type[Workload]] = {
     "scripts": Scripts,
     "caches": TaggedCaches,
     "guards": Guards,
+    "postgres": FollowedRows,
     "tracking": Tracking,
     "pubsub": Subscriptions,
     "search": Search,

@@ -42,6 +42,7 @@ class Workload(ABC):
     ports: ClassVar[frozenset[Port]] = RESP_PORTS
     events: ClassVar[frozenset[str] | None] = None
     """The only events to run with, for an expensive workload whose result does not depend on the event."""
+    needs_postgres: ClassVar[bool] = False
     pause_s: ClassVar[float] = 0.4
     """The mean pause between steps."""
 

@@ -121,6 +121,13 @@ def test_cells_that_need_root_are_skipped_with_the_reason():
     assert exclusion(Cell("locks", Port.NODE, "migration"), limited) is None
 
 
+def test_postgres_row_is_skipped_without_postgresql_and_alone_in_events_that_lose_writes():
+    limited = Capabilities(no_postgres="missing")
+    assert exclusion(Cell("postgres", Port.NODE, "crash-bus"), limited) == Result(Status.SKIPPED, "missing")
+    assert exclusion(Cell("locks", Port.NODE, "crash-bus"), limited) is None
+    assert exclusion(Cell("locks", Port.NODE, "lossy-failover"), limited) == Result(Status.NOT_APPLICABLE)
+
+
 def test_report_shows_each_port_and_groups_equal_problems():
     selection = Selection.parse("queues", "node,plain,relay,proxy", "backup")
     outcomes = [
