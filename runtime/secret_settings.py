@@ -18,6 +18,8 @@ SECRET_ENV_VARS = {
     f"PYCLUSTER_{name.upper().replace('-', '_')}": name for name in (*PASSWORD_SETTINGS, USERS)
 }
 """Maps environment variable names to the settings that they provide."""
+DSN_OPTIONS = ("follow", "follow-replica")
+"""The options of `up` that take a PostgreSQL connection string, which may contain a password."""
 REDACTED = b"***"
 CLIENT_PASSWORD_ENV_VAR = "REDISCLI_AUTH"
 """The environment variable from which redis-cli reads its password."""
@@ -150,7 +152,7 @@ def redact_args(args: Sequence[bytes]) -> Iterator[bytes]:
             name, expects_value = (name, False) if name == USERS else ("", False)
             continue
         name = option[1].decode().lower()
-        name = name if name in SECRET_ENV_VARS.values() else ""
+        name = name if name in (*SECRET_ENV_VARS.values(), *DSN_OPTIONS) else ""
         expects_value = bool(name) and option[2] is None
         if name and option[2] is not None:
             yield arg[: option.start(2)] + _redact_value(name, option[2])

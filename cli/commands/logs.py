@@ -24,7 +24,7 @@ LINES_DEFAULT = 20
 FOLLOW_INTERVAL_MS = 200
 # Matches the leading timestamp in both log formats. Timestamps are fixed-width UTC, so they sort as text.
 _TIMESTAMP_PATTERN = re.compile(r'(?:\{"time": ")?(\d{4}-\d\d-\d\dT[\d:.]+Z)')
-_PROCESS_NAME_PATTERN = re.compile(r"^(\S+ [A-Z]+ )(?:node:\d+|bus|supervisor|proxy) ")
+_PROCESS_NAME_PATTERN = re.compile(r"^(\S+ [A-Z]+ )(?:node:\d+|bus|supervisor|proxy|follow) ")
 
 
 @click.command()
@@ -42,8 +42,8 @@ _PROCESS_NAME_PATTERN = re.compile(r"^(\S+ [A-Z]+ )(?:node:\d+|bus|supervisor|pr
 def logs(*, node: str | None, path: Path, follow: bool, lines: int) -> None:
     """Show the logs of one process or of all processes.
 
-    NODE is a port, a node id, `bus`, `proxy` or `supervisor`. Without NODE, all logs of this host are merged
-    by time.
+    NODE is a port, a node id, `bus`, `proxy`, `follower` or `supervisor`. Without NODE, all logs of this host
+    are merged by time.
 
     \b
     Examples:
@@ -69,6 +69,8 @@ def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | No
         host_logs.append(("metrics", directory.metrics_log))
     if config.proxy_ports:
         host_logs.append(("proxy", directory.proxy_log))
+    if directory.follower_log.exists():
+        host_logs.append(("follower", directory.follower_log))
     if name is None:
         return [*host_logs, *((plan.name, directory.node_log(plan)) for plan in config.nodes)]
     for host_name, file in host_logs:

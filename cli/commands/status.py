@@ -34,6 +34,7 @@ from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError
+from pycluster.supervisor.following.lag import followed_databases
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address, proxy_address
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
 from pycluster.supervisor.report.report import (
@@ -85,15 +86,19 @@ def status(*, path: Path, as_json: bool) -> None:
     host = HostState(directory, config)
     report = cluster_report(host)
     placement = placement_report(host)
+    databases = followed_databases(host) if report.state != "down" else []
     # Check last, because the queries above can take seconds.
     if outage := _find_outage(host, report):
         report = outage.applied_to(report)
     if as_json:
-        extra = {} if placement is None else {"placement": attrs.asdict(placement)}
+        extra: dict[str, object] = {} if placement is None else {"placement": attrs.asdict(placement)}
+        if databases:
+            extra["followed_databases"] = [attrs.asdict(each) for each in databases]
         click.echo(json.dumps(report.to_plain() | extra, indent=2))
     else:
         up = format_command("up", path)
         notes = [
+            *(line for each in databases for line in each.lines()),
             *ack_replicas_warnings(config, min_replica_count(directory, config)),
             *unassigned_slot_warnings(report, path),
             *(() if placement else missing_replica_warnings(report, config, path)),

@@ -99,6 +99,12 @@ def validate_options(name: str, options: list[str]) -> None:
             raise InputError("remove --detach: systemd runs the service in the foreground")
         if parse_options(context.params.get("options", ())).get("daemonize", "").lower() == "yes":
             raise InputError("remove --daemonize yes: systemd runs the service in the foreground")
+        dsns = (context.params.get("follow_dsn") or "", *context.params.get("follow_replicas", ()))
+        if any(re.search(r"password\s*=|://[^/@]*:.*@", dsn, re.DOTALL) for dsn in dsns):
+            raise InputError(
+                "every user can read unit files, so put a connection string with a password into a file, and "
+                "pass --follow-file FILE"
+            )
         if "is_check" in context.params:
             context.params["is_check"] = True
             command.invoke(context)

@@ -9,6 +9,7 @@ import attrs
 import click
 
 from pycluster.cli.options.common import YES_NO, host_options, settings_from_options, tls_options
+from pycluster.cli.options.follow import FOLLOW_OPTIONS, FollowOptions, apply_to_running, follow_options
 from pycluster.cli.options.parser import parse_options
 from pycluster.cli.options.process import ProcessOptions
 from pycluster.cli.options.settings_command import USED_CONFIG_FILE_KEY, SettingsCommand
@@ -30,9 +31,11 @@ from pycluster.supervisor.backups.options import BackupOptions, backup_options
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
 from pycluster.supervisor.diagnostics.outage import find_outage
+from pycluster.supervisor.directory.adoption import is_supervised
 from pycluster.supervisor.directory.bus_state import load_cluster_map, min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.following.settings import store_settings
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.provisioning.exposure import (
@@ -83,6 +86,7 @@ OPTION_GROUPS = {
     "Backups and recovery": ("--backup-dir", "--backup-every", "--backup-keep", "--rebuild-state"),
     "Multiple hosts": ("--bus-port", "--join", "--secret-file", "--announce-host", "--zone", "--primaries"),
     "TLS": ("--tls", "--tls-name", "--tls-cert-file", "--tls-key-file", "--tls-ca-cert-file"),
+    "PostgreSQL": FOLLOW_OPTIONS,
     "Monitoring": ("--metrics-port", "--console-port", "--log-format"),
     "Advanced ports": ("--plain-port", "--proxy-port"),
 }
@@ -216,6 +220,7 @@ OPTION_GROUPS = {
 )
 @tls_options
 @backup_options
+@follow_options
 @click.option(
     "--consistency",
     type=click.Choice(["eventual", "acknowledged"]),
@@ -262,6 +267,11 @@ def up(
     backup_dir: str | None,
     backup_every: str | None,
     backup_keep: int | None,
+    follow_dsn: str | None,
+    follow_file: Path | None,
+    follow_tables: tuple[str, ...],
+    follow_name: str | None,
+    follow_replicas: tuple[str, ...],
     log_format: logs.LogFormat | None,
     rebuild_state: bool,
     yes: bool,
@@ -330,6 +340,8 @@ def up(
         ),
     )
     directory, backups = ClusterDirectory(path), BackupOptions(backup_dir, backup_every, backup_keep)
+    follow = FollowOptions(follow_dsn, follow_tables, follow_name, follow_replicas).with_file(follow_file)
+    follower = follow.applied_to(directory) if follow.any_given else None
     if is_check:
         _validate(directory, up_options, backups)
         return
@@ -338,7 +350,10 @@ def up(
     print_notes(process.notes)
     check_open_file_limit()
     print_notes(ownership_warnings(directory.path))
-    if backups.any_given and backups.apply_to_running(directory) and up_options == UpOptions():
+    is_applied = backups.any_given and backups.apply_to_running(directory)
+    if up_options == UpOptions() and (is_applied or (follow.any_given and is_supervised(directory))):
+        if follow.any_given:
+            apply_to_running(directory, follower)
         return
     claimed = claim_directory(
         directory,
@@ -378,9 +393,13 @@ def up(
             print_notes(describe_running_limits(config))
         if config is not None and config.bus_port and (outage := find_outage(directory)):
             print_notes([f"warning: {outage.reason}"])
+        if follow.any_given:
+            apply_to_running(directory, follower)
         return
     if backups.any_given:
         backups.applied_to(directory).store(directory.path)
+    if follow.any_given:
+        store_settings(directory, follower)
     supervise(
         claimed, path, started_ms=started_ms, detach=detach, lifeline=lifeline, own_pid_file=process.pid_file
     )

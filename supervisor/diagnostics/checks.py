@@ -24,6 +24,7 @@ from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files
+from pycluster.supervisor.diagnostics.follower_checks import check_followers
 from pycluster.supervisor.diagnostics.hosts import (
     REMOVED_PROBLEM,
     REMOVED_REMEDY,
@@ -63,6 +64,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import settings_at_startup
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.following.lag import followed_databases
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.settings.settings import trial_engine
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS, certificate_warnings
@@ -109,6 +111,7 @@ def run_checks(
         findings += _check_running_cluster(host, cluster, supervisor)
         findings += check_proxy(host, format_cmd, supervisor)
         findings += check_refused_clients(host.proxy_stats, format_cmd)
+        findings += check_followers(followed_databases(host), format_cmd)
     return [
         attrs.evolve(each, remedy=each.remedy.preceded_by(supervisor))
         if supervisor is not None and each.remedy.needs_supervisor

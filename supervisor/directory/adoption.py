@@ -82,9 +82,19 @@ def bus_has_current_settings(directory: ClusterDirectory, config: ClusterConfig)
 
 
 def running_helpers(directory: ClusterDirectory) -> list[ProcessIdentity]:
-    """Return the running relay, metrics and proxy processes."""
-    found = map(lock_holder, (directory.relay_pid_file, directory.metrics_pid_file, directory.proxy_pid_file))
+    """Return the running relay, metrics, proxy and follower processes."""
+    found = map(lock_holder, _helper_records(directory).values())
     return [identity for identity in found if identity is not None]
+
+
+def _helper_records(directory: ClusterDirectory) -> dict[str, Path]:
+    return {
+        "relay": directory.relay_pid_file,
+        "metrics": directory.metrics_pid_file,
+        "proxy": directory.proxy_pid_file,
+        "follower": directory.follower_pid_file,
+        "old follower": directory.old_follower_pid_file,
+    }
 
 
 def running_supervisor(directory: ClusterDirectory) -> ProcessIdentity | None:
@@ -113,12 +123,7 @@ def processes_in_other_namespace(directory: ClusterDirectory, config: ClusterCon
     """Return the names of running processes that are invisible here because they are in another PID
     namespace.
     """
-    records = {
-        "bus": directory.bus_pid_file,
-        "relay": directory.relay_pid_file,
-        "metrics": directory.metrics_pid_file,
-        "proxy": directory.proxy_pid_file,
-    }
+    records = {"bus": directory.bus_pid_file, **_helper_records(directory)}
     records |= {plan.name: directory.node_record_file(plan) for plan in config.nodes}
     return [name for name, path in records.items() if lock_holder(path) is None and is_locked(path)]
 
@@ -126,7 +131,7 @@ def processes_in_other_namespace(directory: ClusterDirectory, config: ClusterCon
 def processes_with_deleted_records(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
     """Return the running processes whose records were deleted from this directory, by record name."""
     prefix, suffix = f"{directory.path.resolve()}/", " (deleted)"
-    helpers = (directory.relay_pid_file, directory.metrics_pid_file, directory.proxy_pid_file)
+    helpers = _helper_records(directory).values()
     records = (
         *(path.name for path in (directory.supervisor_lock_path, directory.bus_pid_file, *helpers)),
         "/node.json",

@@ -154,6 +154,30 @@ class ClusterDirectory:
         return self.path / "proxy.log"
 
     @property
+    def follower_settings_file(self) -> Path:
+        """The settings of the supervised PostgreSQL follower, with its password."""
+        return self.path / "follower.json"
+
+    @property
+    def follower_error_file(self) -> Path:
+        """The configuration error with which the follower last exited, until it is following again."""
+        return self.path / "follower.error"
+
+    @property
+    def follower_pid_file(self) -> Path:
+        """The pid and start time of the follower, which holds a lock on the file while it runs."""
+        return self.path / "follower.pid"
+
+    @property
+    def old_follower_pid_file(self) -> Path:
+        """The pid record of a follower that keeps running until its replacement is ready."""
+        return self.path / "old-follower.pid"
+
+    @property
+    def follower_log(self) -> Path:
+        return self.path / "follower.log"
+
+    @property
     def relay_log(self) -> Path:
         return self.path / "relay.log"
 

@@ -30,6 +30,7 @@ from pycluster.supervisor.metrics.cluster_samples import (
     instance_label,
 )
 from pycluster.supervisor.metrics.exposition import CONTENT_TYPE, MetricsPage
+from pycluster.supervisor.metrics.follower_samples import add_follower_metrics, collect_databases
 from pycluster.supervisor.metrics.node_samples import add_node_metrics
 from pycluster.supervisor.metrics.proxy_samples import add_proxy_metrics
 from pycluster.supervisor.metrics.readiness import Readiness
@@ -199,9 +200,11 @@ class MetricsHandler:
         add_proxy_metrics(page, sample)
         cluster = page.series()
         add_cluster_metrics(cluster, sample)
+        host = HostState(self._directory, sample.config)
+        add_follower_metrics(cluster, await collect_databases(host, self._collector, sample))
         if sample.bus is not None:
             try:
-                add_host_metrics(cluster, HostState(self._directory, sample.config))
+                add_host_metrics(cluster, host)
             except OSError as exc:
                 self._limited_log.warning("cannot report the state of the hosts: %s", exc)
         self._failovers.add_to(cluster)

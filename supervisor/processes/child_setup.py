@@ -35,6 +35,10 @@ def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPo
     _disable_core_dumps()
     if request["kind"] == "relay":
         _exec_relay(request["spec"], [lock.descriptor, *sockets])
+    if request["kind"] == "follower":
+        os.set_inheritable(lock.descriptor, True)
+        args, environment = request["spec"]["args"], request["spec"]["environment"]
+        os.execve(args[0], args, {**os.environ, **environment})
     if request["kind"] == "metrics":
         # The lock must survive if the process restarts in a new interpreter.
         os.set_inheritable(lock.descriptor, True)

@@ -1,4 +1,4 @@
-"""Supervises a helper process (relay, metrics or proxy) for as long as the cluster config requires it."""
+"""Supervises a helper process (relay, metrics, proxy or follower) for as long as it is configured."""
 
 import logging
 from abc import ABC, abstractmethod
@@ -76,7 +76,8 @@ class HelperManager(ABC):
                 log.error("cannot start the %s: %s", self._name, exc)
             if not changed.is_set():
                 delay_ms = backoff.next_delay_ms(served_ms=clock.monotonic_ms() - started_ms)
-                await trio.sleep(delay_ms / 1000)
+                with trio.move_on_after(delay_ms / 1000):
+                    await changed.wait()
 
     async def stop(self) -> None:
         """Stop the process and do not restart it."""
@@ -100,6 +101,9 @@ class HelperManager(ABC):
         """Stop a process that `request` outdates. Return the process that runs afterwards, if any."""
         await self._terminate(outdated)
         return None
+
+    def _handle_exit(self, status: int | None) -> None:  # noqa: B027
+        """React to an exit of the process. `status` is None if it is unknown."""
 
     def _descriptors(self) -> Sequence[int]:
         """Return the socket descriptors to pass to the process. Raises `StartError` if it cannot run on this
@@ -133,12 +137,13 @@ class HelperManager(ABC):
             tasks.start_soon(self._run_watchdog, identity)
             await identity.wait_for_exit()
             self.identity = None
-            status = describe_exit_status(await self._forker.exit_status(identity.pid))
+            status = await self._forker.exit_status(identity.pid)
+            self._handle_exit(status)
             log.log(
                 logging.INFO if self._is_stopping else logging.WARNING,
                 "%s exited (%s), pid %d",
                 self._name,
-                status,
+                describe_exit_status(status),
                 identity.pid,
             )
             tasks.cancel_scope.cancel()

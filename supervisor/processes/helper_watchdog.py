@@ -1,4 +1,4 @@
-"""The watchdog of the proxy, the relay and the metrics process."""
+"""The watchdog of the proxy, the relay, the metrics process and the follower."""
 
 import logging
 import signal

@@ -20,6 +20,13 @@ def last_log_message(path: Path, *, since_bytes: int = 0) -> str:
     return next(filter(None, messages), "")
 
 
+def unformatted_output(path: Path, *, since_bytes: int) -> str:
+    """Return the lines after the last log record, which a process has printed before its exit."""
+    lines = _last_lines(path, since_bytes)
+    records = [index for index, line in enumerate(lines) if _LOG_PREFIX.match(line) or line.startswith('{"')]
+    return "\n".join(lines[max(records, default=-1) + 1 :]).strip()
+
+
 def last_os_error(path: Path) -> str:
     """Return the last OS error in a log, such as `No space left on device`, or an empty string."""
     found = (_OS_ERROR_PATTERN.search(line) for line in reversed(_last_lines(path)))

@@ -28,7 +28,7 @@ Report = Callable[[str], None]
 def rolling_restart_host(
     directory: ClusterDirectory, config: ClusterConfig, report_done: Report, report_note: Report
 ) -> None:
-    """Restart this host's supervisor, bus, nodes and proxy, or its witness. Stops at the first failure.
+    """Restart this host's supervisor, bus, nodes, proxy and follower, or its witness. Stops at a failure.
 
     Args:
         directory: The cluster directory on this host.
@@ -69,6 +69,10 @@ def rolling_restart_host(
                 # The proxy comes last, because it hides the nodes' switchovers from its clients.
                 control.request(directory.control_socket, {"t": "RestartProxy"})
                 report_done("proxy restarted")
+            if directory.follower_settings_file.exists():
+                # The cache serves without a follower, so its failure does not stop the restart.
+                reply = control.request(directory.control_socket, {"t": "ReloadFollower", "restarts": True})
+                report_done(f"follower restarted: {reply['message']}")
             # The next host may run a release that does not wait for indexes.
             local_ids = {plan.node_id for plan in config.nodes}
             wait_for_backfills(

@@ -194,8 +194,9 @@ def _stop_orphans(
         helpers = adoption.running_helpers(directory)
         if not has_other_hosts(directory):
             create_shutdown_marker(directory.path)
-        # Drain the proxy while the nodes can still reply.
-        stop_all(filter(None, [adoption.lock_holder(directory.proxy_pid_file)]))
+        # Stop the proxy and the follower while the nodes can still reply.
+        clients = (directory.proxy_pid_file, directory.follower_pid_file)
+        stop_all(filter(None, map(adoption.lock_holder, clients)))
         stop_all([*([bus] if bus else []), *helpers])
         problems = stop_nodes(config, nodes, on_progress=progress.show)
         plans = [plan for plan in config.nodes if plan.node_id in nodes]

@@ -29,6 +29,7 @@ from pycluster.supervisor.state.queries import STATUS_QUERY
 from pycluster.supervisor.state.sample import NodeState, Sample, all_nodes, local_nodes
 
 R = TypeVar("R")
+T = TypeVar("T")
 
 BUS_TIMEOUT_S = 2.0
 
@@ -71,11 +72,15 @@ class NodeConnections:
         self._as_member = as_member
         self._links: dict[Target, NodeConnection] = {}
 
-    async def query(self, nodes: Sequence[NodeState[Any]], query: Query[R]) -> tuple[NodeState[R], ...]:
-        """Query `nodes` concurrently, and close the connections to all other nodes."""
+    async def query(
+        self, nodes: Sequence[NodeState[Any]], query: Query[R], *, closes_others: bool = True
+    ) -> tuple[NodeState[R], ...]:
+        """Query `nodes` concurrently. By default, close the connections to all other nodes."""
         targets = [node.target if self._as_member else attrs.evolve(node.target, secret="") for node in nodes]
-        unused = self._links
-        self._links = {target: unused.pop(target, NodeConnection(target)) for target in set(targets)}
+        known = self._links
+        links = {target: known.get(target) or NodeConnection(target) for target in set(targets)}
+        unused = {target: link for target, link in known.items() if closes_others and target not in links}
+        self._links = links if closes_others else known | links
         results = list(nodes)
 
         async def query_node(index: int, link: NodeConnection) -> None:
@@ -91,7 +96,7 @@ class NodeConnections:
             for link in unused.values():
                 tasks.start_soon(link.close)
             for index, target in enumerate(targets):
-                tasks.start_soon(query_node, index, self._links[target])
+                tasks.start_soon(query_node, index, links[target])
         return tuple(results)
 
 
@@ -159,6 +164,10 @@ class Collector(Generic[R]):
             proxy_stats=proxy_stats,
             has_supervisor=is_supervised(self._directory),
         )
+
+    async def query_also(self, nodes: Sequence[NodeState[Any]], query: Query[T]) -> tuple[NodeState[T], ...]:
+        """Send another query to some of the polled nodes, over their open connections."""
+        return await self._links.query(nodes, query, closes_others=False)
 
     async def _refresh_bus(self) -> None:
         """Refresh the bus status. The node list is fetched only if the view has changed."""

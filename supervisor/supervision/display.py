@@ -128,6 +128,10 @@ class Display(ABC):
             self._print(f"\nthe open file limit restricts a node to {clients} clients instead of {wanted}")
             self._print("(raise it with ulimit -n before the next start)")
 
+    def show_note(self, text: str) -> None:
+        """Print a result of the startup that follows `show_ready`."""
+        self._print(text)
+
     def show_stopping(self, *, saves: bool, notes: Sequence[str] = ()) -> None:
         """Announce the shutdown. With `saves`, the nodes write their data to disk first."""
         detail = "; nodes are saving their data (press Ctrl-C again to kill them)" if saves else ""

@@ -16,6 +16,7 @@ from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.following.manager import FollowerManager
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.metrics import MetricsManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
@@ -61,10 +62,12 @@ class ProcessTree:
         self.nodes = tuple(Child(name=plan.name, plan=plan) for plan in config.active_nodes)
         self._forker = forker
         self.proxy = ProxyManager(directory, forker, sockets)
+        self.follower = FollowerManager(directory, forker)
         self._helpers = (
             RelayManager(directory, forker, sockets),
             MetricsManager(directory, forker),
             self.proxy,
+            self.follower,
         )
         for helper in self._helpers:
             helper.apply_config(config)
@@ -213,9 +216,9 @@ class ProcessTree:
     async def stop(self) -> list[str]:
         """Stop all processes gracefully, without restarting them.
 
-        The proxy is drained first, while the nodes can still reply. The bus is stopped next, so that it does
-        not treat the node exits as failures. In a multi-host cluster it is stopped last, because it has to
-        switch over to the other hosts' nodes.
+        The follower and the proxy stop first, while the nodes can still reply. The bus is stopped next, so
+        that it does not treat the node exits as failures. In a multi-host cluster it is stopped last, because
+        it has to switch over to the other hosts' nodes.
 
         Returns a message for each node that did not exit cleanly.
         """
@@ -225,6 +228,7 @@ class ProcessTree:
             # Nodes may have been signalled directly too. Mark the full shutdown, so that they do not save
             # their data for a restart.
             create_shutdown_marker(self.directory.path)
+        await self.follower.stop()
         await self.proxy.stop()
         await self._starter.wait_idle()
         bus = [] if self.bus.identity is None else [self.bus.identity]

@@ -24,6 +24,7 @@ from pycluster.supervisor.directory.bus_state import load_cluster_map, recover_s
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
+from pycluster.supervisor.following.manager import StartResult
 from pycluster.supervisor.processes.forker import Forker, ForkServerProcess
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
@@ -242,13 +243,29 @@ class SupervisorRun:
         self._display.show_ready(
             report, problem=problem, awaited_hosts=self._startup.awaited_hosts, unwritten=unwritten
         )
+        follower = await self._start_follower()
         if self._lifeline is not None:
             line = json.dumps({"report": report.to_plain()}) + "\n"
             with contextlib.suppress(OSError):
                 os.write(self._lifeline, line.encode())
-        self._on_serving(
-            not (unwritten or self._claimed.applied.settings_rejected or report.password_problem)
-        )
+        has_failed = self._claimed.applied.settings_rejected or follower.has_failed
+        self._on_serving(not (unwritten or has_failed or report.password_problem))
+
+    async def _start_follower(self) -> StartResult:
+        """Start this host's follower, if it has one, and show the result. A stop request ends the wait."""
+        result = StartResult()
+        async with trio.open_nursery() as tasks:
+
+            async def cancel_on_stop() -> None:
+                await self._stop_requested.wait()
+                tasks.cancel_scope.cancel()
+
+            tasks.start_soon(cancel_on_stop)
+            result = await self._tree.follower.reload()
+            tasks.cancel_scope.cancel()
+        if result.message:
+            self._display.show_note(result.message)
+        return result
 
     def _on_child_event(self, each: Child, event: ChildEvent) -> None:
         if not self._serving:
@@ -287,7 +304,12 @@ class SupervisorRun:
     async def _handle_request(self, request: dict[str, Any]) -> dict[str, Any]:
         match request.get("t"):
             case "Ping":
-                return {"t": "Done", "token": self._token, "is_coming_up": not self._serving}
+                return {
+                    "t": "Done",
+                    "token": self._token,
+                    "is_coming_up": not self._serving,
+                    "runs_followers": True,
+                }
             case "Status":
                 return {"t": "Report", "report": (await self.report()).to_plain()}
             case "Restart":
@@ -304,6 +326,9 @@ class SupervisorRun:
                     if problems := await self._tree.proxy.restart():
                         raise StartError(problems[0])
                 return {"t": "Done"}
+            case "ReloadFollower":
+                result = await self._tree.follower.reload(restarts=bool(request.get("restarts")))
+                return {"t": "Done", **attrs.asdict(result)}
             case "GiveWay":
                 return await self._handle_replace(ReexecCommand.from_plain(request))
             case "Wait":

@@ -29,6 +29,7 @@ SECOND_TIER = (
     "proxy/test_libraries.py",
     # Slow fault scenarios and edge cases of features that have an end-to-end test in the first tier.
     "planned",
+    "postgres/test_supervised_follower.py",
     "badinput/test_unbounded_requests.py",
     "cluster/test_backup.py",
     "cluster/test_client_buffers.py",

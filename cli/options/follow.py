@@ -1,0 +1,160 @@
+"""The `up` options for the supervised PostgreSQL follower."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Self, TypeVar
+
+import attrs
+import click
+
+from pycluster.supervisor.connections import control
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.following.settings import FollowerSettings, store_settings
+from pycluster.supervisor.hints import format_command
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+FOLLOW_OPTIONS = ("--follow", "--follow-file", "--follow-table", "--follow-name", "--follow-replica")
+
+
+def follow_options(command: F) -> F:
+    """Add the `FOLLOW_OPTIONS` to a command."""
+    options = (
+        click.option(
+            "--follow",
+            "follow_dsn",
+            metavar="DSN",
+            help='Run `pycluster follow` for this PostgreSQL database; "" stops following.',
+        ),
+        click.option(
+            "--follow-file",
+            type=click.Path(path_type=Path, dir_okay=False),
+            help="Like --follow, for a DSN with a password: read it from the first line of this file, and "
+            "any replicas from the other lines.",
+        ),
+        click.option(
+            "--follow-table",
+            "follow_tables",
+            metavar="NAME[:COLUMN,...]",
+            multiple=True,
+            help="Table to follow, with the columns by which cached values select rows. May be repeated, and "
+            "replaces the stored tables.",
+        ),
+        click.option(
+            "--follow-name",
+            metavar="NAME",
+            help="Name by which applications refer to the database.  [default: the name in the DSN]",
+        ),
+        click.option(
+            "--follow-replica",
+            "follow_replicas",
+            metavar="DSN",
+            multiple=True,
+            help='PostgreSQL standby that applications read from. May be repeated; "" removes all.',
+        ),
+    )
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+@attrs.frozen
+class FollowOptions:
+    """The follower's options from the command line. An omitted option is None or empty."""
+
+    dsn: str | None = attrs.field(default=None, repr=False)
+    tables: tuple[str, ...] = ()
+    name: str | None = None
+    replicas: tuple[str, ...] = attrs.field(default=(), repr=False)
+
+    def with_file(self, file: Path | None) -> Self:
+        """Add the contents of `--follow-file`. Raises `InputError` or `SecretFileError`."""
+        if file is None:
+            return self
+        if self.dsn is not None:
+            raise InputError("--follow and --follow-file cannot be combined; pass only one")
+        from pycluster.cdc.options import read_dsn_file
+
+        if not (lines := read_dsn_file(file)):
+            raise InputError(f"--follow-file {file} is empty; write the connection string into it")
+        return attrs.evolve(self, dsn=lines[0], replicas=(*lines[1:], *self.replicas))
+
+    @property
+    def any_given(self) -> bool:
+        """True if at least one option was given."""
+        return self != FollowOptions()
+
+    def applied_to(self, directory: ClusterDirectory) -> FollowerSettings | None:
+        """Return the stored settings with these options applied; None stops following.
+
+        Raises:
+            InputError: the options are incomplete or invalid.
+        """
+        if self.dsn == "":
+            if self != FollowOptions(""):
+                raise InputError('--follow "" stops following, so it takes no other --follow options')
+            return None
+        try:
+            before = FollowerSettings.load(directory)
+        except SupervisorError:
+            if not (self.dsn and self.tables):
+                raise
+            before = None
+        dsn = self.dsn or (before.dsn if before else "")
+        tables = self.tables or (before.tables if before else ())
+        if not dsn:
+            raise InputError("no database is followed yet; pass --follow DSN or --follow-file FILE too")
+        if not tables:
+            raise InputError("--follow needs at least one --follow-table NAME[:COLUMN,...]")
+        name = before.name if self.name is None and before and before.is_name_given else self.name
+        replicas = tuple(filter(None, self.replicas or (before.replicas if before else ())))
+        return FollowerSettings(
+            dsn=dsn,
+            name=_validated_name(dsn, name or None, tables, replicas),
+            is_name_given=bool(name),
+            tables=tables,
+            replicas=replicas,
+        )
+
+
+def apply_to_running(directory: ClusterDirectory, settings: FollowerSettings | None) -> None:
+    """Store the settings, have the running supervisor apply them, and print the result.
+
+    Raises:
+        SupervisorError: the supervisor is too old, or the follower has a configuration error.
+    """
+    if not control.request(directory.control_socket, {"t": "Ping"}).get("runs_followers"):
+        restart = format_command("restart --rolling", directory.path)
+        raise SupervisorError(f"the running supervisor is too old to run a follower; run `{restart}` first")
+    store_settings(directory, settings)
+    reply = control.request(directory.control_socket, {"t": "ReloadFollower"})
+    forget = format_command("follow --forget NAME", directory.path)
+    stopped = f"this host runs no follower; if no other follower remains, run `{forget}` to clear the alerts"
+    click.echo(reply["message"] or stopped, err=True)
+    if reply["has_failed"]:
+        raise SupervisorError("the follower has a configuration error; it retries until that is fixed")
+
+
+def _validated_name(dsn: str, name: str | None, tables: tuple[str, ...], replicas: tuple[str, ...]) -> str:
+    """Check the arguments as `follow` does before it connects, and return the name. Raises `InputError`."""
+    from pycluster.cdc.errors import ConfigurationError
+    from pycluster.cdc.options import parse_tables
+    from pycluster.client.errors import UsageError
+    from pycluster.client.patterns.freshness.subscription import DatabaseKeys
+
+    try:
+        from pycluster.cdc.dsn import Dsn
+    except ImportError as exc:
+        raise InputError(f"cannot load psycopg ({exc}); run pip install 'pycluster[postgres]'") from exc
+    if name is not None and "://" in name:
+        raise InputError("--follow-name needs a name, not a connection string")
+    try:
+        parse_tables(tables)
+        for number, replica in enumerate(replicas, 1):
+            Dsn.parse(replica, f"replica {number}")
+        primary = Dsn.parse(dsn, "the primary")
+        return DatabaseKeys(name or primary.database_name()).name
+    except (ConfigurationError, UsageError) as exc:
+        message = str(exc).replace("--table", "--follow-table").replace("with --name", "with --follow-name")
+        raise InputError(message) from None

@@ -1,0 +1,41 @@
+"""Finds followed databases whose followers are down or lag, for `doctor`. No I/O."""
+
+import shlex
+from collections.abc import Iterable, Iterator
+
+from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.following.lag import LAGGING, OK, UNKNOWN, FollowedDatabase
+from pycluster.supervisor.following.reports import REPORTS_KEY
+from pycluster.supervisor.hints import program_name
+
+
+def check_followers(databases: Iterable[FollowedDatabase], format_cmd: CommandFormatter) -> Iterator[Finding]:
+    """Report each database that is not followed closely, and a supervised follower that cannot start."""
+    for each in databases:
+        if each.configuration_error:
+            problem = f"this host's follower cannot start: {' '.join(each.configuration_error.split())}"
+            remedy = Remedy("make that change, or correct the --follow options of `up`; the follower retries")
+            yield Finding(kind="follower", where=each.label, problem=problem, remedy=remedy)
+        elif each.state != OK:
+            remedy = _remedy(each, format_cmd)
+            yield Finding(kind="follower", where=each.label, problem=each.summary, remedy=remedy)
+
+
+def _remedy(database: FollowedDatabase, format_cmd: CommandFormatter) -> Remedy:
+    if database.state == UNKNOWN:
+        return Remedy(f"restore that node, or delete the key {REPORTS_KEY} if a client has overwritten it")
+    if database.state == LAGGING:
+        return Remedy(
+            "look for a very large transaction or a lagging --replica in PostgreSQL, and check that the "
+            "follower has enough CPU time"
+        )
+    if database.is_supervised:
+        return Remedy("fix the error in the follower's log", format_cmd("logs follower"))
+    if any(each.is_alive for each in database.followers):
+        return Remedy("fix the reported error; the follower keeps retrying")
+    forget = f"follow --forget {shlex.quote(database.name)}"
+    forget = f"{program_name()} {forget} --url URL" if database.port else format_cmd(forget)
+    return Remedy(
+        f"start `{program_name()} follow` again, or run `{forget}` if the database is no longer cached"
+    )

@@ -1,0 +1,1 @@
+"""The supervised PostgreSQL follower, and the lag of all followed databases."""

@@ -1,0 +1,152 @@
+"""The follower that `up` supervises, and the lag in `status`, `doctor` and the metrics."""
+
+import json
+import urllib.request
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import attrs
+import psutil
+import psycopg
+import pytest
+import redis
+from support.command_line import CommandLine
+from support.forked_commands import run_command
+from support.waiting import wait_until
+
+from pycluster.chaos.postgres import PostgresServer
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.directory.records import lock_holder
+from pycluster.supervisor.provisioning.ports import find_free_port_range
+
+PASSWORD = "s3cret-of-postgres"
+
+
+@attrs.frozen
+class Host:
+    cli: CommandLine
+    port: int
+
+    @property
+    def follower(self) -> ProcessIdentity | None:
+        return lock_holder(self.cli.directory.follower_pid_file)
+
+    def up(self, *args: str) -> Any:
+        ports = ("--port", str(self.port), "--metrics-port", str(self.port + 1))
+        return self.cli.run("up", "--detach", "--nodes", "1", "--replicas", "0", *ports, *args)
+
+    def database(self) -> dict[str, Any]:
+        [found] = self.cli.status()["followed_databases"]
+        return dict(found)
+
+    def wait_until_following(self, *, instead_of: ProcessIdentity | None = None) -> dict[str, Any]:
+        """Wait until the supervised process is following, and return its report."""
+        found: list[dict[str, Any]] = []
+
+        def is_following() -> bool:
+            if (process := self.follower) and process != instead_of:
+                reports = self.database()["followers"]
+                found.extend(
+                    one for one in reports if (one["pid"], one["state"]) == (process.pid, "following")
+                )
+            return bool(found)
+
+        wait_until(is_following, "the follower")
+        return found[0]
+
+    def metrics(self) -> str:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.port + 1}/metrics") as response:
+            return str(response.read().decode())
+
+
+@pytest.fixture
+def host(tmp_path: Path) -> Iterator[Host]:
+    cli = CommandLine(tmp_path / "data")
+    yield Host(cli, find_free_port_range(2))
+    if cli.directory.config_file.exists():
+        cli.run("down")
+
+
+@pytest.fixture
+def dsn(postgres: PostgresServer) -> str:
+    """The URL, with a password, of a new database with the table `orders`."""
+    name = f"db_{uuid.uuid4().hex[:12]}"
+    execute(postgres.dsn(), f"CREATE DATABASE {name}")
+    execute(postgres.dsn(name), "CREATE TABLE orders (id int PRIMARY KEY)")
+    return f"{postgres.dsn(name)}?password={PASSWORD}"
+
+
+def execute(dsn: str, sql: str) -> None:
+    with psycopg.connect(dsn, autocommit=True) as connection:
+        connection.execute(sql.encode())
+
+
+@pytest.mark.timeout(600)
+def test_rolling_restart_starts_the_new_follower_before_it_stops_the_old_one(host: Host, dsn: str) -> None:
+    assert host.up("--follow", dsn, "--follow-table", "orders").returncode == 0
+    host.wait_until_following()
+    old = host.follower
+    assert old is not None
+    assert "follower restarted" in host.cli.succeed("restart", "--rolling", timeout_s=300)
+    host.wait_until_following(instead_of=old)
+    wait_until(lambda: not old.is_alive(), "the old follower's exit")
+    assert f"to replace pid {old.pid}" in host.cli.succeed("logs", "supervisor")
+
+
+@pytest.mark.timeout(600)
+def test_password_is_only_in_one_private_file(host: Host, dsn: str, tmp_path: Path) -> None:
+    assert host.up("--follow", dsn, "--follow-table", "orders").returncode == 0
+    host.wait_until_following()
+    wait_until(lambda: "pycluster_followers{" in host.metrics(), "the metrics")
+    host.cli.succeed("backup", str(tmp_path / "backup"))
+    commands = (("status", "--json"), ("config",), ("history",), ("logs",), ("doctor",))
+    shown = [host.cli.run(*command).stdout for command in commands]
+    supervisor = psutil.Process(host.cli.supervisor.pid)
+    shown += [" ".join(each.cmdline()) for each in supervisor.children(recursive=True)]
+    assert PASSWORD not in " ".join([*shown, host.metrics()])
+    [file] = [
+        each for each in tmp_path.rglob("*") if each.is_file() and PASSWORD.encode() in each.read_bytes()
+    ]
+    assert (file.name, file.stat().st_mode & 0o777) == ("follower.json", 0o600)
+
+
+def test_lag_of_an_unsupervised_follower_is_shown_only_once_it_has_reported(host: Host) -> None:
+    assert host.up().returncode == 0
+    with redis.Redis(port=host.port) as client:
+        wait_until(lambda: "redis_up" in host.metrics(), "the metrics")
+        assert "pycluster_follower" not in host.metrics()
+        assert "followed_databases" not in host.cli.status()
+        assert client.info("stats")["keyspace_misses"] == 0
+        then_ms = 1_000 * (client.time()[0] - 100)
+        report = {"database": "shop", "host": "web\x1b[2J", "pid": 7, "state": "following", "detail": ""}
+        counts = {"reported_ms": then_ms, "as_of_ms": then_ms, "changed_rows": 0, "generations": 0}
+        client.hset("cdc:followers", mapping={"shop/1": json.dumps(report | counts), "junk": "[" * 9_999})
+    database = host.database()
+    assert (database["name"], database["state"], database["lag_s"] >= 100) == ("shop", "down", True)
+    text = host.cli.succeed("status")
+    assert "database shop: not followed" in text
+    assert "\x1b" not in text
+    assert "follow --forget shop" in host.cli.run("doctor").stdout
+    wait_until(lambda: 'pycluster_followers{database="shop",port=""} 0' in host.metrics(), "the metrics")
+    assert 'pycluster_follower_lag_seconds{database="shop",port=""} ' in host.metrics()
+
+
+@pytest.mark.parametrize(
+    ("args", "message"),
+    [
+        (("up", "--follow", "dbname=shop"), "at least one --follow-table"),
+        (("up", "--follow-table", "orders"), "pass --follow DSN"),
+        (("up", "--follow", "dbname=shop", "--follow-table", "orders:"), "invalid --follow-table"),
+        (("up", "--follow", f"password={PASSWORD} '", "--follow-table", "orders"), "is invalid"),
+        (("systemd", "up", "--follow", f"postgresql://me:{PASSWORD}@db/shop"), "--follow-file"),
+        (("systemd", "up", "--follow-replica", f"host=db password = {PASSWORD}"), "--follow-file"),
+    ],
+)
+def test_invalid_options_start_nothing(args: tuple[str, ...], message: str, tmp_path: Path) -> None:
+    done = run_command([*args, "--dir", str(tmp_path / "data")], timeout_s=60)
+    assert (done.returncode, done.stdout) == (2, "")
+    assert message in done.stderr
+    assert PASSWORD not in done.stderr
+    assert not (tmp_path / "data").exists()
