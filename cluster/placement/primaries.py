@@ -1,15 +1,19 @@
 """Chooses the switchovers that spread the primaries over the hosts and zones."""
 
 from collections import Counter
+from collections.abc import Mapping, Sequence
 
 from pycluster.cluster.controller.primary_balancing import ShardPlacement, balance_primaries
 from pycluster.cluster.placement.layout import Layout, Node, Shard
 from pycluster.cluster.placement.steps import Promote
+from pycluster.cluster.view import ShardId
 
 
 def spread_primaries(layout: Layout) -> list[Promote]:
-    """Return the next switchovers. They balance the hosts, and then the zones as far as the hosts stay
-    balanced. The primary of a plain port stays, because a switchover disconnects its clients.
+    """Return the switchovers that balance the hosts, and then the zones as far as the hosts stay balanced.
+
+    Both are planned together, so that a shard switches over once. The primary of a plain port stays, because
+    a switchover disconnects its clients.
     """
     shards = [shard for shard in layout.shards if shard.slots]
     placements = [
@@ -20,21 +24,26 @@ def spread_primaries(layout: Layout) -> list[Promote]:
         )
         for shard in shards
     ]
-    if chosen := balance_primaries(placements):
-        return [
-            Promote(layout.shards_by_id[key], layout.nodes_by_id[node_id]) for key, node_id in chosen.items()
-        ]
-    hosts, zones = (
-        Counter(each.primary.host_id for each in shards),
-        Counter(each.primary.zone for each in shards),
-    )
-    return [
-        Promote(shard, node)
+    chosen = balance_primaries(placements)
+    primaries = {
+        shard.shard_id: layout.nodes_by_id[chosen.get(shard.shard_id, shard.primary.node_id)]
         for shard in shards
-        for node in _candidates(shard)
-        if hosts[node.host_id] < hosts[shard.primary.host_id]
-        and zones[node.zone] + 1 < zones[shard.primary.zone]
-    ][:1]
+    }
+    while move := _next_zone_move(shards, primaries):
+        primaries |= move
+    return [Promote(shard, node) for shard in shards if (node := primaries[shard.shard_id]) != shard.primary]
+
+
+def _next_zone_move(shards: Sequence[Shard], primaries: Mapping[ShardId, Node]) -> dict[ShardId, Node]:
+    """Return a new primary for one shard that evens out the zones, or nothing if there is none."""
+    hosts = Counter(each.host_id for each in primaries.values())
+    zones = Counter(each.zone for each in primaries.values())
+    for shard in shards:
+        primary = primaries[shard.shard_id]
+        for node in (shard.primary, *_candidates(shard)):
+            if hosts[node.host_id] < hosts[primary.host_id] and zones[node.zone] + 1 < zones[primary.zone]:
+                return {shard.shard_id: node}
+    return {}
 
 
 def _candidates(shard: Shard) -> list[Node]:

@@ -19,6 +19,7 @@ from support.tiers import RUN_ALL
 from pycluster.cluster.map.placement import PortReplica
 from pycluster.cluster.placement.layout import FILL_MAX, Layout, Node, Redundancy, Shard, capacity_of
 from pycluster.cluster.placement.preview import Preview, apply_step, preview_plan
+from pycluster.cluster.placement.primaries import spread_primaries
 from pycluster.cluster.placement.steps import MoveSlots, Promote, Release, Replicate
 from pycluster.cluster.slots import SLOT_COUNT, first_overlap
 
@@ -236,6 +237,16 @@ def test_primaries_are_spread_over_zones_with_several_hosts():
     a, b, c, d = (host_nodes(host, 1, zone)[0] for host, zone in enumerate("xxyy"))
     result = checked_plan(new_layout([(a, c), (b, d)], 2)).result
     assert {shard.primary.zone for shard in result.shards} == {"x", "y"}
+
+
+def test_balancing_hosts_and_zones_switches_a_shard_over_once():
+    a, b, c, d, e = (host_nodes(host, 3, zone) for host, zone in enumerate("xxyxz"))
+    # The first host has two primaries. Of the hosts without one, only the last is in a zone without one.
+    layout = new_layout([[a[0], b[0], e[0]], [a[1], c[0]], [c[1], b[1]], [d[0], c[2]]], copies=2)
+    for step in (steps := spread_primaries(layout)):
+        layout = apply_step(layout, step)
+    assert [step.node for step in steps] == [e[0]]
+    assert not spread_primaries(layout)
 
 
 def test_first_host_of_a_second_zone_costs_no_capacity():
