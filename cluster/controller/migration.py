@@ -239,6 +239,10 @@ class Migration:
             self._last_problem = report.problem
             self._failed_imports.add(slot_import.import_id)
             return self._abort_import(slot_import, now_ms)
+        if report.is_persisting:
+            # The source has ended the pause, and has its own timeout for the target's disk.
+            self._paused_ms, self.last_progress_ms = None, now_ms
+            return MigrationStep(wake_ms=now_ms + RESEND_INTERVAL_MS)
         is_paused = report.pause_version == slot_import.pause_version
         if is_paused and report.is_caught_up and is_ready:
             move = CompleteImport(
@@ -246,7 +250,9 @@ class Migration:
             )
             return MigrationStep(change=move, wake_ms=now_ms + RESEND_INTERVAL_MS)
         if self._paused_ms is None:
-            if not self._is_ready_for_cutover(report, now_ms) or not is_ready or now_ms < self._not_before_ms:
+            # A delayed directive can start a pause, which needs a timeout too.
+            is_due = is_paused or (self._is_ready_for_cutover(report, now_ms) and is_ready)
+            if not is_due or now_ms < self._not_before_ms:
                 return MigrationStep(wake_ms=now_ms + RESEND_INTERVAL_MS)
             self._paused_ms = now_ms
         if now_ms >= self._paused_ms + PAUSE_TIMEOUT_MS:

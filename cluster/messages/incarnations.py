@@ -23,6 +23,7 @@ class ExportReport:
         pause_version: The map version for which writes to these slots are paused; 0 if they are not paused.
         is_caught_up: Writes are paused and the target has caught up.
         problem: The error that stopped the export; empty if there is none.
+        is_persisting: The target is writing the keys to its disk. Writes have resumed until it has finished.
     """
 
     import_id: int = attrs.field(validator=is_counter)
@@ -32,6 +33,7 @@ class ExportReport:
     pause_version: int = attrs.field(default=0, validator=is_counter)
     is_caught_up: bool = False
     problem: str = ""
+    is_persisting: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @wire_names(round="number")

@@ -4,10 +4,12 @@ Once started, an export lasts until its import is removed from the cluster map, 
 connection or the bus. Paused writes must not resume before then.
 """
 
+import enum
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 
+import attrs
 import trio
 
 from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
@@ -22,6 +24,7 @@ from pycluster.node.replication.import_link import MigrationTarget, open_import_
 from pycluster.node.replication.link_stream import LinkStream, open_link
 from pycluster.node.replication.primary_link import PrimaryAddress, describe_error
 from pycluster.node.replication.target_memory import TargetMemory
+from pycluster.node.replication.target_persistence import has_persistence, persist_target
 from pycluster.runtime.sockets.tcp_links import ATTEMPT_INTERVAL_S, root_cause
 
 log = logging.getLogger(__name__)
@@ -40,6 +43,17 @@ takes milliseconds.
 RETRY_INTERVAL_S = 0.01
 CONNECT_TIMEOUT_S = 10.0
 """How long to keep retrying while the target is unreachable or does not know about the import yet."""
+
+PERSIST_TIMEOUT_S = 3_600.0
+"""How long the target may take to write the keys to its disk, which can require a complete snapshot."""
+
+
+class _Persistence(enum.Enum):
+    """The progress of making the sent keys durable on the target. The cutover requires `DONE`."""
+
+    NEEDED = enum.auto()
+    RUNNING = enum.auto()
+    DONE = enum.auto()
 
 
 class SlotExport:
@@ -61,6 +75,7 @@ class SlotExport:
         self._active_directive: ExportDirective | None = None
         self._is_started = False
         self._pause_version = self._checked_version = 0
+        self._persistence = _Persistence.NEEDED
         self._error = ""
         self._changed = trio.Event()
 
@@ -80,7 +95,8 @@ class SlotExport:
             keys_sent=state["keys_sent"],
             bytes_behind=state["bytes_behind"],
             pause_version=self._pause_version,
-            is_caught_up=state["is_level"] and may_cut_over,
+            is_caught_up=state["is_level"] and may_cut_over and self._persistence is _Persistence.DONE,
+            is_persisting=self._persistence is _Persistence.RUNNING,
             problem=self._error or state["problem"] or "",
         )
 
@@ -161,6 +177,7 @@ class SlotExport:
                 directive is not None
                 and directive.import_id == self._number
                 and directive.pause_version == destination.since
+                and self._persistence is not _Persistence.RUNNING
             ):
                 self._engine.pause_slots()
                 self._pause_version = directive.pause_version
@@ -186,21 +203,59 @@ class SlotExport:
                     slots = to_bitmap(directive.slots)
                     stream.transfer_tls(self._engine)
                     self._engine.export_slots(stream.socket.fileno(), slots=slots, received=received)
+                state = self._engine.export_state()
+                is_on_disk = state is not None and state["keys_total"] > 0 and has_persistence(self._engine)
+                self._persistence = _Persistence.NEEDED if is_on_disk else _Persistence.DONE
                 self._is_started = True
                 log.info("migrating slots %s to %s", _format_slots(directive), node)
                 self._handle_change()
+                if is_on_disk:
+                    await self._wait_until_level()
+                    await self._persist_on(node)
                 problem = await self._report_progress(memory)
         except (EngineError, HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
             self._fail(f"cannot migrate the slots to {node}: {describe_error(exc)}")
         else:
             self._fail(f"OOM: {node} {problem} during the migration; raise its memory limit")
 
-    async def _monitor_target(self, node: PrimaryAddress, stack: AsyncExitStack) -> TargetMemory:
+    async def _wait_until_level(self) -> None:
+        """Report progress until the target has caught up during a pause, and so has all keys."""
+        while not self._is_level():
+            self.on_change()
+            with trio.move_on_after(REPORT_INTERVAL_S):
+                while not self._pause_version:
+                    await self._changed.wait()
+                await self._turns.wait_until(self._is_level)
+
+    def _is_level(self) -> bool:
+        state = self._engine.export_state()
+        return self._pause_version > 0 and state is not None and state["is_level"]
+
+    async def _persist_on(self, node: PrimaryAddress) -> None:
+        """Resume writes while the target makes the keys durable.
+
+        This pause may end without a new map version, because it was never reported as caught up.
+        """
+        self._engine.resume_slots()
+        self._pause_version, self._persistence = 0, _Persistence.RUNNING
+        self.on_change()
+        with trio.fail_after(PERSIST_TIMEOUT_S):
+            async with await self._open_link(node) as stream:
+                await persist_target(stream, self._engine.secret)
+        self._persistence = _Persistence.DONE
+        if self._directive is not None and self._directive.import_id == self._number:
+            # The backlog may have grown, so the coordinator must request the next pause.
+            self._directive = attrs.evolve(self._directive, pause_version=0)
+
+    async def _open_link(self, node: PrimaryAddress) -> LinkStream:
         with trio.fail_after(CONNECT_TIMEOUT_S):
-            stream = await open_link(
+            return await open_link(
                 self._engine, node.host, node.port, is_member=True, local_peer=node.local_peer
             )
-            memory = TargetMemory(await stack.enter_async_context(stream))
+
+    async def _monitor_target(self, node: PrimaryAddress, stack: AsyncExitStack) -> TargetMemory:
+        memory = TargetMemory(await stack.enter_async_context(await self._open_link(node)))
+        with trio.fail_after(CONNECT_TIMEOUT_S):
             await memory.start(self._engine.secret)
         return memory
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import redis
+from redis.crc import key_slot
 from support.cluster_state import suspended_cluster
 from support.command_line import CommandLine
 from support.waiting import wait_until
@@ -61,3 +62,38 @@ def test_deleted_keys_are_not_resurrected_by_a_replica_that_was_offline(
     command_line.succeed("down")
     recovered.succeed("up", "--detach")
     assert [node(each).dbsize() for each in (port, port + 1)] == [0, 0]
+
+
+def test_saved_keys_survive_a_power_failure_right_after_their_migration(
+    command_line: CommandLine, recovered: CommandLine
+) -> None:
+    port = find_free_port_range(2)
+    command_line.succeed("up", "--detach", "--nodes", "2", "--replicas", "0", "--port", str(port))
+    source = node(port)
+    source.mset({f"{{b}}{number}": "v" for number in range(KEYS)})
+    source.save()
+    command_line.succeed("move-slots", str(key_slot(b"b")), "--to", str(port + 1))
+    with suspended_cluster(command_line.path):
+        copy(command_line.path, recovered.path)
+    command_line.succeed("down")
+    recovered.succeed("up", "--detach")
+    assert node(port + 1).dbsize() == KEYS
+
+
+def test_migration_waits_for_the_fsync_of_the_target(command_line: CommandLine) -> None:
+    """Copying files cannot show a missing fsync, so this test queries the target's durable offset."""
+    port = find_free_port_range(2)
+    args = ("--nodes", "2", "--replicas", "0", "--port", str(port), "--appendonly", "yes")
+    command_line.succeed("up", "--detach", *args)
+    source, target = node(port), node(port + 1)
+    target_id = target.execute_command("CLUSTER", "MYID")
+    source.mset({f"{{b}}{number}": "v" for number in range(KEYS)})
+    # This fsync delays the next periodic one by a second.
+    target.set("a", "v")
+    assert target.waitaof(1, 0, 0) == [1, 0]
+    slot = key_slot(b"b")
+    source.execute_command("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target_id)
+    wait_until(lambda: target.dbsize() == KEYS + 1, "the cutover")
+    # WAITAOF does not block inside a transaction.
+    assert target.pipeline().waitaof(1, 0, 0).execute() == [[1, 0]]
+    assert target.info("persistence")["rdb_saves"] == 0

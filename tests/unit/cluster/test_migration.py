@@ -84,6 +84,18 @@ def test_migration_completes_when_the_target_has_caught_up():
     assert world.imports() == ()
 
 
+def test_slow_snapshot_on_the_target_counts_neither_as_a_pause_nor_as_a_stall():
+    world = MigrationHarness()
+    (started,) = world.imports()
+    world.report_export(keys_total=10, keys_sent=10)
+    world.report_export(keys_total=10, keys_sent=10, is_persisting=True)
+    world.exports[:-1] = []
+    world.advance(2 * STALL_TIMEOUT_MS)
+    assert (world.imports(), len(world.exports)) == ((started,), 1)
+    world.report_export(keys_total=10, keys_sent=10)
+    assert [each.pause_version for each in world.exports] == [started.pause_version] * 2
+
+
 class ReplicatedMigrationHarness(HostHarness):
     """Two shards with a replica each, and a migration whose keys have all been sent to the second shard."""
 

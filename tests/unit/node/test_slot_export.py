@@ -38,6 +38,7 @@ class FakeEngine(EngineStandIn):
     """A fake engine that records its calls."""
 
     secret = "the secret"
+    save = ""
 
     def __init__(self) -> None:
         self.calls: list[str] = []
@@ -54,7 +55,7 @@ class FakeEngine(EngineStandIn):
         self.changed = trio.Event()
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        return {pattern: "no"}
+        return {pattern: self.save if pattern == "save" else "no"}
 
     def connect_tls(self, host: str) -> NoReturn:
         raise AssertionError("TLS is disabled in the settings")
@@ -220,6 +221,30 @@ async def test_paused_writes_resume_only_when_the_cluster_map_allows_it(
     assert harness.engine.calls == ["export", "pause", "resume"]
     harness.set_imports((2, 9))
     await harness.wait_for_calls("export", "pause", "resume", "end", "export")
+
+
+@pytest.mark.parametrize(("save_reply", "problem"), [(b"+OK\r\n", ""), (b"-ERR\r\n", "cannot save the keys")])
+async def test_cutover_waits_without_a_pause_until_the_target_has_saved_the_keys(
+    target: FakeTarget, nursery: trio.Nursery, save_reply: bytes, problem: str
+) -> None:
+    settings = (b"*2\r\n$10\r\nappendonly\r\n$2\r\nno\r\n", b"*2\r\n$4\r\nsave\r\n$4\r\n60 1\r\n")
+    busy = b"-ERR Background save already in progress\r\n"
+    target.replies.append((*AUTH_REPLIES, b"+PONG\r\n", *settings, busy, save_reply))
+    harness = ExportHarness(target, nursery)
+    harness.engine.save = "60 1"
+    harness.set_imports((1, 7))
+    harness.export.handle_directive(directive(pause=7))
+    await harness.wait_for_calls("export", "pause")
+    harness.engine.state = {**STATE, "is_level": True}
+    assert not (await harness.report()).is_caught_up
+    await harness.wait_for_calls("export", "pause", "resume")
+    harness.export.handle_directive(directive(pause=7))
+    while (report := await harness.report()).is_persisting and not report.problem:
+        assert (report.is_caught_up, report.pause_version) == (False, 0)
+        await harness.engine.changed.wait()
+    assert problem in report.problem
+    harness.export.handle_directive(directive(pause=7))
+    assert (await harness.report()).is_caught_up == (not problem)
 
 
 async def test_redirects_start_only_after_the_target_knows_that_it_owns_the_slots(
