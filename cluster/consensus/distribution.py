@@ -108,14 +108,11 @@ class MapDistributor:
         current = self._full_message.cluster_map
         if delta.version <= current.version:
             return None
-        if delta.base_version > current.version:
-            # One request covers all deltas after the gap. If it is lost, the lease requests reveal the gap.
-            if not self._has_reported_gap:
-                self._has_reported_gap = True
-                self._outbox.send(sender, MapRequest(version=current.version))
-            return None
         cluster_map = apply_delta(current, delta)
-        if cluster_map is None:
+        # One request covers all deltas after a gap. If it is lost, the lease requests reveal the gap.
+        is_after_gap = delta.base_version > current.version
+        if cluster_map is None and not (is_after_gap and self._has_reported_gap):
+            self._has_reported_gap |= is_after_gap
             # If the delta failed although its base version matches, only the complete map can help (version
             # 0).
             version = 0 if delta.base_version == current.version else current.version
