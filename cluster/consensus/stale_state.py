@@ -10,6 +10,9 @@ therefore withholds leases only briefly.
 
 A stale voter reports its state in its heartbeat replies. The coordinator then removes it and adds it again,
 provided that the other voters form a quorum.
+
+A sole voter needs no lease, but `recover` on another host may have removed it while it was off. It therefore
+queries all hosts, and commits no primaries until they have replied or two seconds have passed.
 """
 
 from pycluster.cluster.consensus.acceptor import AcceptorState
@@ -20,6 +23,7 @@ from pycluster.cluster.messages.peers import (
     Accept,
     Accepted,
     Ballot,
+    MapRequest,
     Prepare,
     Promise,
     PromiseQuery,
@@ -27,6 +31,7 @@ from pycluster.cluster.messages.peers import (
 )
 
 ALL_REPLIES_TIMEOUT_MS = 1_000
+SOLE_VOTER_TIMEOUT_MS = 2_000
 LEASE_HOLDOFF_MS = 250
 """How long a starting voter withholds leases. A bus restarts in a third of a second, so the previous bus's
 leases are still renewed in time.
@@ -55,8 +60,9 @@ class StaleStateCheck:
         self._seen_promises: dict[HostId, Ballot] = {}
         self.is_stale = False
         """Whether a peer has seen a later promise from this host than its state file contains."""
-        self.may_vote = acceptor_state.accepted.has_quorum({host_id})
-        """Whether the check has passed. A sole voter has no peers to query and passes at once."""
+        self._is_sole_voter = acceptor_state.accepted.has_quorum({host_id})
+        self.may_vote = self._is_sole_voter and len(acceptor_state.accepted.hosts) == 1
+        """Whether the check has passed. A single host has no peers to query and passes at once."""
 
     def may_grant_leases(self, *, now_ms: int) -> bool:
         """Whether this voter may grant leases."""
@@ -77,6 +83,9 @@ class StaleStateCheck:
         if self.may_vote:
             return
         self._replied.add(sender)
+        if self._is_sole_voter:
+            # No other quorum could remove this voter and add it again.
+            return
         if message.promised is not None and message.promised > self._acceptor_state.promised:
             self.is_stale = True
 
@@ -93,8 +102,13 @@ class StaleStateCheck:
             self.may_vote = True
         elif now_ms >= self._next_query_ms:
             self._next_query_ms = now_ms + RESEND_INTERVAL_MS
-            for voter in sorted(voters - self._replied):
-                self._outbox.send(voter, PromiseQuery())
+            for peer in sorted(
+                (set(cluster_map.hosts_by_id) if self._is_sole_voter else voters) - self._replied
+            ):
+                if self._is_sole_voter:
+                    # Hosts ignore the query of a removed host, but send it the map.
+                    self._outbox.send(peer, MapRequest(version=cluster_map.version))
+                self._outbox.send(peer, PromiseQuery())
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`handle_time` must next be called, or None once the check has passed or
@@ -103,6 +117,9 @@ class StaleStateCheck:
         return None if self.may_vote or self.is_stale else self._next_query_ms
 
     def _has_enough_replies(self, cluster_map: ClusterMap, voters: set[HostId], now_ms: int) -> bool:
+        if self._is_sole_voter:
+            has_timed_out = now_ms - self._started_ms >= SOLE_VOTER_TIMEOUT_MS
+            return has_timed_out or self._replied.issuperset(cluster_map.hosts_by_id)
         if voters <= self._replied:
             return True
         return now_ms - self._started_ms >= ALL_REPLIES_TIMEOUT_MS and cluster_map.has_quorum(self._replied)

@@ -18,7 +18,7 @@ from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS, Switc
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.map.member_changes import AddMember, RemoveShard
 from pycluster.cluster.messages.incarnations import NodeDirective
-from pycluster.cluster.messages.peers import LeaseRequest
+from pycluster.cluster.messages.peers import LeaseRequest, PromiseQueryReply
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.slots import SlotRange
 
@@ -452,6 +452,8 @@ def test_coordinator_tracks_hosts_with_an_outdated_cluster_map():
     cluster_map = planned_cluster_map()
     world = HostHarness(cluster_map=attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other)))
     host = world.host
+    host.handle_message(other.host_id, PromiseQueryReply(), now_ms=0)
+    world.settle()
     assert host.is_coordinator
     assert host.outdated_hosts == (other,)
     host.handle_message(other.host_id, LeaseRequest(round=1, version=host.cluster_map.version), now_ms=0)

@@ -101,15 +101,19 @@ def test_returning_lost_host_is_neither_coordinator_nor_lease_holder() -> None:
         now_ms=0,
     )
     now_ms = 0
-    for now_ms in range(0, 2_000, 50):
+    for now_ms in range(0, 3_000, 50):
         for host, other in ((returned, surviving), (surviving, returned)):
             host.handle_time(now_ms=now_ms)
             while (step := host.poll_step()) is not None:
                 for envelope in (*step.send, *step.then_send):
-                    if other is returned or isinstance(envelope.message, NON_MEMBER_MESSAGE_TYPES):
+                    is_connected = now_ms >= 1_000
+                    if is_connected and (
+                        other is returned or isinstance(envelope.message, NON_MEMBER_MESSAGE_TYPES)
+                    ):
                         other.handle_message(host.host_id, envelope.message, now_ms=now_ms)
                 if step.save is not None:
                     host.handle_state_saved(now_ms=now_ms)
+            assert not returned.is_coordinator, "a coordinator would make its restarted nodes primaries"
     assert (surviving.is_coordinator, returned.is_coordinator) == (True, False)
     assert LOST not in returned.cluster_map.hosts_by_id
     assert returned.persistent_state().committed_map == returned.cluster_map, "the removal survives a restart"

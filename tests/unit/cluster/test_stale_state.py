@@ -6,7 +6,7 @@ from unit.cluster.plans import HOST_ID, planned_cluster_map
 
 from pycluster.cluster.consensus.acceptor import AcceptorState
 from pycluster.cluster.consensus.outbox import Outbox
-from pycluster.cluster.consensus.stale_state import LEASE_HOLDOFF_MS, StaleStateCheck
+from pycluster.cluster.consensus.stale_state import LEASE_HOLDOFF_MS, SOLE_VOTER_TIMEOUT_MS, StaleStateCheck
 from pycluster.cluster.map.changes import AddHost, ChangeVoter, apply_changes
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.peers import Ballot, PromiseQueryReply
@@ -27,8 +27,19 @@ def start_check(cluster_map):
     return StaleStateCheck(state, HOST_ID, Outbox(), now_ms=0)
 
 
-def test_sole_voter_may_vote_immediately():
+def test_single_host_may_vote_immediately():
     assert start_check(planned_cluster_map()).may_vote
+
+
+def test_sole_voter_waits_for_the_other_hosts_until_they_reply_or_time_out():
+    cluster_map, _ = apply_changes(planned_cluster_map(), [AddHost(host=HostRecord(host_id=OTHER))])
+    answered, unanswered = start_check(cluster_map), start_check(cluster_map)
+    answered.handle_reply(OTHER, PromiseQueryReply(promised=Ballot(number=6, host_id=OTHER)))
+    for voter in (answered, unanswered):
+        voter.handle_time(cluster_map, now_ms=SOLE_VOTER_TIMEOUT_MS - 1)
+    assert (answered.may_vote, unanswered.may_vote) == (True, False)
+    unanswered.handle_time(cluster_map, now_ms=SOLE_VOTER_TIMEOUT_MS)
+    assert unanswered.may_vote
 
 
 def test_voter_may_vote_once_peers_confirm_its_promise_is_current():
