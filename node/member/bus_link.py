@@ -81,8 +81,8 @@ class LinkedMember(Protocol):
         """The node's current stats."""
 
     @property
-    def slots_count(self) -> int:
-        """The number of slots that the node owns."""
+    def status_inputs(self) -> tuple[int, int]:
+        """The number of slots that the node owns, and of changes to its settings."""
 
     def apply(self, view: ClusterView) -> None:
         """Replace the current view."""
@@ -406,15 +406,15 @@ class BusLink:
 
     async def _send_replication_state(self, frames: FrameStream) -> None:
         sent: ReplicationState | None = None
-        slots_count = self._member.slots_count
+        status_inputs = self._member.status_inputs
         with suppress(trio.BrokenResourceError):
             while True:
                 changed = self._shard_state.changed
                 if (data := self._shard_state.replication_state()) is not None and data != sent:
                     sent = data
                     await self._send(frames, ReplicationStateUpdate(data=data))
-                if slots_count != (slots_count := self._member.slots_count):
-                    # Automatic placement waits for the new size before it moves further slots.
+                if status_inputs != (status_inputs := self._member.status_inputs):
+                    # Automatic placement needs the new size or memory limit before it moves further slots.
                     await self._send(frames, self._member.status)
                 await changed.wait()
 

@@ -97,6 +97,7 @@ class Member:
         self._engine = engine
         self._endpoint_type = EndpointType.IP
         self._is_failover_disabled = False
+        self._settings_changes = 0
         self._announced = AnnouncedAddress()
         self._read_settings()
         self._view = CachedView(_initial_view(spec))
@@ -130,13 +131,13 @@ class Member:
             keys_count=self._engine.dbsize(),
             memory_used_bytes=int(info.get("used_memory", "0")),
             clients_count=int(info.get("connected_clients", "0")),
-            memory=memory_report(info, self.slots_count),
+            memory=memory_report(info, self._own_record.slot_count),
         )
 
     @property
-    def slots_count(self) -> int:
-        """The number of slots that the view assigns to this node; 0 for a replica."""
-        return self._own_record.slot_count
+    def status_inputs(self) -> tuple[int, int]:
+        """The number of slots that the view assigns to this node, and of changes to its settings."""
+        return self._own_record.slot_count, self._settings_changes
 
     def cluster_state(self, counters: LinkCounters) -> ClusterState:
         """Return the state from which ``CLUSTER`` commands reply. ``counters`` come from the bus link."""
@@ -160,6 +161,7 @@ class Member:
 
     def apply_settings(self) -> None:
         """Apply changed settings, which may affect the addresses advertised to clients."""
+        self._settings_changes += 1
         before = self._endpoint_type
         self._read_settings()
         if self._endpoint_type is before or not self._has_view:

@@ -9,6 +9,7 @@ from pathlib import Path
 import attrs
 import pytest
 import trio
+import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import hello, incarnation_of, planned_view
 
@@ -69,7 +70,7 @@ class RecordingMember:
     def __init__(self) -> None:
         self.hello: NodeHello = hello(0)
         self.status: NodeStats = STATS
-        self.slots_count = 0
+        self.status_inputs = (0, 0)
         self._send, self.views = trio.open_memory_channel[ClusterView](100)
 
     def apply(self, view: ClusterView) -> None:
@@ -192,6 +193,31 @@ async def test_link_reports_the_replication_state_and_delivers_directives(
         shard_state = FakeShardState()
         start(nursery, socket_path, member, shard_state=shard_state)
         assert await shard_state.directives.receive() == directive
+        await reported.wait()
+        nursery.cancel_scope.cancel()
+
+
+async def test_changed_settings_are_followed_by_new_stats_at_once(
+    socket_path: Path, member: RecordingMember, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bus_link, "STATUS_INTERVAL_MS", 10**9)
+    shard_state, reported = FakeShardState(), trio.Event()
+
+    async def bus(frames: FrameStream) -> None:
+        await receive(frames)
+        await frames.send(encode(NodeWelcome(view=VIEW)))
+        assert {type(await receive(frames)) for _ in range(2)} == {NodeStats, ReplicationStateUpdate}
+        await trio.testing.wait_all_tasks_blocked()
+        member.status_inputs = (0, 1)
+        changed, shard_state.changed = shard_state.changed, trio.Event()
+        changed.set()
+        assert await receive(frames) == STATS
+        reported.set()
+        await trio.sleep_forever()
+
+    with trio.fail_after(WAIT_TIMEOUT_S):
+        await listen(socket_path, nursery, bus)
+        start(nursery, socket_path, member, shard_state=shard_state)
         await reported.wait()
         nursery.cancel_scope.cancel()
 
