@@ -56,6 +56,10 @@ RESEND_INTERVAL_MS = 250
 CANCELLED_ERROR = "the migration was cancelled"
 TARGET_TOO_SLOW_ERROR = "the target cannot keep up with the writes to these slots"
 NO_TARGET_REPLICA_ERROR = "the target has no in-sync replica"
+MIN_REPLICAS_ERROR = (
+    "the target has fewer replicas than min-replicas-to-write and rejects the keys (NOREPLICAS); "
+    "add a replica, or lower that setting until the slots have moved"
+)
 UNCOUNTED_REPLICA_ERROR = "the source or target shard has a replica that is new or down"
 
 
@@ -236,7 +240,7 @@ class Migration:
             self.last_progress_ms = now_ms
         self.report = report
         if report.problem:
-            self._last_problem = report.problem
+            self._last_problem = MIN_REPLICAS_ERROR if "NOREPLICAS" in report.problem else report.problem
             self._failed_imports.add(slot_import.import_id)
             return self._abort_import(slot_import, now_ms)
         if report.is_persisting:

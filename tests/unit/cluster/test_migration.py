@@ -96,6 +96,14 @@ def test_slow_snapshot_on_the_target_counts_neither_as_a_pause_nor_as_a_stall():
     assert [each.pause_version for each in world.exports] == [started.pause_version] * 2
 
 
+def test_target_below_min_replicas_to_write_fails_the_migration_with_the_remedy():
+    world = MigrationHarness()
+    for _ in range(migration.FAILURES_MAX):
+        world.report_export(problem="the target replied with an error: NOREPLICAS Not enough good replicas")
+        world.advance(2 * migration.RETRY_DELAY_MS)
+    assert "lower that setting" in world.migrations[0].problem
+
+
 class ReplicatedMigrationHarness(HostHarness):
     """Two shards with a replica each, and a migration whose keys have all been sent to the second shard."""
 
