@@ -8,6 +8,7 @@ from rich.console import Console
 
 from pycluster.bench import results, servers
 from pycluster.bench.clients.baselines import BARE_LOADS
+from pycluster.bench.clients.hits import COLD_KEYS, HIT_LOADS
 from pycluster.bench.clients.loads import CONCURRENT_TASKS, KEYS, LOADS, PIPELINE_DEPTH, VALUE
 from pycluster.bench.clients.patterns import CALLERS, PATTERN_LOADS, PROCESSES, RING_NODES
 from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
@@ -30,6 +31,10 @@ class ClientBenchmark(Benchmark):
 
 def _row(name: str, title: str, metric: Metric, operations: int) -> ClientBenchmark:
     return ClientBenchmark(name=f"client-{name}", title=title, figures=(metric,), operations=operations)
+
+
+def _hit_row(name: str, title: str, floor: float | None = None, target: float | None = None) -> ClientBenchmark:
+    return _row(f"hit-{name}", title, absolute(_CPU, "x", floor, target), 5_000)
 
 
 def _relative(name: str, unit: str, floor: float, target: float) -> Metric:
@@ -60,6 +65,14 @@ BENCHMARKS = (
     _row("asyncio", f"GET, asyncio, {CONCURRENT_TASKS} tasks", throughput(1.2, 2), 20_000),
     _row("trio", f"GET, trio, {CONCURRENT_TASKS} tasks", throughput(1.5, 3), 20_000),
     _row("cached", "@cached, hit in the cluster", _relative("time", "us", 1, 0.5), 5_000),
+    _hit_row("untagged", "untagged @cached hit, relative to a GET", 2, 1.5),
+    _hit_row("tag", "hit with one tag, relative to an untagged hit", 1.4, 1.15),
+    _hit_row("depends", "hit with one dependency, relative to an untagged hit", 1.4, 1.15),
+    _hit_row("async-untagged", "untagged @cached hit, asyncio, relative to a GET", 2, 1.5),
+    _hit_row("async-tag", "hit with one tag, asyncio, relative to an untagged hit", 1.4, 1.15),
+    _hit_row("async-depends", "hit with one dependency, asyncio, relative to an untagged hit", 1.4, 1.15),
+    _hit_row("cold-untagged", f"untagged hit on {COLD_KEYS:,} keys in turn, relative to a GET"),
+    _hit_row("cold-depends", f"hit with one dependency on {COLD_KEYS:,} keys, relative to an untagged hit"),
     _row("near", "@cached, hit in the in-process near cache", absolute("cpu", "us", 5, 1), 100_000),
     _row(
         "misses",
@@ -136,7 +149,7 @@ def _measure(
     """Run the clients alternately. In each round, our client is compared with the best of the other
     clients.
     """
-    ours, others = (LOADS | PATTERN_LOADS | UNIX_SOCKET_LOADS | BARE_LOADS)[benchmark.name]
+    ours, others = (LOADS | PATTERN_LOADS | HIT_LOADS | UNIX_SOCKET_LOADS | BARE_LOADS)[benchmark.name]
     others = {name: load for name, load in others.items() if _is_installed(name)}
     figure = benchmark.figures[0]
     best = max if figure.better == "higher" else min
