@@ -390,9 +390,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         """
         return self._executor.current_router().node_for(key, None)
 
-    async def run_each(  # async only
-        self, requests: Sequence[Request[Any]], hurry: RetryBudget | None = None
-    ) -> list[Any]:
+    async def run_each(self, requests: Sequence[Request[Any]], hurry: RetryBudget | None = None) -> list[Any]:
         """Send a few retryable commands concurrently, with no ordering guarantee, and return their replies.
 
         Errors are returned in place of replies. This is cheaper than a pipeline for a few commands, but more

@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Generic, Literal, Self, TypeVar, Unpack, overload
 
 import attrs
@@ -377,6 +377,17 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             SlotNotCoveredError: The primary is unknown.
         """
         return self._executor.current_router().node_for(key, None)
+
+    def run_each(self, requests: Sequence[Request[Any]], hurry: RetryBudget | None = None) -> list[Any]:
+        """Send a few retryable commands concurrently, with no ordering guarantee, and return their replies.
+
+        Errors are returned in place of replies. This is cheaper than a pipeline for a few commands, but more
+        expensive for many.
+        """
+        timeout_ms, retries_max = self.options.timeout_ms, None
+        if hurry is not None:
+            timeout_ms, retries_max = min(timeout_ms, hurry.limit_ms), hurry.retries_max
+        return self._executor.call_each(requests, timeout_ms, retries_max)
 
     def run(self, operation: Operation[R], hurry: RetryBudget | None = None) -> R:
         """Execute an operation and return its result. All typed command methods go through this method.

@@ -33,7 +33,9 @@ def _row(name: str, title: str, metric: Metric, operations: int) -> ClientBenchm
     return ClientBenchmark(name=f"client-{name}", title=title, figures=(metric,), operations=operations)
 
 
-def _hit_row(name: str, title: str, floor: float | None = None, target: float | None = None) -> ClientBenchmark:
+def _hit_row(
+    name: str, title: str, floor: float | None = None, target: float | None = None
+) -> ClientBenchmark:
     return _row(f"hit-{name}", title, absolute(_CPU, "x", floor, target), 5_000)
 
 

@@ -145,6 +145,13 @@ class Connection(Channel):
         reply = self.next_reply(binary)
         return self.read(binary=binary, deadline_ms=deadline_ms) if reply is INCOMPLETE else reply
 
+    def read_expected(self, binary: bool, deadline_ms: int) -> Any:
+        """Like :meth:`read`, but cheaper for the first reply after a write."""
+        if deadline_ms - clock.monotonic_ms() >= self._recv_timeout_ms:
+            self.receive(self._blocking_recv)
+        reply = self.next_reply(binary)
+        return self.read(binary=binary, deadline_ms=deadline_ms) if reply is INCOMPLETE else reply
+
     def write(self, payload: bytes, *, deadline_ms: int) -> None:
         """Send all of ``payload``. Raises ConnectionFailedError or DeadlineExceededError."""
         sent = self.send_some(payload)

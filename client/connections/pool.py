@@ -64,6 +64,19 @@ class ConnectionPool:
         connection.used_at_ms = now_ms
         return connection
 
+    def try_acquire(self, borrowed: Borrowed, now_ms: int) -> Connection | None:
+        """Like :meth:`acquire`, but return None instead of waiting or connecting."""
+        if not self._entries.try_acquire(borrowed):
+            return None
+        connection = borrowed[0].connection
+        if connection is None or not (
+            now_ms - connection.used_at_ms <= IDLE_CHECK_AFTER_MS or connection.is_usable()
+        ):
+            self.release(borrowed)
+            return None
+        connection.used_at_ms = now_ms
+        return connection
+
     def call_many(
         self, borrowed: Borrowed, commands: Sequence[Sequence[Argument]], timeout_ms: int | None = None
     ) -> list[Any]:

@@ -44,10 +44,10 @@ class TrioMultiplexer(Multiplexer):
         self._enqueue(call)
         return await self.wait_reply(call)
 
-    def submit(self, call: Call) -> None:
+    def submit(self, call: Call, has_more: bool = False) -> None:
         call.waiter = _Waiter()
         self._enqueue(call)
-        if not self._sending:
+        if not (self._sending or has_more):
             self._send()
 
     async def wait_reply(self, call: Call) -> Any:

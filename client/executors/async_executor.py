@@ -6,7 +6,7 @@ import asyncio
 import weakref
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any
+from typing import Any, Final
 
 import anyio
 
@@ -32,14 +32,16 @@ from pycluster.client.forks import after_fork
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import Part, Request
-from pycluster.client.protocol.resp import Argument, pack
+from pycluster.client.protocol.request import PackedRead, Part, Request
+from pycluster.client.protocol.resp import UNANSWERED, Argument, pack
 from pycluster.client.protocol.tokens import TokenSession
 from pycluster.client.routing.batch import Batch
 from pycluster.client.routing.batch_items import Attempt
 from pycluster.client.routing.redirects import attempt_deadline_ms, error_after_ambiguous_write
 from pycluster.client.routing.router import CLUSTER_SLOTS, Router
 from pycluster.runtime import clock
+
+_RETRIED_ERRORS: Final = (ResponseError, ConnectionFailedError, ConnectionLostError)
 
 
 class AsyncExecutor:
@@ -229,58 +231,78 @@ class AsyncExecutor:
         All commands are sent before the first reply is awaited, which is cheaper than a batch or one task per
         command.
         """
-        deadline_ms = now_ms() + timeout_ms
-        submitted: list[tuple[Multiplexer, Call] | None] = []
-        replies: list[Any] = []
+        limit_ms = 0 if retries_max is None else timeout_ms
+        calls, multiplexers = self._plan_calls(requests, limit_ms)
+        replies: list[Any] = [UNANSWERED] * len(calls)
+        submitted: list[tuple[int, Multiplexer, Call]] = []
+        has_failed = False
         try:
-            for request in requests:
-                submitted.append(self._submit(request, 0 if retries_max is None else timeout_ms))
-            for request, in_flight in zip(requests, submitted, strict=True):
-                replies.append(await self._wait_reply(request, in_flight, deadline_ms, retries_max))
+            for position, multiplexer in enumerate(multiplexers):
+                if multiplexer is not None:
+                    multiplexer.submit(calls[position], multiplexer in multiplexers[position + 1 :])
+                    submitted.append((position, multiplexer, calls[position]))
+            # Once the last reply has arrived, the earlier ones usually have too, so the task suspends once.
+            while submitted:
+                position, multiplexer, call = submitted[-1]
+                try:
+                    replies[position] = reply = await multiplexer.wait_reply(call)
+                    has_failed = has_failed or isinstance(reply, ResponseError)
+                except ClusterError as exc:
+                    replies[position], has_failed = exc, True
+                    if isinstance(exc, (ConnectionFailedError, ConnectionLostError)):
+                        self._drop_connections(exc.address)
+                submitted.pop()
         finally:
-            for in_flight in submitted[len(replies) :]:
-                if in_flight is not None:
-                    multiplexer, call = in_flight
-                    multiplexer.cancel(call)
+            for _, multiplexer, call in submitted:
+                multiplexer.cancel(call)
+        if has_failed or None in multiplexers:
+            start_ms = min((call.sent_ms for call in calls if call.was_sent), default=now_ms())
+            for position, reply in enumerate(replies):
+                if reply is UNANSWERED or isinstance(reply, _RETRIED_ERRORS):
+                    remaining_ms = max(1, start_ms + timeout_ms - now_ms())
+                    replies[position] = await self._call_again(
+                        requests[position], reply, remaining_ms, retries_max
+                    )
         return replies
 
-    def _submit(self, request: Request[Any], limit_ms: int) -> tuple[Multiplexer, Call] | None:
-        """Send a command on its node's multiplexed connection. Return None if there is no such connection."""
-        payload = pack(request.args)
-        multiplexer = self._multiplexer_for(request, payload)
-        if multiplexer is None:
-            return None
-        call = Call(payload, request.binary, True, limit_ms)
-        multiplexer.submit(call)
-        return multiplexer, call
+    def _plan_calls(
+        self, requests: Sequence[Request[Any]], limit_ms: int
+    ) -> tuple[list[Call], list[Multiplexer | None]]:
+        """Return each request's call, and the multiplexed connection that can send it at once, if any."""
+        calls: list[Call] = []
+        multiplexers: list[Multiplexer | None] = []
+        router, is_current_loop = self.router, self._is_current_loop()
+        for request in requests:
+            if type(request) is PackedRead:
+                payload, address = request.payload, router.slots.primary(request.slot)
+            else:
+                payload, address = pack(request.args), router.address_for_request(request)
+            calls.append(Call(payload, request.binary, True, limit_ms))
+            if (
+                not is_current_loop
+                or address is None
+                or address in router.refresh.unresponsive
+                or request.block_ms
+                or len(payload) > PAYLOAD_BYTES_MAX
+            ):
+                multiplexers.append(None)
+            else:
+                multiplexers.append(self.connections.multiplexers.get(address))
+        return calls, multiplexers
 
-    async def _wait_reply(
-        self,
-        request: Request[Any],
-        in_flight: tuple[Multiplexer, Call] | None,
-        deadline_ms: int,
-        retries_max: int | None,
+    async def _call_again(
+        self, request: Request[Any], first_reply: Any, timeout_ms: int, retries_max: int | None
     ) -> Any:
-        """Wait for the reply. Fall back to :meth:`call` if the command was not sent or did not succeed."""
-        timeout_ms = self.options.timeout_ms
-        ambiguous: ConnectionLostError | NoAckError | None = None
+        """Execute a command of :meth:`call_each` that failed or was not sent. Return its reply or error."""
         try:
-            if in_flight is not None:
-                multiplexer, call = in_flight
-                try:
-                    reply = await multiplexer.wait_reply(call)
-                    if not isinstance(reply, ResponseError):
-                        return reply
-                    ambiguous = reply if isinstance(reply, NoAckError) and reply.maybe_executed else None
-                except (ConnectionFailedError, ConnectionLostError) as exc:
-                    self._drop_connections(exc.address)
-                    ambiguous = exc if isinstance(exc, ConnectionLostError) else None
-                timeout_ms = max(1, deadline_ms - now_ms())
             return await self.call(request, timeout_ms, retries_max)
         except ClusterError as exc:
-            if ambiguous is None or request.access is READ:
-                return exc
-            return error_after_ambiguous_write(ambiguous, exc)
+            is_ambiguous = isinstance(first_reply, ConnectionLostError) or (
+                isinstance(first_reply, NoAckError) and first_reply.maybe_executed
+            )
+            if is_ambiguous and request.access is not READ:
+                return error_after_ambiguous_write(first_reply, exc)
+            return exc
 
     async def _request_multiplexed(self, address: Address, call: Call, deadline_ms: int) -> Any:
         with anyio.CancelScope(deadline=deadline_ms / 1_000):

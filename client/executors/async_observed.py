@@ -34,7 +34,7 @@ class AsyncObservedExecutor(AsyncExecutor):
         with self._telemetry.trace_operation(command_name(request.args)):
             return await super().call(request, timeout_ms, retries_max)
 
-    async def call_each(  # async only
+    async def call_each(
         self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
     ) -> list[Any]:
         if not self._telemetry.is_enabled():

@@ -20,6 +20,7 @@ from pycluster.client.errors import (
     ResponseError,
 )
 from pycluster.client.executors.exchange import RoundTrip, run_round_trips
+from pycluster.client.executors.scatter import scatter_gather
 from pycluster.client.forks import after_fork
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.blocking_commands import blocking_rounds
@@ -121,6 +122,28 @@ class Executor:
         finally:
             if session is not None:
                 tokens.release(session)
+
+    def call_each(
+        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
+    ) -> list[Any]:
+        """Execute a few retryable commands in any order and return their replies, including errors.
+
+        All commands are sent before the first reply is read, which is cheaper than a batch.
+        """
+        now_ms = clock.monotonic_ms()
+        deadline_ms = now_ms + timeout_ms
+        replies, failed = scatter_gather(requests, self.router, self._pools, now_ms, deadline_ms)
+        for position, (error, address) in failed.items():
+            try:
+                if error is None:
+                    remaining_ms = max(1, deadline_ms - clock.monotonic_ms())
+                    replies[position] = Executor.call(self, requests[position], remaining_ms, retries_max)
+                else:
+                    attempt = Attempt(requests[position], None, error, address)
+                    replies[position] = self._retry(attempt, timeout_ms, deadline_ms, retries_max)
+            except ClusterError as exc:
+                replies[position] = exc
+        return replies
 
     def _call_in_rounds(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
         """Execute a command that may block for longer than a token session lives."""

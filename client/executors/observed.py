@@ -33,6 +33,18 @@ class ObservedExecutor(Executor):
         with self._telemetry.trace_operation(command_name(request.args)):
             return super().call(request, timeout_ms, retries_max)
 
+    def call_each(
+        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
+    ) -> list[Any]:
+        if not self._telemetry.is_enabled():
+            return super().call_each(requests, timeout_ms, retries_max)
+        with self._telemetry.trace_operation(
+            command_name(requests[0].args), batch_size=len(requests)
+        ) as errors:
+            replies = super().call_each(requests, timeout_ms, retries_max)
+            errors += [reply for reply in replies if isinstance(reply, Exception)]
+            return replies
+
     def execute_parts(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         if not parts or not self._telemetry.is_enabled():
             return super().execute_parts(parts, timeout_ms)

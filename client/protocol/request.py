@@ -19,7 +19,8 @@ from pycluster.client.address import Address
 from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import OVERWRITING_COMMANDS, WRITE, Access, command_name
-from pycluster.client.protocol.resp import Argument
+from pycluster.client.protocol.resp import Argument, encode, pack
+from pycluster.client.slots import key_slot
 
 R = TypeVar("R")
 V = TypeVar("V", bytes, str)
@@ -134,6 +135,27 @@ class Request(Operation[R], accelerator.RequestFields[R]):
         error = UnexpectedReplyError(self.display_name(), str(cause))
         error.__cause__ = cause
         return error
+
+
+class PackedRead(Request[Any]):
+    """A read that is encoded once and may be sent many times. It goes to the primary of its first argument.
+
+    Attributes:
+        payload: The encoded command.
+        slot: The hash slot of its key.
+    """
+
+    __slots__ = ("payload", "slot")
+
+    payload: bytes
+    slot: int
+
+
+def packed_read(*args: Argument) -> PackedRead:
+    """Build a :class:`PackedRead` whose reply keeps its strings as bytes. Raises the errors of ``pack``."""
+    read = PackedRead(args, args[1], Access.IDEMPOTENT, None, True)
+    read.payload, read.slot = pack(args), key_slot(encode(args[1]))
+    return read
 
 
 @attrs.define(eq=False)

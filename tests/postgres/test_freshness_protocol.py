@@ -9,8 +9,9 @@ import pytest
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
-from pycluster.client.errors import UsageError
+from pycluster.client.errors import NoPermissionError, UsageError
 from pycluster.client.patterns import Cache, Database, NearCache
+from pycluster.client.patterns.errors import SerializationError
 from pycluster.client.patterns.freshness import checks, publisher
 from pycluster.client.patterns.freshness.column_values import Kind
 from pycluster.client.patterns.freshness.publisher import Publisher, SupersededError
@@ -219,6 +220,66 @@ def test_readers_that_cannot_check_dependencies_do_not_get_the_value(client):
         assert len(near) == 0
     assert shop.cache.get("orders:1") is None
     assert shop.cache.get_or_load("orders:1", lambda: "loaded", 600) == "loaded"
+
+
+@pytest.mark.parametrize("text", [b"", b"foreign", None], ids=["empty", "foreign", "bad time"])
+def test_unreadable_lease_bypasses_the_cache(shop, text, caplog):
+    shop.orders(1)
+    for index in range(shop.subscription.partitions):
+        lease = shop.subscription.stamp + b"x" * 20 if text is None else text
+        shop.client.set(shop.subscription.lease_key(index), lease)
+    assert not shop.is_hit(1)
+    assert "the follower is down" in caplog.text
+    Database(shop.cache, shop.name, max_lag=0.5).sync()
+
+
+@pytest.mark.parametrize("pattern", ["~other:*", "~cdc:*:subscription", "%R~cdc:*"])
+def test_acl_user_without_the_followers_keys_gets_an_error_that_names_them(shop, cache_cluster, pattern):
+    rules = ("on", ">secret", "+@all", f"~{shop.name}:*", pattern)
+    shop.client.execute_all("ACL", "SETUSER", shop.name, *rules)
+    with Cluster(*cache_cluster.address, username=shop.name, password="secret") as limited:
+        cache = Cache(limited, prefix=f"{shop.name}:")
+        depends = [Database(cache, shop.name, max_lag=MAX_LAG_S).rows("orders")]
+        with pytest.raises(NoPermissionError, match=r"add ~cdc:\* to the ACL user"):
+            cache.get_or_load("all", list, 600, depends=depends)
+
+
+@pytest.mark.parametrize("case", ["cached", "unfollowed", "in a transaction", "loader writes"])
+def test_unserializable_result_is_rejected_even_if_the_cache_is_bypassed(shop, case):
+    state = [TransactionState.SNAPSHOT if case == "in a transaction" else TransactionState.CURRENT]
+    shop.db._tracker.transaction_checks.append(lambda: state[0])
+
+    def load():
+        if case == "loader writes":
+            state[0] = TransactionState.WRITING
+        return object()
+
+    depends = [shop.db.rows("other" if case == "unfollowed" else "orders")]
+    with pytest.raises(SerializationError):
+        shop.cache.get_or_load("all", load, 600, depends=depends)
+
+
+def test_refresh_runs_in_the_callers_thread_whose_transactions_are_checked(shop):
+    threads, depends = [], [shop.db.rows("orders")]
+
+    def load():
+        threads.append(threading.current_thread())
+
+    with shop.cache:
+        for _ in range(2):
+            shop.cache.get_or_load("all", load, 600, depends=depends, absent_ttl=60, refresh_ahead=599)
+    assert threads == [threading.current_thread()] * 2
+
+
+def test_memoized_call_follows_a_new_subscription(shop):
+    assert [shop.is_hit(1), shop.is_hit(1)] == [False, True]
+    wait_until(lambda: shop.beat() > shop.follower.started_ms, "a later start time")
+    shop.follower = Publisher(Subscription(shop.subscription.database, "source", 1, (ORDERS,), partitions=3))
+    with shop.beating():
+        shop.db.sync()
+    assert [shop.is_hit(1), shop.is_hit(1)] == [False, True]
+    shop.change(1, "b")
+    assert not shop.is_hit(1)
 
 
 def test_invalid_arguments_are_rejected(shop):

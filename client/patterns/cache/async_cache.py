@@ -64,16 +64,13 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
     async def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or call the function on a miss."""
         call_args = self._bound + args if self._bound else args
-        (key, variant), lookup = self._identify(call_args, kwargs), self._lookup
-        if (
-            lookup is not None
-            and self._cache.enabled
-            and (local_value := lookup(key, variant)) is not MISSING
-        ):
-            self._cache.counts.hits += 1
-            return local_value  # type: ignore[no-any-return]
+        if (lookup := self._lookup) is not None and self._cache.enabled:
+            key, variant = self._identify(call_args, kwargs)
+            if (local_value := lookup(key, variant)) is not MISSING:
+                self._cache.counts.hits += 1
+                return local_value  # type: ignore[no-any-return]
         loader = functools.partial(self._cached.function, *call_args, **kwargs)
-        request = self._cached.request_for(key, variant, call_args, kwargs)
+        request = self._cached.request_for(call_args, kwargs)
         result: R = await self._cache.fetch(request, loader)
         return result
 
@@ -166,7 +163,8 @@ class AsyncCache:
             tags: Tag templates in the same format. See :meth:`invalidate`.
             guard: Skips the function for IDs that do not exist, such as ``users.for_id("{user_id}")``.
             depends: Database rows whose changes invalidate the result, such as
-                ``[db.rows("orders", user_id="{user_id}")]``. Such results are not kept in a near cache.
+                ``[db.rows("orders", user_id="{user_id}")]``. Such results are neither kept in a near cache
+                nor refreshed in the background.
             policy: See :class:`~pycluster.client.patterns.cache.policy.PolicySettings`.
 
         Raises:
@@ -219,7 +217,7 @@ class AsyncCache:
             self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape, guard
         )
         if depends:
-            request.dependencies = literal_dependencies(depends)
+            request.depend_on(literal_dependencies(depends))
             check_guard_without_dependencies(guard, request.dependencies)
         if guard is not None:
             validate_guard(guard, request.policy.absent_errors)

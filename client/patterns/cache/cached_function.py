@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.call_keys import CallKeys
+from pycluster.client.patterns.cache.call_keys import ARGS_LENGTH_MAX, CallKeys
 from pycluster.client.patterns.cache.guard_filter import GuardCheck, is_guard_id, validate_guard
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
@@ -23,6 +23,8 @@ from pycluster.client.patterns.values.shapes import Shape, no_shape, shape_at_ca
 
 RECEIVER_CLASSES_MAX: Final = 64
 """Maximum number of receiver classes for which a cached method memoizes its result conversion."""
+MEMOIZED_REQUESTS_MAX: Final = 1_024
+"""Maximum number of calls for which a cached function memoizes the key, the tags and the encoded commands."""
 
 
 class DecoratedFunction:
@@ -112,7 +114,13 @@ class CachedFunction:
         self.identify = self._keys.identify
         """Builds the cache key and the variant of a call."""
         self._prefix, self._policy = prefix, policy
-        self._shape_resolver = _shape_resolver(function, NATIVE_TYPES_BY_SERIALIZER.get(serializer.code))
+        native = NATIVE_TYPES_BY_SERIALIZER.get(serializer.code)
+        self._shape = _shape_getter(function, native)
+        # `Self` depends on the receiver, so the annotation is evaluated again for each subclass.
+        self._shape_for = functools.lru_cache(maxsize=RECEIVER_CLASSES_MAX)(
+            lambda receiver: shape_at_call_time(function, native, receiver=receiver)
+        )
+        self._requests: dict[tuple[Any, ...], CacheRequest] = {}
         self._untagged = None if tags else Tags(prefix, ())
         self._guard = guard
         self.selections = [
@@ -125,10 +133,29 @@ class CachedFunction:
             # The text of another type, such as bytes, may differ from that of the same ID in the filter.
             self._guard_id = self._keys.formatter(guard.id, is_guard_id)
 
-    def request_for(
-        self, key: str, variant: bytes, args: tuple[Any, ...], kwargs: Mapping[str, Any]
-    ) -> CacheRequest:
-        """Build the cache request for a call with this key and variant."""
+    def request_for(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], key: str = "") -> CacheRequest:
+        """Return the cache request for a call. Calls with the same simple arguments share a request.
+
+        ``key``, if given, replaces the key that the arguments produce.
+        """
+        memo_key = self._keys.memo_key(args, kwargs)
+        if memo_key is None:
+            return self._build_request(args, kwargs, key)
+        if self._shape is None and args:
+            memo_key = (memo_key, receiver_class(args[0]))
+        if key:
+            memo_key = (memo_key, key)
+        request = self._requests.get(memo_key)
+        if request is None:
+            request = self._build_request(args, kwargs, key)
+            if sum([len(one) for one in (*args, *kwargs.values()) if type(one) is str]) <= ARGS_LENGTH_MAX:
+                if len(self._requests) >= MEMOIZED_REQUESTS_MAX:
+                    self._requests.clear()
+                self._requests[memo_key] = request
+        return request
+
+    def _build_request(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], key: str) -> CacheRequest:
+        own_key, variant = self.identify(args, kwargs)
         tags = self._untagged
         if tags is None or variant:
             tags = Tags.of(self._prefix, self._keys.tags(args, kwargs), variant)
@@ -136,11 +163,18 @@ class CachedFunction:
         if guard is not None:
             id_text = self._guard_id(args, kwargs)
             guard = None if id_text is None else GuardCheck(guard.filter, id_text, guard.error)
-        request = CacheRequest(key, tags, self._policy, self._shape_resolver(args), guard)
+        get_shape = self._shape or functools.partial(
+            self._shape_for, receiver_class(args[0]) if args else None
+        )
+        request = CacheRequest(key or own_key, tags, self._policy, get_shape, guard)
         if self.selections:
-            request.dependencies = tuple(
-                Dependency(tracker, selection, tuple(get(args, kwargs) for get in getters))
-                for tracker, selection, getters in self.selections
+            request.depend_on(
+                tuple(
+                    [
+                        Dependency(tracker, selection, tuple([get(args, kwargs) for get in getters]))
+                        for tracker, selection, getters in self.selections
+                    ]
+                )
             )
         return request
 
@@ -154,13 +188,11 @@ def check_guard_without_dependencies(guard: GuardCheck | None, dependencies: Seq
         )
 
 
-def _shape_resolver(
+def _shape_getter(
     function: Callable[..., Any], native: frozenset[type] | None
-) -> Callable[[tuple[Any, ...]], Callable[[], Shape | None]]:
-    """Return a function that maps the arguments of a call to its ``CacheRequest.get_shape``.
-
-    A return annotation that cannot be evaluated yet, such as a method's own class, is evaluated at the first
-    call. It is evaluated again for each subclass, because ``Self`` depends on the receiver.
+) -> Callable[[], Shape | None] | None:
+    """Return the function's ``CacheRequest.get_shape``, or None if its return annotation cannot be evaluated
+    before the first call, such as a method's own class.
 
     Raises:
         UsageError: the function's results cannot be restored.
@@ -168,11 +200,5 @@ def _shape_resolver(
     try:
         shape = None if native is None else shape_of_result(function, native)
     except UnresolvedAnnotationError:
-
-        @functools.lru_cache(maxsize=RECEIVER_CLASSES_MAX)
-        def shape_for(receiver: type | None) -> Shape | None:
-            return shape_at_call_time(function, native, receiver=receiver)
-
-        return lambda args: functools.partial(shape_for, receiver_class(args[0]) if args else None)
-    get_shape = no_shape if shape is None else lambda: shape
-    return lambda _args: get_shape
+        return None
+    return no_shape if shape is None else lambda: shape

@@ -8,6 +8,7 @@ import inspect
 import logging
 import re
 import string
+import uuid
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
@@ -26,6 +27,7 @@ log = logging.getLogger(__name__)
 ARGS_LENGTH_MAX: Final = 200
 """Longer argument strings are hashed, because keys use memory too."""
 _ADDRESS_TEXT: Final = " object at 0x"
+_MEMOIZED_TYPES: Final = frozenset({int, str, type(None), uuid.UUID})
 
 
 class CallKeys:
@@ -61,8 +63,9 @@ class CallKeys:
         function_name = FunctionName.of(function)
         self._function = name = function_name.text
         parameters = self._signature.parameters
+        self._inputs: dict[str, None] = dict.fromkeys(parameters if template is None else ())
         for text in (*(() if template is None else (template,)), *tags):
-            _check_template(text, parameters, name)
+            self._add_template(text)
         if template is None and next(iter(parameters), None) in ("self", "cls"):
             short = name.rpartition(".")[2]
             raise UsageError(
@@ -80,6 +83,7 @@ class CallKeys:
         # Most calls pass all arguments positionally and can skip `Signature.bind`.
         simple = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in parameters.values())
         self._names = tuple(parameters) if simple else None
+        self._defaults = {name: one.default for name, one in parameters.items()}
         self._count = len(parameters) if simple else None
         self._prefix, self._name = prefix, prefix + name
         self._function_marks = function_name.type_marks
@@ -133,7 +137,7 @@ class CallKeys:
 
         That function returns None if ``accepts`` rejects the value of a placeholder.
         """
-        _check_template(template, self._signature.parameters, self._function)
+        self._add_template(template)
         fields, resolver = _placeholder_names(template), string.Formatter()
         if not fields:
             raise UsageError(
@@ -157,15 +161,52 @@ class CallKeys:
             return lambda args, kwargs: [getter(args, kwargs) for getter in getters]
         if type(value) is not str:
             return lambda _args, _kwargs: value
-        _check_template(value, self._signature.parameters, self._function)
+        self._add_template(value)
         fields, resolver = _placeholder_names(value), string.Formatter()
         if fields and value == f"{{{fields[0]}}}":
+            if fields[0].isidentifier():
+                return lambda args, kwargs: self._bind(args, kwargs)[fields[0]]
             return lambda args, kwargs: resolver.get_field(fields[0], (), self._bind(args, kwargs))[0]
         return lambda args, kwargs: value.format_map(self._bind(args, kwargs))
 
+    def memo_key(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[Any, ...] | None:
+        """Return the arguments that the key and the templates use, if equal ones always give the same text.
+
+        That rules out mutable arguments, and types whose values can equal others, such as 1.0 and True.
+        """
+        if kwargs or len(args) != self._count or len(args) != len(self._inputs):
+            args = tuple(map(self._bind(args, kwargs).__getitem__, self._inputs))
+        for one in args:
+            if type(one) not in _MEMOIZED_TYPES:
+                return None
+        return args
+
+    def _add_template(self, template: str) -> None:
+        """Record the parameters that a template uses. Raises UsageError if the function lacks one."""
+        parameters, used = self._signature.parameters, set(self._inputs)
+        for field in _placeholder_names(template):
+            name = field.partition(".")[0].partition("[")[0]
+            if name not in parameters:
+                raise UsageError(
+                    f"template {template!r} refers to {{{field}}}, but {self._function} has no such parameter"
+                )
+            used.add(name)
+        self._inputs = {name: None for name in parameters if name in used}
+
     def _bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
-        if self._names is not None and not kwargs and len(args) == len(self._names):
-            return dict(zip(self._names, args, strict=True))
+        if self._names is not None and len(args) <= len(self._names):
+            named = dict(zip(self._names, args))  # noqa: B905  # a keyword argument doubles the cost of `zip`
+            if not kwargs and len(args) == self._count:
+                return named
+            unused = len(kwargs)
+            for name in self._names[len(args) :]:
+                unused -= name in kwargs
+                named[name] = kwargs.get(name, self._defaults[name])
+                if named[name] is inspect.Parameter.empty:
+                    break
+            else:
+                if not unused:
+                    return named
         bound = self._signature.bind(*args, **kwargs)
         bound.apply_defaults()
         return bound.arguments
@@ -233,15 +274,6 @@ def _check_auto_key(function_name: FunctionName, parameters: Mapping[str, inspec
             "which may differ between processes; "
             'pass an explicit key, such as key="user:{user_id}"'
         )
-
-
-def _check_template(template: str, parameters: Mapping[str, inspect.Parameter], function: str) -> None:
-    for field in _placeholder_names(template):
-        name = field.partition(".")[0].partition("[")[0]
-        if name not in parameters:
-            raise UsageError(
-                f"template {template!r} refers to {{{field}}}, but {function} has no such parameter"
-            )
 
 
 def batch_key(template: str, name: Any) -> str:

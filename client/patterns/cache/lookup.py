@@ -25,6 +25,7 @@ from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PatternError, UnreadableValueError
 from pycluster.client.patterns.freshness.checks import plan_checks
 from pycluster.client.patterns.freshness.rows import Dependency
+from pycluster.client.patterns.freshness.tracker import FreshnessTracker
 from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.near.state import Decode
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
@@ -39,10 +40,12 @@ from pycluster.client.patterns.values.envelope import (
     Entry,
     LoadLock,
     parse_envelope,
+    parse_if_tagged,
 )
 from pycluster.client.patterns.values.serializers import BYTES_SERIALIZER_CODE
 from pycluster.client.patterns.values.shapes import Shape, no_shape
 from pycluster.client.patterns.values.values import ValueCodec
+from pycluster.client.protocol.request import PackedRead, Request, packed_read
 from pycluster.client.protocol.resp import encode
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, is_outage
 
@@ -52,11 +55,12 @@ CacheOutage: TypeAlias = Literal["allow", "raise"]
 
 EARLY_REFRESH_FACTOR: Final = 5
 """Nearly all early refreshes happen within this multiple of the load duration before expiry."""
+_FLAGS_WITH_MORE_READS: Final = FLAG_MULTIPART | FLAG_UNWRITTEN
 
 
 @attrs.define(eq=False)
 class CacheRequest:
-    """A request for one cached value.
+    """A request for one cached value. Concurrent calls may share a request.
 
     Attributes:
         key: The value's full key.
@@ -66,6 +70,10 @@ class CacheRequest:
             when needed.
         guard: The penetration guard to check before the loader runs, if any.
         dependencies: The database rows that the value depends on.
+        databases: The databases of the dependencies.
+        checked: The last copy of this request whose tags include the checks of the dependencies. Later calls
+            reuse it while the checks are current.
+        command: The GET command for the key, once a read has built it.
     """
 
     key: str
@@ -74,6 +82,21 @@ class CacheRequest:
     get_shape: Callable[[], Shape | None] = no_shape
     guard: GuardCheck | None = None
     dependencies: tuple[Dependency, ...] = ()
+    databases: frozenset[FreshnessTracker] = frozenset()
+    checked: CacheRequest | None = None
+    command: PackedRead | None = None
+
+    @property
+    def failure_variant(self) -> bytes:
+        """Identifies the calls in other processes that may share a loader's exception with this one.
+
+        It names the databases, because a call checks only its transactions in those.
+        """
+        return self.tags.variant + "".join(sorted({f"{one.keys.name}\n" for one in self.databases})).encode()
+
+    def depend_on(self, dependencies: tuple[Dependency, ...]) -> None:
+        """Set the dependencies of a new request."""
+        self.dependencies, self.databases = dependencies, frozenset([one.tracker for one in dependencies])
 
 
 @attrs.define(eq=False)
@@ -142,10 +165,8 @@ class Lookup:
 
         def decode(values: Sequence[Any]) -> tuple[Callable[[], Any], int] | None:
             raw, *versions = (None if value is None else encode(value) for value in values)
-            found = None if raw is None else parse_envelope(raw)
-            if not isinstance(found, Entry) or found.flags & (FLAG_ERROR | FLAG_MULTIPART | FLAG_UNCONFIRMED):
-                return None
-            if found.tags != request.tags.encode_versions(versions):
+            found = None if raw is None else parse_if_tagged(raw, request.tags.encode_versions(versions))
+            if found is None or found.flags & (FLAG_ERROR | FLAG_MULTIPART | FLAG_UNCONFIRMED):
                 return None
             # Expire the local copy early, so that reads reach the server in time to trigger an early refresh.
             early_ms = round(EARLY_REFRESH_FACTOR * request.policy.early * found.cost_us / 1_000)
@@ -154,17 +175,32 @@ class Lookup:
 
         return decode
 
-    def _add_dependency_tags(self, request: CacheRequest) -> Steps[None]:
-        """Add the checks of the request's dependencies to its tags, unless they cannot be checked."""
-        key = request.dependencies[0].tracker.keys.subscription
-        if not (yield from self.is_available(key)):
-            return
-        try:
-            checks = yield from plan_checks(request.dependencies)
-        except ClusterError as exc:
-            self.handle_read_error(exc, key)
-        else:
-            request.tags = attrs.evolve(request.tags, checks=checks or ())
+    def _with_checks(self, request: CacheRequest) -> Steps[CacheRequest]:
+        """Return the request with the checks of its dependencies, or unchanged if they cannot be checked."""
+        for tracker in request.databases:
+            if not tracker.is_poll_due():
+                continue
+            if not (yield from self.is_available(tracker.keys.subscription)):
+                return request
+            try:
+                yield from tracker.poll()
+            except ClusterError as exc:
+                self.handle_read_error(exc, tracker.keys.subscription)
+                return request
+        last, tags = request.checked, request.tags
+        checks = plan_checks(request.dependencies, () if last is None else last.tags.checks)
+        if not checks:
+            return request
+        request.checked = checked = CacheRequest(
+            request.key,
+            Tags(tags.prefix, tags.names, tags.variant, checks),
+            request.policy,
+            request.get_shape,
+            dependencies=request.dependencies,
+            databases=request.databases,
+            command=None if last is None else last.command,
+        )
+        return checked
 
     def _try_read(self, request: CacheRequest, locking: bool = False) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cluster is unavailable, or the dependencies cannot be checked.
@@ -191,21 +227,21 @@ class Lookup:
 
     def _read(self, request: CacheRequest, locking: bool, may_wait: bool = True) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cache must not write to it."""
-        tag_versions: bytes | None = request.tags.variant
-        lock = self.grants.offer_lock() if locking else None
-        command = (
-            read_request("GET", request.key)
-            if lock is None
-            else read_request("GETORLOCK", request.key, lock, GRANTED_LOCK_TTL_MS)
-        )
+        tags, lock = request.tags, None
+        command: Request[Any] | None = request.command
+        if locking:
+            lock = self.grants.offer_lock()
+            command = read_request("GETORLOCK", request.key, lock, GRANTED_LOCK_TTL_MS)
+        elif command is None:
+            command = request.command = packed_read("GET", request.key)
         try:
-            if request.tags.has_keys:
-                raw, *versions = yield SendAll([command, *request.tags.read_commands()], any_order=True)
+            if tags.read_commands:
+                raw, *versions = yield SendAll([command, *tags.read_commands], any_order=True)
                 if isinstance(raw, Exception):
                     raise raw
-                tag_versions = request.tags.encode_versions(versions)
+                tag_versions = tags.encode_versions(versions)
             else:
-                raw = yield Send(command)
+                raw, tag_versions = (yield Send(command)), tags.variant
         except BaseException as exc:
             if lock is None:
                 raise
@@ -220,16 +256,19 @@ class Lookup:
             if type(raw) is int or raw == lock:  # `raw == lock` if the command was retried after a lost reply
                 return ReadResult(lock, load_lock=LoadLock.from_bytes(lock), is_granted=True)
             self.grants.withdraw_lock(lock)
-        if tag_versions is None and (stale := request.tags.stale_leases(versions)):
+        if tag_versions is None and (stale := tags.stale_leases(versions)):
             for check, lease in stale:
                 if not (may_wait and (yield from check.catch_up(lease))):
                     return None
             return (yield from self._read(request, locking, may_wait=False))
+        entry = None if raw is None else parse_if_tagged(raw, tag_versions)
+        if entry is not None and not entry.flags & _FLAGS_WITH_MORE_READS:
+            return ReadResult(raw, entry)
         return (yield from self._parse_stored_value(request, raw, tag_versions))
 
     def read_many(self, request: Sequence[CacheRequest]) -> Steps[list[ReadResult | None]]:
         """Read several keys that share the same tags in one round trip, like :meth:`_read`."""
-        tags = request[0].tags.read_commands()
+        tags = request[0].tags.read_commands
         replies = yield SendAll([*tags, *(read_request("GET", one.key) for one in request)], any_order=True)
         tag_versions = request[0].tags.encode_versions(replies[: len(tags)])
         seen: list[ReadResult | None] = []
@@ -256,7 +295,7 @@ class Lookup:
             if found.flags & FLAG_UNWRITTEN:
                 is_current = yield from unwritten.verify(request.key, found, self._now_ms())
                 return ReadResult(raw, found) if is_current else ReadResult()
-            if found.tags == tag_versions:
+            if parse_if_tagged(raw, tag_versions) is not None:
                 return ReadResult(raw, (yield from self.values.reassemble(request.key, found)))
         except UnreadableValueError as exc:
             if is_redis_py_lock_token(raw):
@@ -274,6 +313,8 @@ class Lookup:
             UnreadableValueError: the entry is an unwritten value, which the loader cannot reproduce.
         """
         try:
+            if not entry.flags:  # the usual case, with two calls fewer
+                return Result(self.values.codec.loads(entry.code, entry.payload()))
             value = self._decode_value(entry, request)
             if not entry.flags & FLAG_ERROR:
                 return Result(value)

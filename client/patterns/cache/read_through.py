@@ -9,8 +9,8 @@ callers do not refresh it too.
 
 from __future__ import annotations
 
-import contextlib
 import logging
+import random
 import weakref
 from collections.abc import Callable
 from typing import Any, Final, TypedDict
@@ -18,10 +18,12 @@ from typing import Any, Final, TypedDict
 from pycluster.client.errors import ClusterError
 from pycluster.client.forks import after_fork
 from pycluster.client.options import ClientOptions
+from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.counts import CacheCounters
-from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, encode_absent_error, encode_failure
+from pycluster.client.patterns.cache.failures import encode_failure
+from pycluster.client.patterns.cache.load_and_store import LoadAndStore
 from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, Claim, LoadLocks, wakeup_key
-from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, Lookup, ReadResult, Result
+from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, ReadResult, Result
 from pycluster.client.patterns.cache.shared_reads import SharedReads
 from pycluster.client.patterns.cache.single_flight import (
     NEVER,
@@ -30,13 +32,12 @@ from pycluster.client.patterns.cache.single_flight import (
     InFlightLoads,
     LoadOutcome,
 )
-from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError, SerializationError
-from pycluster.client.patterns.freshness.checks import loading, transaction_state
-from pycluster.client.patterns.freshness.loads import Load
+from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
+from pycluster.client.patterns.freshness.checks import are_current, is_in_transaction
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
-from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED, Entry, LoadLock
-from pycluster.client.patterns.values.values import EncodedValue, ValueCodec
+from pycluster.client.patterns.values.envelope import Entry, LoadLock
+from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.runtime import clock
 
@@ -44,7 +45,7 @@ log = logging.getLogger(__name__)
 
 BLOCKED_CONNECTIONS_MAX: Final = 8
 """Maximum number of connections that may block waiting for other processes."""
-_NO_CONTEXT: Final = contextlib.nullcontext()
+_SNAPSHOT: Final = TransactionState.SNAPSHOT  # an enum's attributes are slow to look up
 
 
 class WaitLimits(TypedDict):
@@ -62,7 +63,7 @@ def wait_limits(options: ClientOptions) -> WaitLimits:
     }
 
 
-class ReadThrough(Lookup):
+class ReadThrough(LoadAndStore):
     """The read-through steps of one cache, shared by threads and tasks.
 
     Args:
@@ -88,7 +89,7 @@ class ReadThrough(Lookup):
         blocked_max: int = BLOCKED_CONNECTIONS_MAX,
         now_ms: Callable[[], int] = clock.unix_ms,
         monotonic_ms: Callable[[], int] = clock.monotonic_ms,
-        random_share: Callable[[], float] = clock.random_fraction,
+        random_share: Callable[[], float] = random.random,
     ) -> None:
         super().__init__(values, breaker, now_ms, monotonic_ms, outage)
         self.flights, self.counts = InFlightLoads(event), CacheCounters()
@@ -112,26 +113,36 @@ class ReadThrough(Lookup):
             SerializationError: the loaded value cannot be serialized.
             Exception: any exception that the loader raises.
         """
+        started_at, guard = self.flights.tick(), request.guard
         if request.dependencies:
-            if transaction_state(request.dependencies) is not TransactionState.CURRENT:
+            if is_in_transaction(request.databases, _SNAPSHOT):
                 self.counts.without += 1
-                return (yield CallLoader(request.key, request.policy.cancel_after_ms))
-            yield from self._add_dependency_tags(request)
-        tags = request.tags
-        name = (request.key, tags, bool(request.dependencies))
-        guard, started_at = request.guard, self.flights.tick()
+                value = yield CallLoader(request.key, request.policy.cancel_after_ms)
+                self.encode(request, value, clock.monotonic_us(), b"")  # rejects the same values as a miss
+                return value
+            checked = request.checked
+            if checked is not None and are_current(checked.tags.checks):
+                request = checked
+            else:
+                request = yield from self._with_checks(request)
         # Request a lock only if there is no in-progress load to join, and no guard may rule out the load.
-        seen = yield from self._shared_reads.read(
-            name, lambda: self._try_read(request, guard is None and request.key not in self.flights)
-        )
+        locking, reads = guard is None and request.key not in self.flights, self._shared_reads.uncounted
+        if len(reads) < shared_reads.UNSHARED_READS_MAX:
+            reads.append(None)
+            try:
+                seen = yield from self._try_read(request, locking)
+            finally:
+                reads.pop()
+        else:
+            seen = yield from self._read_shared(request)
         counts = self.counts
         if seen is not None and seen.entry is not None:
-            result = self.decode_result(seen.entry, request)
-            if result is not None:
+            hit = self.decode_result(seen.entry, request)
+            if hit is not None:
                 counts.hits += 1
                 if self.should_refresh(seen.entry, request):
-                    result = (yield from self._refresh(request, seen)) or result
-                return result.get()
+                    hit = (yield from self._refresh(request, seen)) or hit
+                return hit.value if hit.error is None else hit.get()
             seen = ReadResult(seen.raw)
         if guard is not None and (yield from guard.is_ruled_out()):
             counts.ruled_out += 1
@@ -146,13 +157,19 @@ class ReadThrough(Lookup):
             if seen is not None and seen.is_granted and seen.raw is not None:
                 self.grants.withdraw_lock(seen.raw)
 
+    def _read_shared(self, request: CacheRequest) -> Steps[ReadResult | None]:
+        def read() -> Steps[ReadResult | None]:
+            return self._try_read(request, request.guard is None and request.key not in self.flights)
+
+        return self._shared_reads.read((request.key, request.tags, request.databases), read)
+
     # Loading a missing value.
 
     def _load(self, request: CacheRequest, seen: ReadResult | None, started_at: int) -> Steps[Any]:
         """Return the value, either as the single-flight leader or by waiting for this process's leader."""
         timeout_ms, read_at = 2 * request.policy.load_timeout_ms, started_at
         while True:
-            flight, is_leader = self.flights.join(request.key, request.tags.variant)
+            flight, is_leader = self.flights.join(request.key, request.tags.variant, request.databases)
             if is_leader:
                 outcome: LoadOutcome | None = None
                 try:
@@ -165,7 +182,7 @@ class ReadThrough(Lookup):
                 return result.get()
             if not (yield WaitForEvent(flight.done, timeout_ms)):
                 raise LoadTimeoutError(request.key, timeout_ms / 1_000)
-            outcome = flight.outcome_for(started_at, request.tags)
+            outcome = flight.outcome_for(started_at, request.tags, request.databases)
             if outcome is not None and outcome.error is not None and not outcome.batch_keys:
                 raise outcome.error
             if outcome is not None and outcome.entry is not None:
@@ -208,7 +225,7 @@ class ReadThrough(Lookup):
                 except GeneratorExit:
                     raise
                 except BaseException as exc:
-                    message = encode_failure(exc, request.tags.variant)
+                    message = encode_failure(exc, request.failure_variant)
                     yield from self._release_load_lock(request, claim, message, flight)
                     raise
                 if is_acquired is None:
@@ -273,7 +290,9 @@ class ReadThrough(Lookup):
         during this call.
         """
         try:
-            notified = yield from self.load_locks.wait(request.key, load_lock, wait_ms, request.tags.variant)
+            notified = yield from self.load_locks.wait(
+                request.key, load_lock, wait_ms, request.failure_variant
+            )
             if isinstance(notified, Entry):
                 return notified if (yield from request.tags.has_versions(notified.tags)) else None
         except ClusterError as exc:
@@ -281,120 +300,6 @@ class ReadThrough(Lookup):
             return None
         is_usable = is_new_load or not request.tags.has_keys or isinstance(notified, LoadFailedError)
         return notified if is_usable else None
-
-    # Loading and storing.
-
-    def _load_and_store(
-        self, request: CacheRequest, claim: Claim | None, flight: InFlightLoad
-    ) -> Steps[tuple[Result, LoadOutcome | None]]:
-        """Call the loader and replace the claim with its value. If ``claim`` is None, the value is not
-        stored.
-        """
-        policy, tags = request.policy, request.tags.variant
-        if claim is not None and request.tags.has_keys:
-            try:
-                tags = yield from request.tags.ensure_versions(policy.ttl_ms + policy.stale_ms)
-            except ClusterError as exc:
-                self.handle_cluster_error(exc, request.key)
-                claim = None
-        if claim is not None:
-            claim.tag_versions = tags
-        started_us, flight.loaded_at = clock.monotonic_us(), self.flights.tick()
-        result, value, flags = Result(), None, 0
-        load = Load() if request.dependencies else None
-        try:
-            renewal = None if claim is None else self.load_locks.make_renewal(claim, policy.load_timeout_ms)
-            with load or _NO_CONTEXT, loading() if load and claim is not None else _NO_CONTEXT:
-                value = yield CallLoader(request.key, policy.cancel_after_ms, renewal)
-            result = Result(value)
-        except policy.absent_errors as exc:
-            result, value, flags = (
-                Result(error=exc),
-                encode_absent_error(exc, policy.absent_errors),
-                FLAG_ERROR,
-            )
-            if value is None:
-                if claim is not None:
-                    message = encode_failure(exc, request.tags.variant)
-                    yield from self._release_load_lock(request, claim, message, flight)
-                return result, LoadOutcome(error=exc)
-        if load and (load.problem or transaction_state(request.dependencies) is TransactionState.WRITING):
-            # The result may be from an older state, or include writes that are rolled back later.
-            if load.problem:
-                request.dependencies[0].tracker.warn_once(f"not caching a value, because {load.problem}")
-            if claim is not None:
-                yield from self._release_load_lock(request, claim, NO_RESULT_MESSAGE, flight)
-            return result, None
-        encode, fresh_ms = self.encode(request, value, started_us, tags, flags)
-        if claim is not None and fresh_ms:
-            yield from self._store(request, claim, encode, fresh_ms + policy.stale_ms, flight)
-        elif claim is not None:  # cache neither this value nor the old one, but pass this one to the waiters
-            message = NO_RESULT_MESSAGE if encode.parts else encode.head
-            yield from self._release_load_lock(request, claim, message, flight)
-        return result, LoadOutcome(encode.entry)
-
-    def encode(
-        self, request: CacheRequest, value: Any, started_us: int, tags: bytes, flags: int = 0
-    ) -> tuple[EncodedValue, int]:
-        """Encode a loaded value. Return it with its freshness period, which is 0 if it should not be
-        cached.
-        """
-        policy = request.policy
-        fresh_ms = policy.absent_ttl_ms if value is None or flags else policy.fresh_duration_ms(value)
-        plain, shape_error = value, None
-        if not flags and (shape := request.get_shape()) is not None:
-            try:
-                plain, flags = shape.encode(value), FLAG_TYPE_CONVERTED
-            except SerializationError as exc:  # the serializer may still support the value natively
-                shape_error = exc
-        try:
-            encode = self.values.encode(
-                request.key,
-                plain,
-                fresh_until_ms=self._now_ms() + fresh_ms,
-                cost_us=clock.monotonic_us() - started_us,
-                tags=tags,
-                flags=flags,
-            )
-        except SerializationError as exc:
-            hint = "" if flags else ", or annotate the function's exact return type, such as `-> list[User]`"
-            raise shape_error or SerializationError(value, exc.reason + hint) from None
-        return encode, fresh_ms
-
-    def _store(
-        self, request: CacheRequest, claim: Claim, encode: EncodedValue, ttl_ms: int, flight: InFlightLoad
-    ) -> Steps[None]:
-        """Store the value, unless the key was deleted or overwritten during the load."""
-        try:
-            yield from self.values.store_parts(encode, ttl_ms)
-            steps = self.load_locks.replace_claim(claim, encode.head, ttl_ms, request.tags.read_commands())
-            yield from self._end_claim(request, claim, steps, flight)
-        except ClusterError as exc:
-            self.handle_cluster_error(exc, request.key)
-
-    def _end_claim(
-        self, request: CacheRequest, claim: Claim, steps: Steps[tuple[bool, list[Any]]], flight: InFlightLoad
-    ) -> Steps[None]:
-        """Run ``steps``, which remove the claim and read the tags. If both were intact, verify the load."""
-        sent_at = self.flights.tick()
-        was_held, versions = yield from steps
-        has_loaded = claim.tag_versions is not None
-        if was_held and has_loaded and request.tags.encode_versions(versions) == claim.tag_versions:
-            flight.mark_verified(sent_at, request.tags)
-
-    def _release_load_lock(
-        self, request: CacheRequest, claim: Claim, message: bytes, flight: InFlightLoad
-    ) -> Steps[None]:
-        """Release the load lock and notify the waiters."""
-        try:
-            steps = self.load_locks.release(claim, message, request.tags.read_commands())
-            yield from self._end_claim(request, claim, steps, flight)
-        except ClusterError as exc:
-            log.warning(
-                "failed to release the load lock of %s; other callers may wait a few seconds: %s",
-                claim.key,
-                exc,
-            )
 
     # Refreshing a value that is still usable.
 
@@ -406,14 +311,16 @@ class ReadThrough(Lookup):
         """Refresh a value. Return None if the caller should use the old value."""
         if request.key in self.flights:
             return None
-        if (yield RunInBackground(lambda: self._reload(request, seen))):
+        # In the background, the loader could use the caller's connection during one of the caller's later
+        # transactions, which the transaction checks of another thread or task would not report.
+        if not request.dependencies and (yield RunInBackground(lambda: self._reload(request, seen))):
             return None
         return (yield from self._reload(request, seen))
 
     def _reload(self, request: CacheRequest, seen: ReadResult) -> Steps[Result | None]:
         if request.guard is not None and (yield from request.guard.is_ruled_out()):
             return None
-        flight, is_leader = self.flights.join(request.key, request.tags.variant)
+        flight, is_leader = self.flights.join(request.key, request.tags.variant, request.databases)
         if not is_leader:
             return None
         outcome = claim = None

@@ -41,10 +41,15 @@ class SharedReads:
 
     Args:
         event: Creates an event.
+
+    Attributes:
+        uncounted: One item for each read that runs without :meth:`read`, which is cheaper. Callers may
+            do that while there are fewer than :data:`UNSHARED_READS_MAX` items.
     """
 
     def __init__(self, event: Callable[[], Event]) -> None:
         self._event = event
+        self.uncounted: list[None] = []
         self._unshared: dict[Hashable, list[None]] = {}
         self._shared: dict[Hashable, _SharedRead] = {}
 
@@ -78,5 +83,6 @@ class SharedReads:
 
     def reset(self) -> None:
         """Discard the parent's in-progress reads in a forked child."""
+        self.uncounted = []
         self._unshared.clear()
         self._shared.clear()

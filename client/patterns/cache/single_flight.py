@@ -14,6 +14,7 @@ from typing import Any, Final, Protocol
 import attrs
 
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.freshness.checks import is_in_load
 from pycluster.client.patterns.values.envelope import Entry
 
 NEVER: Final = -1
@@ -49,6 +50,10 @@ class InFlightLoad:
     Attributes:
         done: Set when the load finishes.
         variant: The variant of the leader's call. Other variants cannot use the outcome.
+        databases: The databases that the leader's call depends on. For others, it has checked neither the
+            leases nor its transactions.
+        has_stale_inputs: Whether the loader's own cached calls may miss commits from before its start.
+        is_private: Whether the outcome may differ from the committed state, so it must not be shared.
         loaded_at: A tick before the loader started.
         verified_at: A tick at which the key had not been deleted, overwritten or invalidated since the loader
             started.
@@ -58,6 +63,9 @@ class InFlightLoad:
 
     done: Any
     variant: bytes = b""
+    databases: frozenset[object] = frozenset()
+    has_stale_inputs: bool = False
+    is_private: bool = False
     loaded_at: int = NEVER
     verified_at: int = NEVER
     verified_tags: Tags | None = None
@@ -67,9 +75,13 @@ class InFlightLoad:
         """Record that commands which were sent after ``tick`` found the key and ``tags`` unchanged."""
         self.verified_at, self.verified_tags = tick, tags
 
-    def outcome_for(self, started_at: int, tags: Tags) -> LoadOutcome | None:
+    def outcome_for(
+        self, started_at: int, tags: Tags, databases: frozenset[object] = frozenset()
+    ) -> LoadOutcome | None:
         """Return the outcome, unless it may be stale for a call with these tags that began at this tick."""
-        if tags.variant != self.variant:
+        if tags.variant != self.variant or self.is_private or not databases <= self.databases:
+            return None
+        if databases and self.has_stale_inputs and is_in_load():
             return None
         is_verified = started_at <= self.verified_at and tags == self.verified_tags
         return self.outcome if is_verified or started_at <= self.loaded_at else None
@@ -90,12 +102,14 @@ class InFlightLoads:
         self.tick: Final = itertools.count().__next__
         """Advances the logical clock and returns its value."""
 
-    def join(self, key: str, variant: bytes = b"") -> tuple[InFlightLoad, bool]:
+    def join(
+        self, key: str, variant: bytes = b"", databases: frozenset[object] = frozenset()
+    ) -> tuple[InFlightLoad, bool]:
         """Join or start the load of ``key``. Return the flight and whether the caller is its leader.
 
         The leader must perform the load and call :meth:`complete`.
         """
-        candidate = InFlightLoad(self._event(), variant)
+        candidate = InFlightLoad(self._event(), variant, databases)
         flight = self._flights.setdefault(key, candidate)
         return flight, flight is candidate
 

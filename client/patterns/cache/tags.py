@@ -14,20 +14,24 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.errors import UsageError
+from pycluster.client.errors import NoPermissionError, UsageError
 from pycluster.client.patterns.freshness.checks import PartitionCheck
-from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request, write_request
+from pycluster.client.patterns.freshness.tracker import raise_errors
+from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
 from pycluster.client.patterns.values.envelope import Entry
-from pycluster.client.protocol.request import Request
+from pycluster.client.protocol.request import PackedRead, packed_read
 from pycluster.runtime import clock
 
 VERSION_LENGTH: Final = 16
 TAG_LIST_BYTES_MAX: Final = 65_535
 VERSION_TTL_PERIOD_MIN_MS: Final = 60_000
 _INVALID_VERSION: Final = b"-" * VERSION_LENGTH
+_UNHASHED_BYTES_MAX: Final = 3 * VERSION_LENGTH
+"""The versions of one dependency are stored as they are. Those of more are hashed, to save memory."""
 
 
-@attrs.frozen
+# Tags are never mutated, but frozen classes are slower to build.
+@attrs.define(unsafe_hash=True)
 class Tags:
     """A set of tags in one cache.
 
@@ -40,12 +44,23 @@ class Tags:
             key.
         checks: The tags of the value's database dependencies. A value stores their versions as the name of a
             tag that never exists, so a reader that does not check the dependencies considers it invalid.
+        read_commands: The commands that read the tag versions. Pass their replies to :meth:`encode_versions`.
     """
 
     prefix: str
     names: tuple[str, ...]
     variant: bytes = b""
     checks: tuple[PartitionCheck, ...] = ()
+    read_commands: list[PackedRead] = attrs.field(init=False, eq=False, repr=False)
+    _line_ends: list[bytes] = attrs.field(init=False, eq=False, repr=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.read_commands, self._line_ends = [], []
+        for name in self.names:
+            self.read_commands.append(packed_read("GET", f"{self.prefix}tag:{name}"))
+            self._line_ends.append(name.encode("utf-8", "surrogateescape") + b"\n")
+        for check in self.checks:
+            self.read_commands.append(check.command)
 
     @classmethod
     def of(cls, prefix: str, names: Iterable[str], variant: bytes = b"") -> Tags:
@@ -67,40 +82,40 @@ class Tags:
     @property
     def keys(self) -> list[str]:
         """The keys that hold the tag versions."""
-        return [f"{self.prefix}tag:{name}" for name in self.names]
+        return [str(command.key) for command in self.read_commands[: len(self.names)]]
 
     @property
     def has_keys(self) -> bool:
         """Whether the validity of a value depends on other keys."""
         return bool(self.names or self.checks)
 
-    def read_commands(self) -> list[Request[Any]]:
-        """Return the commands that read the tag versions. Pass their replies to :meth:`encode_versions`."""
-        return [
-            *(read_request("GET", key) for key in self.keys),
-            *(one.read_command() for one in self.checks),
-        ]
-
     def encode_versions(self, versions: Sequence[Any]) -> bytes | None:
         """Encode the tag versions in the form in which a valid value stores them. Return None if a tag has no
         version (no value is valid).
         """
-        for version in versions:
-            if isinstance(version, Exception):
-                raise version
-        lines = [self.variant]
-        for name, version in zip(self.names, versions, strict=False):
-            if version is None:
-                return None
-            lines.append(version + name.encode("utf-8", "surrogateescape") + b"\n")
-        if self.checks:
-            digest = hashlib.blake2b(digest_size=VERSION_LENGTH)
-            for check, reply in zip(self.checks, versions[len(self.names) :], strict=True):
-                if (encoded := check.versions(reply)) is None:
-                    return None
-                digest.update(encoded)
-            lines += _INVALID_VERSION, digest.hexdigest().encode(), b"\n"
-        return b"".join(lines)
+        encoded, checked, is_complete = self.variant, b"", True
+        tag_count = len(self.names)
+        for position, reply in enumerate(versions):
+            if isinstance(reply, Exception):
+                if position >= tag_count:
+                    raise_errors([reply])
+                raise reply
+            if position >= tag_count:
+                if (found := self.checks[position - tag_count].versions(reply)) is None:
+                    is_complete = False
+                else:
+                    checked += found
+            elif reply is None:
+                is_complete = False
+            else:
+                encoded += reply + self._line_ends[position]
+        if not is_complete:
+            return None
+        if not checked:
+            return encoded
+        if len(checked) > _UNHASHED_BYTES_MAX:
+            checked = hashlib.blake2b(checked, digest_size=VERSION_LENGTH).hexdigest().encode()
+        return encoded + _INVALID_VERSION + checked + b"\n"
 
     def stale_leases(self, versions: Sequence[Any]) -> list[tuple[PartitionCheck, bytes | None]]:
         """Return the checks whose lease is not fresh, each with that lease."""
@@ -109,7 +124,7 @@ class Tags:
 
     def has_versions(self, encoded: bytes) -> Steps[bool]:
         """Return whether the tags still have the ``encoded`` versions."""
-        versions = (yield SendAll(self.read_commands())) if self.has_keys else []
+        versions = (yield SendAll(self.read_commands)) if self.has_keys else []
         return self.encode_versions(versions) == encoded
 
     def ensure_versions(self, ttl_ms: int) -> Steps[bytes]:
@@ -133,7 +148,11 @@ class Tags:
                 write_request("SET", key, version, "NX", "PXAT", end_ms),
                 write_request("PEXPIREAT", key, end_ms, "GT", repeatable=True),
             ]
-        replies = yield SendAll([*requests, *self.read_commands()])
+        replies = yield SendAll([*requests, *self.read_commands])
+        # Other errors are transient, but without permission no value would ever be valid.
+        raise_errors(
+            one for one in replies[2 * len(self.names) : len(requests)] if isinstance(one, NoPermissionError)
+        )
         # If a tag was invalidated concurrently, use a dummy version so that the value is invalid from the
         # start.
         return self.encode_versions(replies[len(requests) :]) or self.variant + _INVALID_VERSION + b"-\n"

@@ -143,10 +143,10 @@ class DjangoCached(DecoratedFunction, Generic[P, R]):
         return method
 
     def _request(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> CacheRequest:
-        key, variant = self._site.identify(args, kwargs)
+        key, _ = self._site.identify(args, kwargs)
         # KEY_FUNCTION runs for each call, because it may depend on the request, as with tenants.
         name = self._backend.make_key(key.removeprefix(self._backend._values.tag_prefix))
-        return self._site.request_for(name, variant, args, kwargs)
+        return self._site.request_for(args, kwargs, name)
 
     def _load(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
         result = self._site.function(*args, **kwargs)

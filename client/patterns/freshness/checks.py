@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextvars import ContextVar
 from typing import Any, Final
 
@@ -20,9 +20,15 @@ from pycluster.client.patterns.freshness.subscription import (
     LEASE_TIME_OFFSET,
     Subscription,
 )
-from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker, TransactionState
-from pycluster.client.patterns.steps.steps import Steps, read_request
-from pycluster.client.protocol.request import Request
+from pycluster.client.patterns.freshness.tracker import (
+    Barrier,
+    FreshnessTracker,
+    TransactionState,
+    lease_time_ms,
+)
+from pycluster.client.patterns.steps.steps import Steps
+from pycluster.client.patterns.values.envelope import PROTECTED_PREFIX
+from pycluster.client.protocol.request import PackedRead, packed_read
 
 BARRIER_TIMEOUT_MS: Final = 250
 """How long calls wait for the follower to pass a commit of this process, before they run their loaders."""
@@ -30,27 +36,26 @@ BARRIER_TIMEOUT_MS: Final = 250
 _enclosing_load: ContextVar[Barrier | None] = ContextVar("_enclosing_load", default=None)
 
 
-@attrs.frozen
+# Checks are never mutated, but frozen classes are slower to build.
+@attrs.define(unsafe_hash=True)
 class PartitionCheck:
     """The keys that one call reads from one partition.
 
     Attributes:
         tracker: The state of the database.
-        stamp: The stamp of the subscription that named the tags.
+        subscription: The subscription that named the tags.
         partition: The partition's index.
         keys: The key of the lease, followed by those of the tags.
+        command: The command that reads the keys.
         barrier: The barrier that the lease must have passed, if any.
     """
 
     tracker: FreshnessTracker
-    stamp: bytes
+    subscription: Subscription = attrs.field(hash=False)
     partition: int
     keys: tuple[bytes, ...]
+    command: PackedRead = attrs.field(eq=False)
     barrier: Barrier | None
-
-    def read_command(self) -> Request[Any]:
-        """Return the command that reads the lease and the tags."""
-        return read_request("MGET", *self.keys)
 
     def versions(self, reply: Sequence[Any]) -> bytes | None:
         """Return the generation and the tags' versions, or None if one is missing or the lease is stale."""
@@ -60,23 +65,23 @@ class PartitionCheck:
 
     def is_fresh(self, lease: bytes | None) -> bool:
         """Return whether the lease allows this call to use the cache."""
-        return (
-            lease is not None
-            and lease.startswith(self.stamp)
-            and self.tracker.is_fresh(int(lease[LEASE_TIME_OFFSET:]), self.barrier)
-        )
+        return self.tracker.is_fresh(lease_time_ms(lease, self.subscription.stamp), self.barrier)
 
     def catch_up(self, lease: bytes | None) -> Steps[bool]:
         """Handle a lease that is not fresh. Return True if it has become fresh after a short wait."""
-        tracker = self.tracker
-        if (
-            lease is not None
-            and self.barrier is not None
-            and attrs.evolve(self, barrier=None).is_fresh(lease)
-        ):
-            return (yield from tracker.wait_for(self.barrier, [self.partition], BARRIER_TIMEOUT_MS))
+        tracker, stamp = self.tracker, self.subscription.stamp
+        lease_ms = lease_time_ms(lease, stamp)
+        if self.barrier is not None and tracker.is_fresh(lease_ms, None):
+            # Without this, a stalled follower would delay the first calls after every commit.
+            if lease_ms == tracker.stalled_ms:
+                return False
+            if (yield from tracker.wait_for(self.barrier, [self.partition], BARRIER_TIMEOUT_MS)):
+                return True
+            tracker.stalled_ms = lease_ms
+            return False
         tracker.poll_soon()
-        if lease is None or lease.startswith(self.stamp):  # else the next poll finds the new subscription
+        # The lease of another subscription needs no warning, because the next poll finds that subscription.
+        if lease is None or lease.startswith(stamp) or not lease.startswith(PROTECTED_PREFIX):
             tracker.warn_once(
                 f"bypassing the cache, because the follower is down or lags by more than "
                 f"{tracker.max_lag_ms / 1_000:g} s; see `pycluster status`"
@@ -84,38 +89,78 @@ class PartitionCheck:
         return False
 
 
-def plan_checks(dependencies: Sequence[Dependency]) -> Steps[tuple[PartitionCheck, ...] | None]:
-    """Return the checks for a call that starts now, or None if a dependency is not followed."""
-    for dependency in dependencies:
-        if dependency.tracker.is_poll_due():
-            yield from dependency.tracker.poll()
-    groups: dict[tuple[FreshnessTracker, bytes, int], dict[bytes, None]] = {}
+def are_current(checks: Sequence[PartitionCheck]) -> bool:
+    """Return whether :func:`plan_checks` would return the same checks for a call that starts now."""
+    for check in checks:
+        tracker = check.tracker
+        if (
+            check.subscription is not tracker.subscription
+            or check.barrier is not _latest_barrier(tracker)
+            or tracker.is_poll_due()
+        ):
+            return False
+    return True
+
+
+def plan_checks(
+    dependencies: Sequence[Dependency], previous: Sequence[PartitionCheck] = ()
+) -> tuple[PartitionCheck, ...]:
+    """Return the checks for a call that starts now, or none if a dependency is not followed.
+
+    No poll may be due. ``previous`` is an earlier result for the same dependencies, whose keys are reused.
+    """
+    if previous and all(one.subscription is one.tracker.subscription for one in previous):
+        return tuple(
+            PartitionCheck(
+                one.tracker,
+                one.subscription,
+                one.partition,
+                one.keys,
+                one.command,
+                _latest_barrier(one.tracker),
+            )
+            for one in previous
+        )
+    subscriptions: dict[
+        FreshnessTracker, Subscription | None
+    ] = {}  # another thread may replace one meanwhile
+    groups: dict[tuple[FreshnessTracker, int], tuple[Subscription, dict[bytes, None]]] = {}
     for dependency in dependencies:
         tracker = dependency.tracker
-        subscription = tracker.subscription
+        subscription = subscriptions.setdefault(tracker, tracker.subscription)
         table = None if subscription is None else subscription.tables_by_name.get(dependency.selection.table)
         tags = None if table is None else dependency.tags(table)
         if subscription is None or table is None or tags is None:
             tracker.poll_soon()
             tracker.warn_once(_describe_unfollowed(dependency, subscription))
-            return None
+            return ()
         for tag in tags:
             index = subscription.partition_of(tag)
-            keys = groups.setdefault(
-                (tracker, subscription.stamp, index), {subscription.lease_key(index): None}
+            _, keys = groups.setdefault(
+                (tracker, index), (subscription, {subscription.lease_key(index): None})
             )
             keys[subscription.prefixes[index] + tag] = None
             if tag != table.tag:
                 keys[subscription.prefixes[index] + table.all_rows_tag] = None
     return tuple(
-        PartitionCheck(tracker, stamp, index, tuple(keys), _latest_barrier(tracker))
-        for (tracker, stamp, index), keys in groups.items()
+        PartitionCheck(
+            tracker, subscription, index, tuple(keys), packed_read("MGET", *keys), _latest_barrier(tracker)
+        )
+        for (tracker, index), (subscription, keys) in groups.items()
     )
 
 
-def transaction_state(dependencies: Sequence[Dependency]) -> TransactionState:
-    """Return the worst state of the caller's transactions in the databases of these dependencies."""
-    return max(tracker.transaction_state() for tracker in {one.tracker for one in dependencies})
+def is_in_transaction(trackers: Iterable[FreshnessTracker], state: TransactionState) -> bool:
+    """Return whether the caller has a transaction in this or a worse state in one of these databases."""
+    for tracker in trackers:  # noqa: SIM110  # every hit runs this, and `any` is slower
+        if tracker.transaction_checks and tracker.transaction_state() >= state:
+            return True
+    return False
+
+
+def is_in_load() -> bool:
+    """Return whether the caller is inside :func:`loading`."""
+    return _enclosing_load.get() is not None
 
 
 @contextlib.contextmanager

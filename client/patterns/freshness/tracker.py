@@ -7,12 +7,12 @@ from __future__ import annotations
 import enum
 import logging
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
 import attrs
 
-from pycluster.client.errors import ResponseError
+from pycluster.client.errors import NoPermissionError, ResponseError, WrongTypeError
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.subscription import (
     CLOCK_EXPIRY_MS,
@@ -30,8 +30,13 @@ RETRY_INTERVAL_NS: Final = 50_000_000
 """The same, while the cache is bypassed."""
 CLOCK_TOLERANCE_MS: Final = 50
 """A node reads its clock once for many commands, so a reading can be this much older than its request."""
+_MARGIN_MS: Final = CLOCK_TOLERANCE_MS + 2  # the two readings are also rounded down
 WARNING_INTERVAL_NS: Final = 60_000_000_000
 WARNINGS_MAX: Final = 1_000
+_ACL_FIX: Final = (
+    "database dependencies read and write the keys cdc:* with GET, MGET, PTTL, SET, PEXPIREAT and XADD, so "
+    "allow those commands and add ~cdc:* to the ACL user"
+)
 
 
 class TransactionState(enum.IntEnum):
@@ -44,6 +49,9 @@ class TransactionState(enum.IntEnum):
     """It may have uncommitted writes."""
 
 
+_CURRENT: Final = TransactionState.CURRENT  # an enum's attributes are slow to look up
+
+
 @attrs.define(eq=False)
 class Barrier:
     """A moment in this process, after which calls must reflect all earlier commits.
@@ -54,7 +62,7 @@ class Barrier:
         requested_ns: When the first heartbeat was requested for it, or 0.
     """
 
-    at_ns: int = attrs.field(factory=time.monotonic_ns)
+    at_ns: int = attrs.field(factory=lambda: time.monotonic_ns())
     times_ms: dict[FreshnessTracker, int] = attrs.field(factory=dict)
     requested_ns: int = 0
 
@@ -70,6 +78,7 @@ class FreshnessTracker:
         subscription: The subscription at the last poll, if there was one.
         last_commit: The latest commit of this process, if any.
         transaction_checks: Functions that report on the calling thread's or task's transactions.
+        stalled_ms: The time of the last lease that did not advance while a call waited for it.
     """
 
     def __init__(self, keys: DatabaseKeys, max_lag_ms: int) -> None:
@@ -77,33 +86,40 @@ class FreshnessTracker:
         self.subscription: Subscription | None = None
         self.last_commit: Barrier | None = None
         self.transaction_checks: list[Callable[[], TransactionState]] = []
+        self.stalled_ms = 0
         self._reading = (0, 0, 0)  # the reference time, and the monotonic and wall clocks before it was read
         self._polled_ns = self._poll_due_ns = 0
         self._warned_ns: dict[str, int] = {}
 
     def record_commit(self) -> None:
         """Make later calls in this process reflect everything that has been committed by now. Does no I/O."""
-        self.last_commit = Barrier()
+        barrier = Barrier()
+        # Another thread may have recorded a later commit meanwhile. No call separates this comparison from
+        # the assignment, so the interpreter cannot switch threads between them.
+        if self.last_commit is None or self.last_commit.at_ns <= barrier.at_ns:
+            self.last_commit = barrier
 
     def transaction_state(self) -> TransactionState:
         """Return the worst state of the caller's transactions."""
-        return max((check() for check in self.transaction_checks), default=TransactionState.CURRENT)
-
-    def now_ms(self) -> int:
-        """Return an upper bound of the reference time."""
-        reference_ms, monotonic_ns, wall_ns = self._reading
-        # The monotonic clock stops while the machine is suspended, and the wall clock can be set back.
-        elapsed_ms = max(time.monotonic_ns() - monotonic_ns, time.time_ns() - wall_ns) // 1_000_000
-        return reference_ms + elapsed_ms + elapsed_ms // 1_000 + 2
+        worst = _CURRENT
+        for check in self.transaction_checks:
+            if (state := check()) > worst:
+                worst = state
+        return worst
 
     def is_fresh(self, lease_ms: int, barrier: Barrier | None) -> bool:
         """Return whether a lease with this time is within ``max_lag``, and has passed the barrier."""
-        now_ms = self.now_ms()
-        if not now_ms - self.max_lag_ms <= lease_ms <= now_ms + CLOCK_TOLERANCE_MS:
+        reference_ms, read_ns, read_wall_ns = self._reading
+        # The monotonic clock stops while the machine is suspended, and the wall clock can be set back.
+        now_ns = time.monotonic_ns()
+        elapsed_ns, wall_ns = now_ns - read_ns, time.time_ns() - read_wall_ns
+        # An upper bound of the reference time, if the clocks' rates differ by at most 0.1 %.
+        now_ms = reference_ms + (elapsed_ns if elapsed_ns > wall_ns else wall_ns) // 999_000 + _MARGIN_MS
+        if not 0 <= now_ms - lease_ms <= self.max_lag_ms:
             return False
         if barrier is None or lease_ms >= barrier.times_ms.get(self, CLOCK_EXPIRY_MS):
             return True
-        return lease_ms >= now_ms - (time.monotonic_ns() - barrier.at_ns) // 1_000_000 + CLOCK_TOLERANCE_MS
+        return lease_ms >= now_ms - (now_ns - barrier.at_ns) // 1_000_000
 
     def is_poll_due(self) -> bool:
         """Return whether :meth:`poll` should run before the subscription is used."""
@@ -116,10 +132,10 @@ class FreshnessTracker:
     def poll(self) -> Steps[int | None]:
         """Read the subscription. Return the reference time, or None if there is no subscription."""
         key, before = self.keys.subscription, (time.monotonic_ns(), time.time_ns())
-        raw, ttl_ms = yield SendAll([read_request("GET", key), read_request("PTTL", key)])
-        for reply in (raw, ttl_ms):
-            if isinstance(reply, Exception):
-                raise reply
+        if self.subscription is not None:  # concurrent calls use the last result, unless it is too old
+            self._poll_due_ns = min(before[0] + RETRY_INTERVAL_NS, self._polled_ns + 2 * POLL_INTERVAL_NS)
+        raw, ttl_ms = yield SendAll([read_request("GET", key), read_request("PTTL", key)], any_order=True)
+        raise_errors((raw, ttl_ms))
         subscription, reference_ms = self.subscription, CLOCK_EXPIRY_MS - int(ttl_ms)
         if raw is None or ttl_ms < 0:
             subscription = None
@@ -160,10 +176,14 @@ class FreshnessTracker:
         if reference_ms is None:
             return
         barrier.times_ms.setdefault(self, reference_ms + 1)
+        yield Sleep(1)  # a heartbeat within the same millisecond would not pass the barrier
         try:
             yield Send(write_request("XADD", self.keys.barriers, "MAXLEN", 1, "*", "", "", repeatable=True))
         except ResponseError as exc:
-            self.warn_once(f"waiting for the follower's next periodic heartbeat: XADD failed with {exc.code}")
+            fix = f"; {_ACL_FIX}" if isinstance(exc, NoPermissionError) else ""
+            self.warn_once(
+                f"waiting for the follower's next periodic heartbeat: XADD failed with {exc.code}{fix}"
+            )
 
     def _have_passed(self, barrier: Barrier, partitions: Collection[int] | None) -> Steps[bool]:
         subscription = self.subscription
@@ -171,15 +191,13 @@ class FreshnessTracker:
             return False
         indexes = range(subscription.partitions) if partitions is None else partitions
         keys = [subscription.lease_key(index) for index in indexes if index < subscription.partitions]
-        for lease in (yield SendAll([read_request("GET", key) for key in keys], any_order=True)):
-            if isinstance(lease, Exception):
-                raise lease
-            if lease is None or not lease.startswith(subscription.stamp):
-                self.poll_soon()
-                return False
-            if not self.is_fresh(int(lease[LEASE_TIME_OFFSET:]), barrier):
-                return False
-        return True
+        leases = yield SendAll([read_request("GET", key) for key in keys], any_order=True)
+        leases = [None if isinstance(lease, WrongTypeError) else lease for lease in leases]
+        raise_errors(leases)
+        times_ms = [lease_time_ms(lease, subscription.stamp) for lease in leases]
+        if not all(times_ms):
+            self.poll_soon()
+        return all(self.is_fresh(lease_ms, barrier) for lease_ms in times_ms)
 
     def warn_once(self, message: str) -> None:
         """Log a warning, at most once a minute."""
@@ -189,3 +207,22 @@ class FreshnessTracker:
                 self._warned_ns.clear()
             self._warned_ns[message] = now_ns
             log.warning("database %s: %s", self.keys.name, message)
+
+
+def lease_time_ms(lease: bytes | None, stamp: bytes) -> int:
+    """Return the time of a lease, or 0 if it is missing, unreadable or of another subscription."""
+    if lease is None or not lease.startswith(stamp):
+        return 0
+    try:
+        return int(lease[LEASE_TIME_OFFSET:])
+    except ValueError:
+        return 0
+
+
+def raise_errors(replies: Iterable[object]) -> None:
+    """Raise the first error among the replies to commands on a database's keys."""
+    for reply in replies:
+        if isinstance(reply, NoPermissionError):
+            raise NoPermissionError(f"{reply.message}: {_ACL_FIX}") from reply
+        if isinstance(reply, Exception):
+            raise reply

@@ -13,6 +13,7 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.steps.steps import (
+    UNPIPELINED_COMMANDS_MAX,
     CallLoader,
     Renewal,
     RunInBackground,
@@ -29,8 +30,6 @@ log = logging.getLogger(__name__)
 
 R = TypeVar("R")
 
-UNPIPELINED_COMMANDS_MAX: Final = 8
-"""Above this number of commands, a pipeline is cheaper than individual commands."""
 CLEANUP_RETRY_BUDGET: Final = NORMAL_BUDGET
 """The time limit for cleanup commands of a cancelled task."""
 
@@ -61,6 +60,12 @@ class AsyncDriver:
                 try:
                     if type(step) is Send:
                         reply = await self.client.run(step.request, step.hurry or hurry)
+                    elif (
+                        type(step) is SendAll
+                        and step.any_order
+                        and len(step.requests) <= UNPIPELINED_COMMANDS_MAX
+                    ):
+                        reply = await self.client.run_each(step.requests, step.hurry or hurry)
                     else:
                         reply = await self._execute(step, loader, hurry)
                 except BaseException as exc:  # let the generator handle it and clean up
@@ -75,8 +80,6 @@ class AsyncDriver:
         self, step: Step, loader: Callable[[], Awaitable[Any]] | None, hurry: RetryBudget | None
     ) -> Any:
         if isinstance(step, SendAll):
-            if step.any_order and len(step.requests) <= UNPIPELINED_COMMANDS_MAX:
-                return await self.client.run_each(step.requests, hurry)
             if not step.cleanup:
                 return await self._send_all(step, hurry)
             with anyio.CancelScope(shield=True):

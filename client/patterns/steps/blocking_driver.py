@@ -13,6 +13,7 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.steps.renewer import RENEWER
 from pycluster.client.patterns.steps.steps import (
+    UNPIPELINED_COMMANDS_MAX,
     CallLoader,
     RunInBackground,
     Send,
@@ -56,12 +57,20 @@ class BlockingDriver:
             loader: The function that a :class:`~pycluster.client.patterns.steps.steps.CallLoader` step calls.
             hurry: Fail-fast limits for commands, for patterns that can work without the cluster.
         """
-        execute = self._execute
         try:
             step = next(steps)
             while True:
                 try:
-                    reply = execute(step, loader, hurry)
+                    if type(step) is Send:
+                        reply = self.client.run(step.request, step.hurry or hurry)
+                    elif (
+                        type(step) is SendAll
+                        and step.any_order
+                        and len(step.requests) <= UNPIPELINED_COMMANDS_MAX
+                    ):
+                        reply = self.client.run_each(step.requests, step.hurry or hurry)
+                    else:
+                        reply = self._execute(step, loader, hurry)
                 except BaseException as exc:  # let the generator handle it and clean up
                     step = steps.throw(exc)
                 else:
@@ -71,8 +80,6 @@ class BlockingDriver:
             return result
 
     def _execute(self, step: Step, loader: Callable[[], Any] | None, hurry: RetryBudget | None) -> Any:
-        if isinstance(step, Send):
-            return self.client.run(step.request, step.hurry or hurry)
         if isinstance(step, SendAll):
             return self._send_all(step, hurry)
         if isinstance(step, CallLoader):

@@ -7,7 +7,7 @@ never does I/O or waits, so a test can simulate the cluster and control every re
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 import attrs
 
@@ -17,6 +17,11 @@ from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.circuit_breaker import RetryBudget
 
 R = TypeVar("R")
+
+_IDEMPOTENT: Final = Access.IDEMPOTENT  # an enum's attributes are slow to look up
+
+UNPIPELINED_COMMANDS_MAX: Final = 8
+"""Above this number of commands, a pipeline is cheaper than individual commands."""
 
 
 # Steps are never mutated, but they are not frozen: every call creates some, and frozen classes are slower to
@@ -117,7 +122,7 @@ def read_request(*args: Argument) -> Request[Any]:
     It always goes to the primary, regardless of the client's read preference, because a replica may not have
     seen a load lock or a deletion yet. The reply is never decoded.
     """
-    return Request(args, args[1], Access.IDEMPOTENT, binary=True)
+    return Request(args, args[1], _IDEMPOTENT, None, True)
 
 
 def blocking_request(*args: Argument, key: str, block_ms: int) -> Request[Any]:

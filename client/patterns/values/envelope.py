@@ -47,7 +47,8 @@ PROTECTED_PREFIX: Final = bytes((MAGIC, VERSION, FLAG_JOURNALED | FLAG_UNWRITTEN
 _HEADER: Final = struct.Struct(">BBBBQLH")
 _FRESH_UNTIL_STRUCT: Final = struct.Struct(">Q")
 _ENTRY_ID_STRUCT: Final = struct.Struct(">QQ")
-_LOAD_LOCK_PREFIX: Final = bytes((MAGIC, VERSION, 0, ord("l")))
+_LOAD_LOCK_CODE: Final = ord("l")
+_LOAD_LOCK_PREFIX: Final = bytes((MAGIC, VERSION, 0, _LOAD_LOCK_CODE))
 _LOAD_TIME_US_MAX: Final = 2**32 - 1
 
 HEADER_BYTES: Final = _HEADER.size
@@ -95,6 +96,8 @@ class Entry:
 
     def payload(self) -> bytes:
         """Return the serialized value, decompressed if necessary. Raises UnreadableValueError."""
+        if not self.flags & (FLAG_COMPRESSED | FLAG_JOURNALED):  # the usual case, without two property calls
+            return self.raw[HEADER_BYTES + len(self.tags) :]
         return compression.decompress(self.body) if self.flags & FLAG_COMPRESSED else self.body
 
 
@@ -163,6 +166,23 @@ def parse_envelope(raw: bytes) -> Entry | LoadLock:
             f"it has format version {version}, but this client supports version {VERSION}"
         )
     tags = raw[HEADER_BYTES : HEADER_BYTES + tags_size] if tags_size else b""
+    return Entry(raw, flags, code, fresh_until_ms, cost_us, tags)
+
+
+def parse_if_tagged(raw: bytes, tags: bytes | None) -> Entry | None:
+    """Return the entry if ``raw`` is a readable value with exactly this tag list, and None otherwise."""
+    if tags is None or len(raw) < HEADER_BYTES:
+        return None
+    magic, version, flags, code, fresh_until_ms, cost_us, tags_size = _HEADER.unpack_from(raw)
+    if (
+        magic != MAGIC
+        or version != VERSION
+        or tags_size != len(tags)
+        or (code == _LOAD_LOCK_CODE and not flags)
+    ):
+        return None
+    if tags and not raw.startswith(tags, HEADER_BYTES):
+        return None
     return Entry(raw, flags, code, fresh_until_ms, cost_us, tags)
 
 

@@ -65,11 +65,16 @@ class JsonSerializer:
         return data
 
     def loads(self, data: bytes) -> Any:
-        # Bypass `json.loads`, which would first check for options and other encodings.
-        return _decode_json(data.decode("utf-8"))
+        # `json.loads` would first check for options, other encodings and surrounding whitespace.
+        text = data.decode()
+        try:
+            value, end = _scan_json(text, 0)
+        except StopIteration:
+            end = -1
+        return value if end == len(text) else json.loads(text)
 
 
-_decode_json: Final = json.JSONDecoder().decode
+_scan_json: Final = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
 _JSON_SCALAR_TYPES: Final = frozenset({str, int, float, bool, type(None)})
 _JSON_ERROR_HINT: Final = "return JSON types only, or create the cache with serializer=MSGPACK or PICKLE"
 

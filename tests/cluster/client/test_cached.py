@@ -141,8 +141,8 @@ def test_loader_exception_reaches_all_waiters_and_is_not_cached(
         joined: list[object] = []
         original = flights.join
 
-        def join(key: str, variant: bytes) -> Any:
-            joined.append(flight := original(key, variant))
+        def join(*args: Any) -> Any:
+            joined.append(flight := original(*args))
             return flight
 
         monkeypatch.setattr(flights, "join", join)

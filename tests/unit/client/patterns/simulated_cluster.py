@@ -84,6 +84,10 @@ class FakeKeyspace:
                 return 1
             case "GET":
                 return current
+            case "MGET":
+                return [current, *map(self.get, rest)]
+            case "XADD":
+                return b"0-1"
             case "SET":
                 value = rest[0] if isinstance(rest[0], bytes) else str(rest[0]).encode()
                 if "GET" in rest:

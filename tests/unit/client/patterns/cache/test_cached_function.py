@@ -12,6 +12,7 @@ from starlette._utils import is_async_callable
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import AsyncCache, Cache
+from pycluster.client.patterns.cache.cached_function import MEMOIZED_REQUESTS_MAX
 
 cache, async_cache = Cache(Cluster()), AsyncCache(AsyncCluster())
 
@@ -66,3 +67,33 @@ def test_generator_functions_cannot_be_cached() -> None:
     for decorate, function in ((cache.cached(ttl=1), numbers), (cached, awaited)):
         with pytest.raises(UsageError, match=r"is a generator.*return a list"):
             decorate(function)
+
+
+def test_memoized_requests_do_not_confuse_equal_or_mutated_arguments() -> None:
+    @cache.cached(ttl=1, key="find:{value}", tags=["group:{group}"])
+    def find(connection: object, value: Any, group: Any = "a") -> None: ...
+
+    def names(*args: Any, **kwargs: Any) -> tuple[str, ...]:
+        request = find._cached.request_for((object(), *args), kwargs)
+        return request.key, *request.tags.names
+
+    for _ in range(2):
+        assert [names(one)[0] for one in (1, True, 1.0)] == ["find:1", "find:True", "find:1.0"]
+        assert names(1, "b") == names(group="b", value=1) == ("find:1", "group:b")
+        assert names("b", 1) == names(group=1, value="b") == ("find:b", "group:1")
+    values = [1]
+    assert names(values)[0] == "find:[1]"
+    values.append(2)
+    assert names(values)[0] == "find:[1, 2]"
+    for args, kwargs in [((), {}), ((1,), {"value": 1}), ((1,), {"other": 1}), ((1, 2, 3), {})]:
+        with pytest.raises(TypeError):
+            names(*args, **kwargs)
+
+
+def test_memoized_requests_are_bounded() -> None:
+    site = price._cached
+    assert site.request_for((1,), {}) is site.request_for((), {"product": 1})
+    assert site.request_for(("x" * 1_000,), {}) is not site.request_for(("x" * 1_000,), {})
+    for product in range(2 * MEMOIZED_REQUESTS_MAX):
+        site.request_for((product,), {})
+    assert len(site._requests) <= MEMOIZED_REQUESTS_MAX

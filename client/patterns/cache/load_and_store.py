@@ -1,0 +1,171 @@
+"""The cache's write path: calls the loader, and replaces the load lock with the loaded value."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from typing import Any
+
+from pycluster.client.errors import ClusterError
+from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, encode_absent_error, encode_failure
+from pycluster.client.patterns.cache.load_locks import Claim, LoadLocks
+from pycluster.client.patterns.cache.lookup import CacheRequest, Lookup, Result
+from pycluster.client.patterns.cache.single_flight import (
+    InFlightLoad,
+    InFlightLoads,
+    LoadOutcome,
+)
+from pycluster.client.patterns.errors import SerializationError
+from pycluster.client.patterns.freshness.checks import is_in_load, is_in_transaction, loading
+from pycluster.client.patterns.freshness.loads import Load
+from pycluster.client.patterns.freshness.tracker import TransactionState
+from pycluster.client.patterns.steps.steps import CallLoader, Renewal, Steps
+from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED
+from pycluster.client.patterns.values.values import EncodedValue
+from pycluster.runtime import clock
+
+log = logging.getLogger(__name__)
+
+
+class LoadAndStore(Lookup):
+    """The steps for loading one value and storing it.
+
+    Attributes:
+        flights: This process's loads in progress.
+        load_locks: The steps for the locks that all processes share.
+    """
+
+    flights: InFlightLoads
+    load_locks: LoadLocks
+
+    def _load_and_store(
+        self, request: CacheRequest, claim: Claim | None, flight: InFlightLoad
+    ) -> Steps[tuple[Result, LoadOutcome | None]]:
+        """Call the loader and replace the claim with its value. If ``claim`` is None, the value is not
+        stored.
+        """
+        policy, tags = request.policy, request.tags.variant
+        if claim is not None and request.tags.has_keys:
+            try:
+                tags = yield from request.tags.ensure_versions(policy.ttl_ms + policy.stale_ms)
+            except ClusterError as exc:
+                self.handle_cluster_error(exc, request.key)
+                claim = None
+        if claim is not None:
+            claim.tag_versions = tags
+        started_us, flight.loaded_at = clock.monotonic_us(), self.flights.tick()
+        result, value, flags = Result(), None, 0
+        try:
+            renewal = None if claim is None else self.load_locks.make_renewal(claim, policy.load_timeout_ms)
+            value = yield from self._call_loader(request, renewal, flight)
+            result = Result(value)
+        except policy.absent_errors as exc:
+            result, value, flags = (
+                Result(error=exc),
+                encode_absent_error(exc, policy.absent_errors),
+                FLAG_ERROR,
+            )
+            if value is None:
+                if claim is not None:
+                    message = encode_failure(exc, request.failure_variant)
+                    yield from self._release_load_lock(request, claim, message, flight)
+                return result, LoadOutcome(error=exc)
+        encode, fresh_ms = self.encode(request, value, started_us, tags, flags)
+        if flight.is_private:
+            if claim is not None:
+                yield from self._release_load_lock(request, claim, NO_RESULT_MESSAGE, flight)
+            return result, None
+        if claim is not None and fresh_ms:
+            yield from self._store(request, claim, encode, fresh_ms + policy.stale_ms, flight)
+        elif claim is not None:  # cache neither this value nor the old one, but pass this one to the waiters
+            message = NO_RESULT_MESSAGE if encode.parts else encode.head
+            yield from self._release_load_lock(request, claim, message, flight)
+        return result, LoadOutcome(encode.entry)
+
+    def _call_loader(
+        self, request: CacheRequest, renewal: Renewal | None, flight: InFlightLoad
+    ) -> Steps[Any]:
+        """Call the loader, and record in ``flight`` who may share its outcome.
+
+        ``renewal`` is None if the value will not be stored.
+        """
+        step = CallLoader(request.key, request.policy.cancel_after_ms, renewal)
+        if not request.dependencies:
+            return (yield step)
+        # Inner calls wait for the follower only if the value ends up in the cache, here or in an outer load.
+        flight.has_stale_inputs = renewal is None and not is_in_load()
+        flight.is_private, load = True, Load()  # it stays private if a check raises
+        try:
+            with load, contextlib.nullcontext() if flight.has_stale_inputs else loading():
+                return (yield step)
+        finally:
+            # The outcome may be from an older state, or include writes that are rolled back later.
+            if not load.problem:
+                flight.is_private = is_in_transaction(request.databases, TransactionState.WRITING)
+            elif renewal is not None:
+                request.dependencies[0].tracker.warn_once(f"not caching a value, because {load.problem}")
+
+    def encode(
+        self, request: CacheRequest, value: Any, started_us: int, tags: bytes, flags: int = 0
+    ) -> tuple[EncodedValue, int]:
+        """Encode a loaded value. Return it with its freshness period, which is 0 if it should not be
+        cached.
+        """
+        policy = request.policy
+        fresh_ms = policy.absent_ttl_ms if value is None or flags else policy.fresh_duration_ms(value)
+        plain, shape_error = value, None
+        if not flags and (shape := request.get_shape()) is not None:
+            try:
+                plain, flags = shape.encode(value), FLAG_TYPE_CONVERTED
+            except SerializationError as exc:  # the serializer may still support the value natively
+                shape_error = exc
+        try:
+            encode = self.values.encode(
+                request.key,
+                plain,
+                fresh_until_ms=self._now_ms() + fresh_ms,
+                cost_us=clock.monotonic_us() - started_us,
+                tags=tags,
+                flags=flags,
+            )
+        except SerializationError as exc:
+            hint = "" if flags else ", or annotate the function's exact return type, such as `-> list[User]`"
+            raise shape_error or SerializationError(value, exc.reason + hint) from None
+        return encode, fresh_ms
+
+    def _store(
+        self, request: CacheRequest, claim: Claim, encode: EncodedValue, ttl_ms: int, flight: InFlightLoad
+    ) -> Steps[None]:
+        """Store the value, unless the key was deleted or overwritten during the load."""
+        try:
+            yield from self.values.store_parts(encode, ttl_ms)
+            steps = self.load_locks.replace_claim(claim, encode.head, ttl_ms, request.tags.read_commands)
+            yield from self._end_claim(request, claim, steps, flight)
+        except ClusterError as exc:
+            self.handle_cluster_error(exc, request.key)
+
+    def _end_claim(
+        self, request: CacheRequest, claim: Claim, steps: Steps[tuple[bool, list[Any]]], flight: InFlightLoad
+    ) -> Steps[None]:
+        """Run ``steps``, which remove the claim and read the tags. If both were intact, verify the load."""
+        sent_at = self.flights.tick()
+        was_held, versions = yield from steps
+        has_loaded = claim.tag_versions is not None
+        if was_held and has_loaded and request.tags.encode_versions(versions) == claim.tag_versions:
+            flight.mark_verified(sent_at, request.tags)
+
+    def _release_load_lock(
+        self, request: CacheRequest, claim: Claim, message: bytes, flight: InFlightLoad
+    ) -> Steps[None]:
+        """Release the load lock and notify the waiters."""
+        if flight.is_private:
+            message = NO_RESULT_MESSAGE
+        try:
+            steps = self.load_locks.release(claim, message, request.tags.read_commands)
+            yield from self._end_claim(request, claim, steps, flight)
+        except ClusterError as exc:
+            log.warning(
+                "failed to release the load lock of %s; other callers may wait a few seconds: %s",
+                claim.key,
+                exc,
+            )
