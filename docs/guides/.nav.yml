@@ -15,6 +15,7 @@ nav:
       - patterns.md
       - locks.md
       - rate-limits.md
+      - postgresql.md
       - database-writes.md
       - hot-keys.md
       - cache-penetration.md

@@ -8,6 +8,7 @@ nav:
   - replication.md
   - proxy.md
   - search.md
+  - change-data-capture.md
   - contributing.md
   - extending.md
   - python-client.md

@@ -12,6 +12,7 @@ PRELUDES = {
     # Celery and Django have no type annotations.
     "celery.md": "# mypy: allow-untyped-decorators\n",
     "django.md": "# mypy: allow-untyped-decorators\n",
+    "postgresql.md": "# mypy: allow-untyped-decorators, allow-subclassing-any\n",
     # Later examples use the client that the first example creates.
     "client.md": "from pycluster.client import Cluster\ncluster = Cluster()\n",
     "client-search.md": """from pycluster.client import Cluster

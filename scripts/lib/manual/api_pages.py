@@ -93,6 +93,11 @@ def _pages() -> dict[str, Page]:
                 f"{PATTERNS}.cache.policy": "PolicySettings",
             },
         ),
+        "database.md": Page(
+            "Dependencies on PostgreSQL",
+            "See the [PostgreSQL guide](../../guides/postgresql.md) for examples.",
+            {PATTERNS: "Database Rows"},
+        ),
         "locks.md": Page(
             "Locks and rate limiters",
             "See [locks](../../guides/locks.md) and [rate limiting](../../guides/rate-limits.md) "

@@ -119,12 +119,12 @@ assert SessionStore(session.session_key)["user"] == "Ada"
 def test_django_example_caches_pages_and_sessions(
     ports: dict[int, int], tmp_path: Path, backend: str
 ) -> None:
-    django_settings, urls, own_settings, shell = examples("django.md")
+    django_settings, urls, own_settings, *shell = examples("django.md")
     settings = with_ports(django_settings + (own_settings if backend == "pycluster" else ""), ports)
     project = 'SECRET_KEY = "test"\nALLOWED_HOSTS = ["testserver"]\nROOT_URLCONF = "urls"\n'
     (tmp_path / "settings.py").write_text(project + settings)
     (tmp_path / "urls.py").write_text(urls)
-    run_python(tmp_path, "-c", DJANGO_CHECK + (shell if backend == "pycluster" else ""))
+    run_python(tmp_path, "-c", DJANGO_CHECK + ("".join(shell) if backend == "pycluster" else ""))
 
 
 CELERY_CHECK = """
