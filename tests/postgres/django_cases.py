@@ -1,0 +1,336 @@
+"""Tests of Django's ORM, which `test_django_orm.py` runs in a separate process."""
+# mypy: allow-subclassing-any, allow-untyped-decorators
+
+import asyncio
+import contextlib
+import itertools
+import json
+import os
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import django
+import pytest
+from asgiref.sync import async_to_sync, sync_to_async
+from django.conf import settings
+from django.core.cache import cache
+from django.db import DataError, connection, connections, models, transaction
+from django.utils.functional import SimpleLazyObject
+from support.cached_reads import MAX_LAG_S, CountedReads, suspended
+
+from pycluster.client.errors import UsageError
+from pycluster.client.patterns import Database
+
+SITE = json.loads(os.environ["TEST_SITE"])
+DATABASE = {
+    "ENGINE": "django.db.backends.postgresql",
+    "NAME": SITE["name"],
+    "USER": "postgres",
+    "HOST": "127.0.0.1",
+    "PORT": SITE["port"],
+}
+settings.configure(
+    DATABASES={
+        "default": DATABASE,
+        "option": DATABASE | {"OPTIONS": {"isolation_level": 3}},
+        "server": DATABASE | {"OPTIONS": {"options": "-c default_transaction_isolation=serializable"}},
+    },
+    CACHES={
+        "default": {
+            "BACKEND": "pycluster.client.patterns.django.ClusterCache",
+            "LOCATION": SITE["url"],
+            "KEY_PREFIX": SITE["name"],
+            "OPTIONS": {"serializer": "pickle", "timeout_s": 60},
+        }
+    },
+)
+django.setup()
+
+
+class Base(models.Model):
+    class Meta:
+        abstract, app_label = True, "shop"
+
+
+class Order(Base):
+    user_id = models.IntegerField()
+    item = models.TextField()
+
+    class Meta(Base.Meta):
+        db_table = "orders"
+
+
+class Place(Base):
+    code = models.UUIDField(db_column="Code", unique=True, default=uuid.uuid4)
+
+    class Meta(Base.Meta):
+        db_table = '"Sales"."Places"'
+
+
+class Cafe(Place):
+    seats = models.IntegerField()
+
+    class Meta:
+        app_label, db_table = "shop", "cafes"
+
+
+class SmallCafe(Cafe):
+    class Meta:
+        app_label, proxy = "shop", True
+
+
+class PrefixedField(models.TextField):
+    def get_prep_value(self, value):
+        return f"prefix:{value}"
+
+
+class Review(Base):
+    place = models.ForeignKey(Place, models.DO_NOTHING, to_field="code", related_name="+")
+    cafe = models.ForeignKey(Cafe, models.DO_NOTHING, related_name="+")
+    text = PrefixedField()
+    orders = models.ManyToManyField(Order, related_name="+")
+
+
+# The hooks are installed while this transaction is open.
+with transaction.atomic():
+    Order.objects.create(user_id=0, item="rolled back")
+    db = Database(cache, SITE["name"], max_lag=MAX_LAG_S)
+    STATE_OF_EARLIER_TRANSACTION = db._tracker.transaction_state().name
+    transaction.set_rollback(True)
+
+reads, users = CountedReads(), itertools.count(1)
+
+
+@cache.cached(600, key="items:{user}", depends=[db.rows(Order, user_id="{user}")])
+def items(user, alias="default"):
+    return reads.loaded([order.item for order in Order.objects.using(alias).filter(user_id=user)])
+
+
+reads.function = items
+
+
+@pytest.fixture
+def user():
+    """A user with one order, whose items are cached. The follower is suspended."""
+    user = next(users)
+    Order.objects.create(user_id=user, item="old")
+    db.sync(connection)
+    with suspended(SITE["follower"]):
+        reads.warm(user)
+        yield user
+
+
+def execute(sql, *params, alias="default"):
+    with connections[alias].cursor() as cursor:
+        cursor.execute(sql, params or None)
+
+
+def execute_elsewhere(sql):
+    with contextlib.closing(connection.Database.connect(**connection.get_connection_params())) as other:
+        other.cursor().execute(sql)
+        other.commit()
+
+
+def in_thread(function, *args):
+    def run():
+        with contextlib.closing(connections["default"]):
+            return function(*args)
+
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(run).result()
+
+
+def copy(user):
+    with connection.cursor() as cursor, cursor.copy("COPY orders (user_id, item) FROM STDIN") as rows:
+        rows.write_row((user, "new"))
+
+
+def bulk_update(user):
+    Order.objects.bulk_update([Order(id=Order.objects.get(user_id=user).id, item="new")], ["item"])
+
+
+def commit_manually(user):
+    transaction.set_autocommit(False)
+    execute(INSERT, user)
+    transaction.commit()
+    execute("SELECT 1")
+    assert "new" in in_thread(items, user)
+    transaction.rollback()
+    transaction.set_autocommit(True)
+
+
+INSERT = "INSERT INTO orders (user_id, item) VALUES (%s, 'new')"
+WRITES = {
+    "create": lambda user: Order.objects.create(user_id=user, item="new"),
+    "bulk_update": bulk_update,
+    "raw": lambda user: execute(INSERT, user),
+    "executemany": lambda user: connection.cursor().executemany(INSERT, [(user,)]),
+    "callproc": lambda user: connection.cursor().callproc("add_order", [user]),
+    "function": lambda user: execute("SELECT add_order(%s)", user),
+    "cte": lambda user: execute(f"WITH added AS ({INSERT} RETURNING id) SELECT * FROM added", user),
+    "copy": copy,
+    "driver": lambda user: connection.connection.execute(INSERT, [user]),
+}
+COMMITS = {
+    "manual": commit_manually,
+    "sql": lambda user: [execute("BEGIN"), execute(INSERT, user), execute("COMMIT")],
+    "thread": lambda user: in_thread(execute, INSERT, user),
+}
+
+
+@pytest.mark.parametrize("name", WRITES | COMMITS)
+def test_process_reads_its_own_commit(user, name):
+    (WRITES | COMMITS)[name](user)
+    assert "new" in items(user)
+
+
+@pytest.mark.parametrize("name", WRITES)
+def test_uncommitted_write_is_seen_only_by_its_transaction(user, name):
+    with transaction.atomic():
+        WRITES[name](user)
+        assert "new" in items(user)
+        assert in_thread(reads.is_hit, user)
+        transaction.set_rollback(True)
+    db._tracker.last_commit = None  # as in another process
+    assert items(user) == ["old"]
+
+
+def test_transaction_that_predates_the_hooks_counts_as_writing():
+    assert STATE_OF_EARLIER_TRANSACTION == "WRITING"
+
+
+def test_on_commit_callback_reads_the_commit(user):
+    seen = []
+    with transaction.atomic():
+        transaction.on_commit(lambda: seen.extend(items(user)))
+        execute(INSERT, user)
+    assert "new" in seen
+
+
+def test_read_only_transaction_reads_and_fills_the_cache(user):
+    with transaction.atomic(), transaction.atomic():
+        assert reads.is_hit(user)
+        Order.objects.filter(item__iexact="a", id__in=[1]).aggregate(models.Count("id"))
+        assert [reads.is_hit(one) for one in (user, -user, -user)] == [True, False, True]
+
+
+@pytest.mark.parametrize(
+    ("alias", "sql"),
+    [("option", ""), ("server", ""), ("default", "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")],
+)
+def test_snapshot_transaction_bypasses_the_cache(user, alias, sql):
+    with transaction.atomic(alias):
+        if sql:
+            execute(sql)
+        assert [reads.is_hit(user, alias) for _ in range(2)] == [False, False]
+    assert reads.is_hit(user, alias)
+
+
+def test_result_from_a_snapshot_that_the_hooks_missed_is_not_stored(user):
+    execute("SELECT set_config(%s, 'repeatable read', false)", "default_transaction_isolation")
+    try:
+        with transaction.atomic():
+            execute("SELECT 1")
+            execute_elsewhere(INSERT % -user)
+            assert items(-user) == []
+        assert items(-user) == ["new"]
+    finally:
+        connection.close()
+
+
+def test_failed_statement_keeps_its_error_and_the_savepoint(user):
+    with transaction.atomic():
+        with pytest.raises(DataError), transaction.atomic():
+            execute("SELECT 1 / 0")
+        assert reads.is_hit(user)
+
+
+def test_sync_rejects_only_uncommitted_writes():
+    with transaction.atomic():
+        execute("SELECT pg_current_wal_lsn()")
+        db.sync(connection)
+        execute(INSERT, 0)
+        with pytest.raises(UsageError, match="uncommitted writes"):
+            db.sync(connection)
+        with pytest.raises(UsageError, match="uncommitted writes"):
+            async_to_sync(db.sync_async)(connection)
+    asyncio.run(db.sync_async(connection))
+
+
+def test_async_function_caches_a_queryset_and_follows_transactions(user):
+    counted = CountedReads()
+
+    @cache.cached(600, key="async:{user}", depends=[db.rows(Order, user_id="{user}")])
+    async def async_items(user):
+        return counted.loaded(Order.objects.filter(user_id=user).values_list("item", flat=True))
+
+    async def read_and_write():
+        assert [await counted.is_hit_async(user) for _ in range(2)] == [False, True]
+        await sync_to_async(transaction.set_autocommit)(False)
+        await Order.objects.filter(user_id=user).aupdate(item="new")
+        assert list(await async_items(user)) == ["new"]
+        await sync_to_async(transaction.commit)()
+        await sync_to_async(transaction.set_autocommit)(True)
+        assert list(await async_items(user)) == ["new"]
+
+    counted.function = async_items
+    asyncio.run(read_and_write())
+
+
+def test_global_queryset_is_evaluated_again_for_each_load():
+    query = Order.objects.filter(user_id=-1_000).values_list("item", flat=True)
+    function = cache.cached(600, key="global", depends=[db.rows(Order)])(lambda: query)
+    assert list(function()) == []
+    execute(INSERT, -1_000)
+    assert list(function()) == ["new"]
+
+
+@pytest.mark.parametrize("field", ["pk", "code", "seats"])
+def test_inherited_model_is_invalidated_by_each_of_its_tables(field):
+    cafe, counted = Cafe.objects.create(seats=next(users)), CountedReads()
+    lookup = {field: getattr(cafe, field)}
+    counted.function = cache.cached(600, key=f"cafe:{field}", depends=[db.rows(SmallCafe, **lookup)])(
+        lambda: counted.loaded(SmallCafe.objects.filter(**lookup).count())
+    )
+    for sql in ("cafes SET seats = seats WHERE place_ptr_id", '"Sales"."Places" SET id = id WHERE id'):
+        counted.warm()
+        execute_elsewhere(f"UPDATE {sql} = {cafe.pk}")
+        db.sync()
+        assert not counted.is_hit()
+
+
+def selected(model, **equal):
+    return {
+        one.table: [(each.column, each.convert and each.convert(each.value)) for each in one.conditions]
+        for one in db.rows(model, **equal).selections
+    }
+
+
+def test_lookups_are_translated_to_columns_and_database_values():
+    cafe = Cafe(id=3, place_ptr_id=3)
+    assert selected(SmallCafe, id="3") == {"cafes": [("place_ptr_id", 3)], "Sales.Places": [("id", 3)]}
+    assert selected(Cafe, code=cafe.code.hex) == {"cafes": [], "Sales.Places": [("Code", cafe.code)]}
+    assert selected(Review, place=SimpleLazyObject(lambda: cafe), cafe=cafe, cafe_id__exact=4, text="a") == {
+        "shop_review": [("place_id", cafe.code), ("cafe_id", 3), ("cafe_id", 4), ("text", "prefix:a")]
+    }
+    assert selected(Review.orders.through, order=Order(id=5)) == {"shop_review_orders": [("order_id", 5)]}
+    assert db.rows(Order, pk__in=range(2)).selections[0].conditions[0].value == [0, 1]
+    with pytest.raises(ValueError, match="not a single value"):
+        selected(Order, item=models.F("id"))
+
+
+@pytest.mark.parametrize(
+    ("model", "keyword", "message"),
+    [
+        (Order, "id__gt", "only by equality"),
+        (Order, "item__iexact", "only by equality"),
+        (Review, "cafe__seats", "each related model"),
+        (Review, "orders", "Review.orders.through"),
+        (Order, "name", "use one of id, user_id, item"),
+        (Base, "id", "abstract"),
+        (Order(), "id", "a Django model"),
+    ],
+)
+def test_unsupported_lookup_is_rejected(model, keyword, message):
+    with pytest.raises(UsageError, match=message):
+        db.rows(model, **{keyword: 1})
