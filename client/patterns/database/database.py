@@ -120,20 +120,24 @@ class Database(Generic[Done_co]):
             return cast(Done_co, self.sync_async(connection))
         if connection is not None and libraries.has_uncommitted_writes(connection):
             raise transactions.uncommitted_writes_error()
-        transactions.record_commit()
-        return self._cache.run(self._wait_for_follower(Barrier()))
+        return self._cache.run(self._wait_for_follower(self._record_commit()))
 
     async def sync_async(self, connection: object = None) -> None:
         """Like :meth:`sync`, but awaitable with every kind of cache, such as Django's in an async view."""
         if connection is not None and await libraries.has_uncommitted_writes_async(connection):
             raise transactions.uncommitted_writes_error()
-        transactions.record_commit()
-        steps = self._wait_for_follower(Barrier())
+        steps = self._wait_for_follower(self._record_commit())
         await (
             cast(Any, self._cache.run(steps))
             if self._is_async
             else anyio.to_thread.run_sync(self._cache.run, steps)
         )
+
+    def _record_commit(self) -> Barrier:
+        """Return the barrier that later calls must pass, so that they need no heartbeat of their own."""
+        transactions.record_commit()
+        assert self._tracker.last_commit is not None
+        return self._tracker.last_commit
 
     def _wait_for_follower(self, barrier: Barrier) -> Steps[None]:
         while self._cache.enabled:
