@@ -63,7 +63,7 @@ class FollowedDatabase:
     def __init__(self, server: PostgresServer, cache_url: str, directory: Path) -> None:
         self.server, self.name = server, f"db_{uuid.uuid4().hex[:12]}"
         self.dsn, self.client = server.dsn(self.name), Cluster.from_url(cache_url)
-        self._cache_url, self._directory, self._followers = cache_url, directory, list[RunningFollower]()
+        self.cache_url, self._directory, self._followers = cache_url, directory, list[RunningFollower]()
         with psycopg.connect(server.dsn(), autocommit=True) as admin:
             admin.execute(f"CREATE DATABASE {self.name}".encode())
         self.connection = psycopg.connect(self.dsn, autocommit=True)
@@ -109,4 +109,4 @@ class FollowedDatabase:
 
     def _command(self, tables: tuple[str, ...], args: tuple[str, ...], dsn: str | None) -> list[str]:
         dsns = [self.dsn] if dsn is None else [dsn] if dsn else []
-        return ["follow", *dsns, "--url", self._cache_url, *(f"--table={one}" for one in tables), *args]
+        return ["follow", *dsns, "--url", self.cache_url, *(f"--table={one}" for one in tables), *args]

@@ -74,6 +74,7 @@ SECOND_TIER = (
     "cluster/client/test_patterns_under_faults.py",
     "cluster/client/test_slow_loaders.py",
     "once/test_lost_replies.py::test_connection_cut_at_every_byte",
+    "postgres/test_follower_faults.py",
     "proxy/test_bad_input.py",
     "proxy/test_draining.py",
     "proxy/test_failovers.py",
