@@ -142,6 +142,18 @@ def test_lost_deletion_starts_a_new_generation_instead_of_renewing_the_lease(sho
         assert shop.orders(1) == "b"
 
 
+def test_older_lease_that_is_copied_in_with_its_tags_is_not_extended(shop):
+    shop.orders(1)
+    copied = {key: dump for key, dump in shop.snapshot().items() if b":cursor:" not in key}
+    copied_ms = shop.follower.as_of_ms
+    wait_until(lambda: shop.beat() > copied_ms, "a later heartbeat")
+    shop.change(1, "b")
+    for key, dump in copied.items():
+        shop.client.restore(key, 600_000, dump, replace=True)
+    wait_until(lambda: shop.beat() == shop.follower.as_of_ms, "a renewed lease")
+    assert shop.orders(1) == "b"
+
+
 def test_overlapping_follower_keeps_the_cache_warm(shop, monkeypatch):
     monkeypatch.setattr(publisher, "_WRITE_SCRIPT", _with_long_takeover_delay(publisher._WRITE_SCRIPT))
     shop.orders(1)

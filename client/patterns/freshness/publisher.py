@@ -112,7 +112,8 @@ class _Partition:
 
     Attributes:
         sequence: The number of writes so far.
-        since_ms: A reference time after the last gap, or 0 once the lease is known to cover that gap.
+        since_ms: A reference time after the last gap, which the lease must exceed to be extended. It
+            then follows the renewals, so that an older lease, such as an imported one, also counts as a gap.
         has_seen_lease: Whether ``since_ms`` is at least the lease's time after the gap. Only another follower
             can then make the lease exceed it, even if the reference time has jumped.
         has_cursor: Whether the partition should hold this follower's cursor.
@@ -229,7 +230,8 @@ class Publisher:
                 if not partition.has_seen_lease:
                     partition.since_ms, partition.has_seen_lease = max(since_ms, reply), True
             elif as_of_ms is not None:
-                partition.since_ms, partition.has_seen_lease, partition.as_of_ms = 0, True, as_of_ms
+                partition.since_ms, partition.as_of_ms = as_of_ms - 1, as_of_ms
+                partition.has_seen_lease = True
                 self.generations += reply == _NEW_GENERATION
         if lost := replies.count(_GAP):
             log.warning("%d of %d partitions have lost recent invalidations", lost, len(prefixes))
