@@ -92,7 +92,9 @@ class Follower:
         database_oid = control.query("SELECT oid FROM pg_database WHERE datname = current_database()")[0][0]
         tables = tuple({table.name: table for table in plan.tables.values()}.values())
         source = f"{history.system}/{database_oid}"
-        subscription = Subscription(options.database, source, history.timeline, tables, options.partitions)
+        subscription = Subscription(
+            options.database, source, history.timeline, tables, options.partitions, len(replicas)
+        )
         if self._is_superseded:  # a standby needs no slot until the other follower has stopped
             self._driver.run(Publisher(subscription, self._started_ms).begin_heartbeat(), hurry=CACHE_BUDGET)
         slot = f"pycluster_{clock.new_token()}"

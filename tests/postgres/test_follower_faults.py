@@ -85,6 +85,18 @@ def test_prepared_transaction_takes_effect_at_its_commit(database):
         assert query.is_hit() == is_hit
 
 
+def test_value_from_a_standby_is_cached_only_if_the_follower_lists_a_replica(database, caplog):
+    with PostgresServer(SETTINGS, primary=database.server) as standby:
+        dsn, query = standby.dsn(database.name), CachedQuery(database, user_id=1)
+        with query.db.watch(psycopg.connect(dsn, autocommit=True)) as reader:
+            follower = database.follow("orders:user_id")
+            assert [read_from(query, reader).is_hit() for _ in range(2)] == [False, False]
+            assert "list it with `pycluster follow --replica`" in caplog.text
+            follower.stop()
+            database.follow("orders:user_id", args=("--replica", dsn))
+            query.warm()
+
+
 def test_changes_and_ddl_wait_for_a_lagging_replica_and_an_unreachable_one_drops_the_slot(database):
     with PostgresServer(SETTINGS, primary=database.server) as standby:
         dsn = standby.dsn(database.name)

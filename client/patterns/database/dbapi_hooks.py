@@ -46,6 +46,15 @@ class DbapiConnection(WatchedConnection):
             return self._driver.info.transaction_status in _PSYCOPG2_BUSY
         return bool(getattr(self._driver, "_in_transaction", True))
 
+    def is_standby(self) -> bool:
+        if self.is_closed():
+            return False
+        if self._is_asyncpg:
+            return getattr(self._driver.get_settings(), "in_hot_standby", None) == "on"
+        if self._is_psycopg2:
+            return bool(self._driver.get_parameter_status("in_hot_standby") == "on")
+        return dict(getattr(self._driver, "parameter_statuses", ())).get("in_hot_standby") == "on"
+
     def is_autocommit(self) -> bool:
         return bool(getattr(self.connection, "autocommit", False))
 

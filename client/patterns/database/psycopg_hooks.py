@@ -47,6 +47,11 @@ class PsycopgConnection(WatchedConnection):
             status == TransactionStatus.IDLE and bool(connection.pgconn.pipeline_status)
         )
 
+    def is_standby(self) -> bool:
+        if self.is_closed() or (connection := self._connection()) is None:
+            return False
+        return connection.pgconn.parameter_status(b"in_hot_standby") == b"on"
+
     def is_autocommit(self) -> bool:
         return (connection := self._connection()) is None or connection.autocommit
 

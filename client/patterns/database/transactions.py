@@ -123,6 +123,10 @@ class WatchedConnection(abc.ABC):
     def driver_uses_snapshot(self) -> bool | None:
         """Return whether the driver's isolation level keeps a snapshot, or None if it sets no level."""
 
+    @abc.abstractmethod
+    def is_standby(self) -> bool:
+        """Return whether the server has reported that it is a hot standby, without I/O."""
+
     def _reset(self) -> None:
         self._is_open = self._wrote = self._began_by_sql = self._set_snapshot = self._set_default = False
         self._verified_snapshot: bool | None = None
@@ -169,6 +173,7 @@ class WatchedConnection(abc.ABC):
         if not self._is_open:
             self._started_ns = time.monotonic_ns()
         for load in running_loads.get():
+            load.has_read_standby |= self.is_standby()
             if self._started_ns < load.started_ns and (self._wrote or self.uses_snapshot()):
                 load.problem = (
                     "its loader used an earlier transaction that has a snapshot or may have written"

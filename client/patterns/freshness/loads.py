@@ -17,13 +17,14 @@ class Load:
     Attributes:
         started_ns: The start, on the monotonic clock.
         problem: Why the result may differ from the committed state at the start, or "".
+        has_read_standby: Whether the loader has used a connection to a standby.
         write_checks: For each transaction that the loader has used, a function that returns whether it still
             has uncommitted writes.
         fresh_objects: The ORM objects that were read from the database during the load.
     """
 
     def __init__(self) -> None:
-        self.started_ns, self.problem = time.monotonic_ns(), ""
+        self.started_ns, self.problem, self.has_read_standby = time.monotonic_ns(), "", False
         self.write_checks: dict[Hashable, Callable[[], bool]] = {}
         self.fresh_objects: set[Hashable] = set()
 

@@ -117,6 +117,7 @@ class Subscription:
         timeline: The PostgreSQL timeline, which a failover or a point-in-time recovery changes.
         tables: The followed tables.
         partitions: The number of partitions.
+        replicas: The number of standbys that must replay a commit before its tags are deleted.
     """
 
     database: DatabaseKeys
@@ -124,6 +125,7 @@ class Subscription:
     timeline: int
     tables: tuple[FollowedTable, ...]
     partitions: int = PARTITIONS_DEFAULT
+    replicas: int = 0
 
     @classmethod
     def decode(cls, database: DatabaseKeys, raw: bytes) -> Subscription:
@@ -139,7 +141,8 @@ class Subscription:
                 FollowedTable(name, {column: Kind(kind) for column, kind in columns.items()}, tuple(aliases))
                 for name, columns, aliases in fields["tables"]
             )
-            found = cls(database, fields["source"], fields["timeline"], tables, fields["partitions"])
+            counts = fields["partitions"], fields["replicas"]
+            found = cls(database, fields["source"], fields["timeline"], tables, *counts)
             if found.encoded != raw or not 0 < found.partitions <= PARTITIONS_MAX:
                 raise ValueError("its digest is wrong")
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as exc:
@@ -155,6 +158,7 @@ class Subscription:
             "source": self.source,
             "timeline": self.timeline,
             "partitions": self.partitions,
+            "replicas": self.replicas,
             "tables": sorted(tables, key=lambda table: str(table[0])),
         }
         text = json.dumps(fields, sort_keys=True).encode()
