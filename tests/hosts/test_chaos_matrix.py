@@ -6,7 +6,15 @@ import subprocess
 import pytest
 from support.command_line import pycluster
 
+from pycluster.chaos.matrix.cells import Status
+from pycluster.chaos.matrix.database import postgres_problem
+from pycluster.chaos.matrix.deployments import Capabilities
+from pycluster.chaos.matrix.runner import run_matrix
+from pycluster.chaos.matrix.selection import Selection
 from pycluster.chaos.matrix.workloads import WORKLOADS
+from pycluster.chaos.matrix.workloads.postgres import FollowedRows
+
+needs_postgres = pytest.mark.skipif(bool(postgres_problem()), reason=postgres_problem())
 
 
 def _run_matrix(*args: str) -> int:
@@ -28,3 +36,21 @@ def test_seeded_sample_of_events_violates_no_invariant() -> None:
 @pytest.mark.extended("test_seeded_sample_of_events_violates_no_invariant")
 def test_single_host_survives_a_crash_and_a_full_cache() -> None:
     assert _run_matrix("--single-host", "--events", "crash-primary+supervisor,full-cache") > 100
+
+
+@needs_postgres
+@pytest.mark.timeout(600)
+def test_followed_rows_stay_fresh_through_faults_of_the_follower_and_the_database() -> None:
+    events = "suspend-follower,failover-database,restore-missing"
+    assert _run_matrix("--single-host", "--workloads", "postgres", "--ports", "node", "--events", events) == 3
+
+
+@needs_postgres
+def test_followed_rows_are_stale_if_leases_do_not_expire(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The control: readers accept a lease of any age, so a suspended follower must cause a violation."""
+    monkeypatch.setattr(FollowedRows, "client_max_lag_s", 86_400)
+    selection = Selection.parse_cell("postgres/node/suspend-follower")
+    [(_event, results)] = run_matrix(selection, Capabilities(no_hosts="unused", no_disks="unused"), seed=0)
+    [result] = results.values()
+    assert result.status is Status.VIOLATED
+    assert "after max_lag had passed since the commit" in result.reason

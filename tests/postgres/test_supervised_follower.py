@@ -1,6 +1,7 @@
 """The follower that `up` supervises, and the lag in `status`, `doctor` and the metrics."""
 
 import json
+import signal
 import urllib.request
 import uuid
 from collections.abc import Iterator
@@ -84,6 +85,34 @@ def execute(dsn: str, sql: str) -> None:
 
 
 @pytest.mark.timeout(600)
+def test_follower_is_restarted_resumed_adopted_and_remembered(host: Host, dsn: str) -> None:
+    started = host.up("--follow", dsn, "--follow-table", "orders:id", "--tls", "--requirepass", "other")
+    assert started.returncode == 0, started.stdout + started.stderr
+    host.wait_until_following()
+    first = host.follower
+    assert first is not None
+    first.send_signal(signal.SIGKILL)
+    host.wait_until_following(instead_of=first)
+    second = host.follower
+    assert second is not None
+    second.send_signal(signal.SIGSTOP)
+    log = host.cli.directory.supervisor_log
+    wait_until(lambda: f"resuming pid {second.pid}" in log.read_text(), "the watchdog")
+
+    host.cli.kill_supervisor()
+    host.cli.succeed("up", "--detach")
+    assert host.follower == second
+    host.cli.succeed("down")
+    assert not second.is_alive()
+    host.cli.succeed("up", "--detach")
+    host.wait_until_following()
+
+    assert "follow --forget" in host.cli.run("up", "--follow", "").stderr
+    wait_until(lambda: host.follower is None, "the follower's exit")
+    assert not host.cli.directory.follower_settings_file.exists()
+
+
+@pytest.mark.timeout(600)
 def test_rolling_restart_starts_the_new_follower_before_it_stops_the_old_one(host: Host, dsn: str) -> None:
     assert host.up("--follow", dsn, "--follow-table", "orders").returncode == 0
     host.wait_until_following()
@@ -110,6 +139,21 @@ def test_password_is_only_in_one_private_file(host: Host, dsn: str, tmp_path: Pa
         each for each in tmp_path.rglob("*") if each.is_file() and PASSWORD.encode() in each.read_bytes()
     ]
     assert (file.name, file.stat().st_mode & 0o777) == ("follower.json", 0o600)
+
+
+@pytest.mark.timeout(600)
+def test_configuration_error_reaches_the_user_and_clears_once_it_is_fixed(host: Host, dsn: str) -> None:
+    execute(dsn, "CREATE TABLE keyless (id int)")
+    sql = "REPLICA IDENTITY FULL"
+    host.up("--follow", dsn, "--follow-table", "keyless")
+    wait_until(lambda: sql in host.cli.succeed("status"), "the error in status")
+    again = host.cli.run("up", "--follow-table", "keyless:id")
+    assert (again.returncode, sql in again.stderr) == (1, True), again.stderr
+    doctor = host.cli.run("doctor")
+    assert (doctor.returncode, sql in doctor.stdout) == (1, True), doctor.stdout
+    execute(dsn, f"ALTER TABLE keyless {sql}")
+    host.wait_until_following()
+    wait_until(lambda: not host.database()["configuration_error"], "the error to clear")
 
 
 def test_lag_of_an_unsupervised_follower_is_shown_only_once_it_has_reported(host: Host) -> None:
