@@ -6,6 +6,8 @@ import contextlib
 import itertools
 import json
 import os
+import sys
+import types
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -29,7 +31,11 @@ DATABASE = {
     "HOST": "127.0.0.1",
     "PORT": SITE["port"],
 }
+# Unpickling a QuerySet looks up its model's app.
+sys.modules["shop"] = app = types.ModuleType("shop")
+app.__file__ = __file__
 settings.configure(
+    INSTALLED_APPS=["shop"],
     DATABASES={
         "default": DATABASE,
         "option": DATABASE | {"OPTIONS": {"isolation_level": 3}},

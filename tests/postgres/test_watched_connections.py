@@ -377,7 +377,7 @@ class Lowered(sa.TypeDecorator[str]):
         return sa.func.lower(value)
 
 
-def test_attributes_are_translated_to_columns_and_database_values(shop, caplog):
+def test_attributes_are_translated_to_columns_and_database_values(shop):
     class Registry(DeclarativeBase):
         pass
 
@@ -421,9 +421,10 @@ def test_attributes_are_translated_to_columns_and_database_values(shop, caplog):
         with pytest.raises(UsageError, match="its own db"):
             selected(Place, **{keyword: 1})
 
-    class Bar(Place):
-        __tablename__ = "bars"
-        id = mapped_column(sa.ForeignKey("Sales.Places.id"), primary_key=True)
+    with pytest.raises(UsageError, match="define the subclass first"):
 
-    assert "define the subclass first" in caplog.text
+        class Bar(Place):
+            __tablename__ = "bars"
+            id = mapped_column(sa.ForeignKey("Sales.Places.id"), primary_key=True)
+
     Registry.registry.dispose()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import logging
 import operator
 import weakref
 from collections.abc import Callable, Mapping
@@ -16,8 +15,6 @@ from sqlalchemy.orm import ColumnProperty, Mapper, SynonymProperty
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.database.lookups import guarded, split_lookup, stored_name
 from pycluster.client.patterns.freshness.rows import Condition, Selection
-
-log = logging.getLogger(__name__)
 
 _DIALECT: Final = PGDialect_psycopg()  # type: ignore[no-untyped-call]
 _translated: weakref.WeakSet[Mapper[Any]] = weakref.WeakSet()
@@ -117,11 +114,11 @@ def _bind_processor(column: Column[Any]) -> Callable[[Any], Any] | None:
 
 
 @event.listens_for(Mapper, "after_mapper_constructed")
-def _warn_about_late_subclass(mapper: Mapper[Any], subclass: type) -> None:
+def _reject_late_subclass(mapper: Mapper[Any], subclass: type) -> None:
     for base in () if mapper.single else mapper.iterate_to_root():
         if base in _translated:
-            log.warning(
-                "earlier results of db.rows(%s) do not depend on the table of %s; define the subclass first",
-                base.class_.__name__,
-                subclass.__name__,
+            name = base.class_.__name__
+            raise UsageError(
+                f"db.rows({name}) was called before {subclass.__name__} was defined, so it omits that class's "
+                f"table; define the subclass first, or use db.rows({name}.__table__) for only the base table"
             )
