@@ -38,6 +38,8 @@ class LaggingWorld(World):
         """Commit a version every 100 ms, as automatic placement does."""
         for port in range(1, count + 1):
             host = self.coordinator()
+            assert host is not None
+            assert host.core is not None
             change = ChangeHostAddress(host_id=host.host_id, bus_host="127.0.0.1", bus_port=port)
             host.core.propose(change, now_ms=host.now_ms)
             host.run_core()
@@ -65,6 +67,8 @@ def test_lease_requests_of_fenced_hosts_do_not_run_the_timers():
     voters = [world.hosts[voter].core for voter in world.invariants.newest.voters]
     with patch.object(Host, "handle_time") as handle_time:
         for voter in voters:
+            assert voter is not None
+            assert voter.wake_ms is not None
             voter.handle_message(fenced, request, now_ms=voter.wake_ms - 1)
     handle_time.assert_not_called()
 

@@ -152,5 +152,6 @@ def test_fenced_host_contacts_only_a_majority_while_all_voters_reply():
         requests = outbox.take_ready()
         assert len(requests) == 3
         for each in requests:
+            assert isinstance(each.message, LeaseRequest)
             reply = LeaseReply(round=each.message.round, is_granted=False, voters_version=0)
             holder.handle_reply(each.to, reply, cluster_map)

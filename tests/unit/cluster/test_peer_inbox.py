@@ -1,5 +1,7 @@
 """A backlog of messages from other hosts is handled as one batch, without its obsolete messages."""
 
+from collections.abc import Sequence
+
 import trio
 import trio.testing
 from unit.cluster.plans import HOST_ID
@@ -22,7 +24,7 @@ def test_malformed_frames_are_left_for_the_decoder_to_report():
 
 
 async def test_messages_of_one_event_loop_pass_form_one_batch(nursery):
-    batches = []
+    batches: list[Sequence[tuple[str, object]]] = []
     inbox = Inbox(batches.append)
     nursery.start_soon(inbox.run)
     for senders in ("abc", "d"):
