@@ -19,7 +19,7 @@ def test_backlog_keeps_the_newest_lease_request_and_every_incremental_update():
 
 
 def test_malformed_frames_are_left_for_the_decoder_to_report():
-    frames = [{}, {"t": []}, {"t": "Unknown"}, {"t": "Unknown"}]
+    frames: list[dict[str, object]] = [{}, {"t": []}, {"t": "Unknown"}, {"t": "Unknown"}]
     assert drop_superseded(frames) == frames
 
 
