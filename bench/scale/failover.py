@@ -58,12 +58,14 @@ def compare_failovers(small_ms: list[float], large_ms: list[float], nodes_count:
 
 
 def _participants(fleet: Fleet, members: Sequence[MemberRecord]) -> set[int]:
-    """Return the pids of the client, of a shard's nodes, and of the buses of the voters and those nodes."""
+    """Return the pids of the client, of the buses of the voters and of a shard's `members`, and of all nodes,
+    because the client requests the slot table from any node.
+    """
     cluster_map = fleet.cluster_map
     host_ids = {*cluster_map.voters, *(member.host_id for member in members)}
     addresses = {cluster_map.hosts_by_id[host_id].bus_host for host_id in host_ids}
     buses = (lock_holder(host.directory.bus_pid_file) for host in fleet.hosts if host.name in addresses)
-    return {os.getpid(), *map(_pid, members), *(bus.pid for bus in buses if bus is not None)}
+    return {os.getpid(), *map(_pid, cluster_map.members), *(bus.pid for bus in buses if bus is not None)}
 
 
 def _pid(member: MemberRecord) -> int:
