@@ -6,6 +6,7 @@ expire and are dropped. The state machine assumes a lossy network, so this is sa
 
 import logging
 import random
+from collections import deque
 from collections.abc import Callable
 
 import trio
@@ -34,6 +35,7 @@ log = logging.getLogger(__name__)
 
 RECONNECT_DELAY_MIN_MS = 20
 RECONNECT_DELAY_MAX_MS = 500
+REMEMBERED_REASONS_MAX = 8
 
 BROADCAST_MESSAGES = Accept | AcceptDelta | CommittedDelta | CommittedMap
 """Messages that are broadcast unchanged to several hosts. Their encoding is cached because a large cluster
@@ -99,7 +101,8 @@ class PeerLinks:
 
     async def _maintain_link(self, host_id: HostId, link: "_Link") -> None:
         """Send to one host, reconnecting with exponential backoff, for as long as its address is known."""
-        backoff, last_reason = ExponentialBackoff(RECONNECT_DELAY_MIN_MS, RECONNECT_DELAY_MAX_MS), ""
+        backoff = ExponentialBackoff(RECONNECT_DELAY_MIN_MS, RECONNECT_DELAY_MAX_MS)
+        reasons: deque[str] = deque(maxlen=REMEMBERED_REASONS_MAX)
         while (address := self._address_of(host_id)) is not None:
             name, attempted_at = f"{address[0]}:{address[1]}", trio.current_time()
             try:
@@ -111,21 +114,22 @@ class PeerLinks:
                     link.protocol_level = stream.peer.knows
                     self.problems.pop(host_id, None)
                     backoff.reset()
-                    last_reason = ""
+                    reasons.clear()
                     await _send_all(stream, link, self._encoder)
                 reason = "the peer closed the connection"
             except (PeerError, FrameError, OSError, trio.BrokenResourceError) as exc:
                 reason = reason_of(exc)
                 self.problems[host_id] = f"unreachable at {name}: {reason}"
-            # Warn only once about a repeated error.
+            # Warn only once about each error. In a partition, timeouts alternate with routing errors.
             log.log(
-                logging.DEBUG if reason == last_reason else logging.WARNING,
+                logging.DEBUG if reason in reasons else logging.WARNING,
                 "cannot reach host %.8s at %s: %s",
                 host_id,
                 name,
                 reason,
             )
-            last_reason = reason
+            if reason not in reasons:
+                reasons.append(reason)
             # An attempt that timed out has already used up the delay.
             await trio.sleep_until(attempted_at + jittered(backoff.next_delay(), self._rng) / 1_000)
         del self._links[host_id]
