@@ -112,6 +112,8 @@ def probe_capabilities(*, single_host: bool) -> Capabilities:
 class Deployment(ABC):
     """A running cluster with every kind of port."""
 
+    profile: Profile
+    """Set by the runner."""
     database: SourceDatabase
     """Set by the runner before the first workload that needs PostgreSQL."""
 

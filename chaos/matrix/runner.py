@@ -45,6 +45,7 @@ def run_matrix(
                     cluster.close()
                     running = event.profile, cluster.enter_context(deploy(event.profile, capabilities))
                 deployment = running[1]
+                deployment.profile = event.profile
                 needs_postgres = any(WORKLOADS[cell.workload].needs_postgres for cell in runnable)
                 if needs_postgres and not hasattr(deployment, "database"):
                     deployment.database = cluster.enter_context(SourceDatabase())

@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 
 import attrs
 
+from pycluster.chaos.matrix.deployments import LOSSY
 from pycluster.chaos.matrix.invariants import BoundedStaleness, ViolationError
 from pycluster.chaos.matrix.ports import Port, keyspace_of
 from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
@@ -132,7 +133,8 @@ class FollowedRows(Workload):
         number = self._write(value)
         self._syncer.sync()
         value.history.synced(number, time.monotonic())
-        self._read(value)
+        # A failover that loses writes can undo a sync for other processes.
+        self._read(value, self._syncer if self.deployment.profile is LOSSY else None)
 
     def _write(self, value: _Value) -> int:
         number = self._execute(
@@ -148,7 +150,7 @@ class FollowedRows(Workload):
                 f"no cache hit; the follower's log ends with: {last_log_message(self._log)}"
             )
 
-    def _read(self, value: _Value) -> bool:
+    def _read(self, value: _Value, database: Database[None] | None = None) -> bool:
         """Read a value through the cache and check it. Return True for a hit."""
         loads: list[int] = []
 
@@ -157,7 +159,7 @@ class FollowedRows(Workload):
             return loads[-1]
 
         key, equal = f"{value.table}:{value.row}", {} if value.is_whole_table else {"id": value.row}
-        depends = [self._database.rows(value.table, **equal)]
+        depends = [(database or self._database).rows(value.table, **equal)]
         start_s = time.monotonic()
         value.history.check(key, self._cache.get_or_load(key, load, TTL_S, depends=depends), start_s)
         return not loads

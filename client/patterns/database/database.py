@@ -108,7 +108,8 @@ class Database(Generic[Done_co]):
         """Wait until cached calls in all processes reflect everything that has been committed by now.
 
         With an :class:`AsyncCache`, await the result. The wait usually takes a few milliseconds. If the
-        follower or the cluster is down, it takes ``max_lag``, after which no process uses older values.
+        follower or the cluster is down, it takes ``max_lag``, after which no process uses older values. If
+        a cache failover then loses recent writes, only ``max_lag`` applies to other processes.
 
         Args:
             connection: The psycopg, Django or SQLAlchemy connection or session that has committed.
@@ -135,7 +136,7 @@ class Database(Generic[Done_co]):
 
     def _record_commit(self) -> Barrier:
         """Return the barrier that later calls must pass, so that they need no heartbeat of their own."""
-        transactions.record_commit()
+        self._tracker.record_commit()
         assert self._tracker.last_commit is not None
         return self._tracker.last_commit
 

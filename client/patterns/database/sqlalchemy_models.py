@@ -119,6 +119,6 @@ def _reject_late_subclass(mapper: Mapper[Any], subclass: type) -> None:
         if base in _translated:
             name = base.class_.__name__
             raise UsageError(
-                f"db.rows({name}) was called before {subclass.__name__} was defined, so it omits that class's "
+                f"db.rows({name}) was called before {subclass.__name__} was defined, so it omits that "
                 f"table; define the subclass first, or use db.rows({name}.__table__) for only the base table"
             )
