@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import enum
+import functools
 import gc
 import itertools
 import uuid
@@ -23,6 +24,7 @@ from support.followed_database import FollowedDatabase
 from pycluster.client import AsyncCluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import AsyncCache, Cache, Database
+from pycluster.client.patterns.freshness import loads
 
 INSERT = "INSERT INTO orders (user_id, item) VALUES (%s, 'new')"
 SELECT = "SELECT item FROM orders WHERE user_id = %s"
@@ -138,6 +140,47 @@ def test_psycopg_autocommit_write_is_read_by_all_threads(shop, user, connection,
     connection.autocommit = True
     WRITES[name](connection, user)
     assert "new" in shop.in_other_thread(shop.items, user)
+
+
+@pytest.mark.parametrize("name", WRITES)
+def test_value_is_not_cached_if_its_loader_rolls_back_a_write(shop, connection, name):
+    user = shop.new_user()
+
+    def load():
+        with connection.transaction(force_rollback=True):
+            WRITES[name](connection, user)
+            return [row[0] for row in connection.execute(SELECT, [user])]
+
+    depends = [shop.db.rows(Order, user=user)]
+    assert "new" in shop.cache.get_or_load(f"items:{user}", load, 600, depends=depends)
+    assert shop.items(user) == ["old"]
+
+
+def test_write_through_a_view_is_not_cached_and_a_function_that_only_reads_is(shop, connection):
+    user = shop.new_user()
+    shop.database.execute(f"CREATE VIEW ordering AS SELECT add_order({user}) IS NULL AS done")
+    shop.db.sync()
+    connection.execute("SELECT * FROM ordering")
+    assert "new" in shop.items(user, connection)
+    connection.rollback()
+    assert shop.items(user) == ["old"]
+
+    reads = CountedReads()
+
+    @shop.cache.cached(600, key="snapshot", depends=[shop.db.rows(Order, user=user)])
+    def snapshot():
+        return reads.loaded(connection.execute("SELECT txid_current_snapshot()::text").fetchone()[0])
+
+    reads.function = snapshot
+    reads.warm()
+
+
+def test_loader_that_uses_a_cached_value_without_dependencies_logs_a_warning(shop, caplog, monkeypatch):
+    monkeypatch.setattr(loads, "_has_warned", False)
+    shop.cache.set("inner", 1, 600)
+    inner = functools.partial(shop.cache.get_or_load, "inner", int, 600)
+    assert shop.cache.get_or_load("outer", inner, 600, depends=[shop.db.rows(Order)]) == 1
+    assert "give it `depends` too" in caplog.text
 
 
 @pytest.mark.parametrize("name", WRITES)

@@ -34,6 +34,7 @@ from pycluster.client.patterns.cache.single_flight import (
 )
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import are_current, is_in_transaction
+from pycluster.client.patterns.freshness.loads import running_loads, warn_about_unfollowed_input
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
 from pycluster.client.patterns.values.envelope import Entry, LoadLock
@@ -140,6 +141,8 @@ class ReadThrough(LoadAndStore):
             hit = self.decode_result(seen.entry, request)
             if hit is not None:
                 counts.hits += 1
+                if running_loads.get() and not request.dependencies:
+                    warn_about_unfollowed_input(request.key)
                 if self.should_refresh(seen.entry, request):
                     hit = (yield from self._refresh(request, seen)) or hit
                 return hit.value if hit.error is None else hit.get()

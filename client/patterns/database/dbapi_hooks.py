@@ -7,7 +7,11 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pycluster.client.patterns.database.statements import Effects, classify
-from pycluster.client.patterns.database.transactions import WatchedConnection, is_snapshot_level
+from pycluster.client.patterns.database.transactions import (
+    HAS_WRITTEN_SQL,
+    WatchedConnection,
+    is_snapshot_level,
+)
 
 _PSYCOPG2_SNAPSHOT_LEVELS: Final = (2, 3)
 _PSYCOPG2_BUSY: Final = (1, 2, 3)
@@ -80,6 +84,8 @@ class DbapiConnection(WatchedConnection):
         self.start(effects)
         try:
             yield
+            if self.should_verify(effects):
+                self.learn_written(self.query_value(HAS_WRITTEN_SQL))
         finally:
             self.finish(effects)
 

@@ -117,8 +117,11 @@ def _decode(value: Any) -> Any:
 
 def _next_probe(connection: Any, watched: WatchedConnection) -> str | None:
     probe = watched.next_probe()
-    is_usable = probe and connection.pgconn.transaction_status in _USABLE
-    return probe if is_usable and not connection.pgconn.pipeline_status else None
+    return probe if probe and _can_query(connection) else None
+
+
+def _can_query(connection: Any) -> bool:
+    return connection.pgconn.transaction_status in _USABLE and not connection.pgconn.pipeline_status
 
 
 def _effects(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Effects:
@@ -140,6 +143,8 @@ def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> It
     watched.start(effects := _effects(cursor, args, kwargs))
     try:
         yield
+        if watched.should_verify(effects) and _can_query(connection):
+            watched.learn_written(query_value(connection, HAS_WRITTEN_SQL))
     finally:
         watched.finish(effects)
 
@@ -155,6 +160,8 @@ async def _statement_async(cursor: Any, args: tuple[Any, ...], kwargs: dict[str,
     watched.start(effects := _effects(cursor, args, kwargs))
     try:
         yield
+        if watched.should_verify(effects) and _can_query(connection):
+            watched.learn_written(await _query_value_async(connection, HAS_WRITTEN_SQL))
     finally:
         watched.finish(effects)
 

@@ -96,8 +96,9 @@ def uncommitted_writes_error() -> UsageError:
 class WatchedConnection(abc.ABC):
     """The transaction state of one connection.
 
-    For each statement, a hook runs the queries that :meth:`next_probe` requests, and calls :meth:`start` and
-    :meth:`finish`. After anything else that can begin or end a transaction, it calls :meth:`observe`.
+    For each statement, a hook runs the queries that :meth:`next_probe` requests, and calls :meth:`start`,
+    :meth:`should_verify` and :meth:`finish`. After anything else that can begin or end a transaction, it
+    calls :meth:`observe`.
     """
 
     def __init__(self) -> None:
@@ -178,11 +179,26 @@ class WatchedConnection(abc.ABC):
                 load.problem = (
                     "its loader used an earlier transaction that has a snapshot or may have written"
                 )
-            load.write_checks[self, self._number] = functools.partial(self._is_writing, self._number)
+            if effects.writes and (self._is_open or not self.is_autocommit() or effects.begins):
+                load.writing.add((self, self._number))
         self._wrote |= effects.writes
         self._began_by_sql |= effects.begins
         self._set_snapshot |= effects.sets_snapshot
         self._set_default |= effects.sets_default
+
+    def should_verify(self, effects: Effects) -> bool:
+        """Return whether to run ``HAS_WRITTEN_SQL`` after a statement, and call :meth:`learn_written`.
+
+        A statement's text does not show whether its views and functions write, so a loader's are verified.
+        """
+        is_query = (effects.reads or effects.writes) and not (effects.commits or effects.begins)
+        return is_query and any(not load.problem for load in running_loads.get()) and self.in_transaction()
+
+    def learn_written(self, has_written: bool) -> None:
+        """Record whether the open transaction has written so far."""
+        self._wrote = has_written
+        for load in running_loads.get():
+            (load.writing.add if has_written else load.writing.discard)((self, self._number))
 
     def finish(self, effects: Effects) -> None:
         """Record that the statement has succeeded or failed."""
@@ -225,6 +241,3 @@ class WatchedConnection(abc.ABC):
         if not self._is_open:
             return CURRENT
         return WRITING if self._wrote else SNAPSHOT if self.uses_snapshot() else CURRENT
-
-    def _is_writing(self, number: int) -> bool:
-        return self.report(number) is WRITING

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 import time
-from collections.abc import Callable, Hashable
+from collections.abc import Hashable
 from contextvars import ContextVar
 from typing import Self
+
+log = logging.getLogger(__name__)
+
+_has_warned = False
 
 running_loads: ContextVar[tuple[Load, ...]] = ContextVar("running_loads", default=())
 """The caller's loads, outermost first. Tasks that a loader starts inherit them."""
@@ -18,14 +23,14 @@ class Load:
         started_ns: The start, on the monotonic clock.
         problem: Why the result may differ from the committed state at the start, or "".
         has_read_standby: Whether the loader has used a connection to a standby.
-        write_checks: For each transaction that the loader has used, a function that returns whether it still
-            has uncommitted writes.
+        writing: The transactions that may have had uncommitted writes while the loader used them. They may
+            have been rolled back since, which no follower sees.
         fresh_objects: The ORM objects that were read from the database during the load.
     """
 
     def __init__(self) -> None:
         self.started_ns, self.problem, self.has_read_standby = time.monotonic_ns(), "", False
-        self.write_checks: dict[Hashable, Callable[[], bool]] = {}
+        self.writing: set[Hashable] = set()
         self.fresh_objects: set[Hashable] = set()
 
     def __enter__(self) -> Self:
@@ -35,10 +40,19 @@ class Load:
 
     def __exit__(self, *exc_info: object) -> None:
         running_loads.set(self._outer)
-        if any(check() for check in list(self.write_checks.values())):
-            self.problem = (
-                "its loader may have written in a transaction that is still open; an unknown SQL function "
-                "counts as a write"
-            )
-        self.write_checks.clear()
+        if self.writing:
+            self.problem = "its loader has used a transaction with uncommitted writes"
+        self.writing.clear()
         self.fresh_objects.clear()
+
+
+def warn_about_unfollowed_input(key: str) -> None:
+    """Log once that a loader with dependencies has received a cached value without any."""
+    global _has_warned
+    if not _has_warned:
+        _has_warned = True
+        log.warning(
+            "the loader of a value with `depends` has used the cached value %s, which has none; if that "
+            "value comes from the database, give it `depends` too, or the outer value can stay stale",
+            key,
+        )
