@@ -52,6 +52,10 @@ _CONNECT_FIXES: Final = {
     r"unrecognized configuration parameter": f"PostgreSQL {VERSION_MIN} or later is required",
     r"invalid \S+ value|certificate|not support SSL|service.* not found": "check the connection string",
 }
+# libpq blames a crash, but a timeout such as `wal_sender_timeout` closes the connection in the same way.
+_CLOSED_PATTERN: Final = re.compile(
+    r"(consuming input failed: )?server closed the connection unexpectedly( This probably .*? request\.)?"
+)
 _STANDBY_MESSAGE: Final = "server is in hot standby mode"
 
 
@@ -109,7 +113,8 @@ class Connection:
 
     def lost(self, reason: object) -> FollowerError:
         """Return the error for the loss of this connection."""
-        return FollowerError(f"lost the connection to {self.dsn.label}: {_one_line(str(reason))}")
+        text = _CLOSED_PATTERN.sub("the server or the network closed it", _one_line(str(reason)))
+        return FollowerError(f"lost the connection to {self.dsn.label}: {text}")
 
     def _run(
         self, send: Callable[..., None], *args: object, while_waiting: Callable[[], None] | None = None

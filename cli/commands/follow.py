@@ -1,12 +1,13 @@
 """`pycluster follow`: invalidates cached values when the rows of a PostgreSQL database change."""
 
 import contextlib
+import logging
 import os
 import signal
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 import click
 from click.core import ParameterSource
@@ -19,6 +20,8 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 if TYPE_CHECKING:
     from pycluster.cdc.options import FollowerOptions
     from pycluster.client import Cluster
+
+log = logging.getLogger(__name__)
 
 DSN_ENV_VAR = "PYCLUSTER_FOLLOW_DSN"
 REPLICAS_ENV_VAR = "PYCLUSTER_FOLLOW_REPLICAS"
@@ -73,6 +76,7 @@ _FILE = click.Path(path_type=Path, dir_okay=False)
     "defaults to $REDISCLI_AUTH.",
 )
 @click.option("--log-format", type=click.Choice(logs.LOG_FORMATS), default="text", help="Log format.")
+@click.option("--log-errors", "logs_errors", is_flag=True, hidden=True)
 def follow(
     *,
     dsns: tuple[str, ...],
@@ -87,6 +91,7 @@ def follow(
     path: Path,
     url: str | None,
     log_format: logs.LogFormat,
+    logs_errors: bool,
 ) -> None:
     """Invalidate cached values when PostgreSQL rows change.
 
@@ -121,11 +126,24 @@ def follow(
         else:
             _follow(_connect_to_cache(path, url), options)
     except (ConfigurationError, UsageError) as exc:
+        if logs_errors:
+            _log_and_exit(exc, 2)
         # Unlike other errors, this one keeps its lines, so that the SQL can be copied.
         click.echo(f"pycluster: {exc}", err=True)
         sys.exit(2)
-    except (FollowerError, ClusterError) as exc:
+    except (FollowerError, ClusterError, SupervisorError) as exc:
+        if logs_errors:
+            _log_and_exit(exc, 2 if isinstance(exc, InputError) else 1)
+        if isinstance(exc, SupervisorError):
+            raise
         raise SupervisorError(str(exc)) from None
+
+
+def _log_and_exit(error: Exception, status: int) -> NoReturn:
+    """Log each line of a fatal error as a record, from which the supervisor restores the message."""
+    for line in str(error).splitlines():
+        log.error("%s", line)
+    sys.exit(status)
 
 
 def _follow(client: "Cluster[bytes]", options: "FollowerOptions") -> None:

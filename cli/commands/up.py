@@ -9,7 +9,13 @@ import attrs
 import click
 
 from pycluster.cli.options.common import YES_NO, host_options, settings_from_options, tls_options
-from pycluster.cli.options.follow import FOLLOW_OPTIONS, FollowOptions, apply_to_running, follow_options
+from pycluster.cli.options.follow import (
+    FOLLOW_OPTIONS,
+    FollowOptions,
+    apply_to_running,
+    follow_options,
+    store_for_start,
+)
 from pycluster.cli.options.parser import parse_options
 from pycluster.cli.options.process import ProcessOptions
 from pycluster.cli.options.settings_command import USED_CONFIG_FILE_KEY, SettingsCommand
@@ -35,7 +41,6 @@ from pycluster.supervisor.directory.adoption import is_supervised
 from pycluster.supervisor.directory.bus_state import load_cluster_map, min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.following.settings import store_settings
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.provisioning.exposure import (
@@ -399,7 +404,7 @@ def up(
     if backups.any_given:
         backups.applied_to(directory).store(directory.path)
     if follow.any_given:
-        store_settings(directory, follower)
+        store_for_start(directory, follower)
     supervise(
         claimed, path, started_ms=started_ms, detach=detach, lifeline=lifeline, own_pid_file=process.pid_file
     )

@@ -1,5 +1,6 @@
 """The `up` options for the supervised PostgreSQL follower."""
 
+import shlex
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Self, TypeVar
@@ -12,6 +13,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.following.settings import FollowerSettings, store_settings
 from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.startup.change_messages import print_notes
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -119,21 +121,57 @@ class FollowOptions:
 
 
 def apply_to_running(directory: ClusterDirectory, settings: FollowerSettings | None) -> None:
-    """Store the settings, have the running supervisor apply them, and print the result.
+    """Have the running supervisor store and apply the settings, and print the result.
 
     Raises:
-        SupervisorError: the supervisor is too old, or the follower has a configuration error.
+        SupervisorError: the supervisor is too old, or the new follower has failed.
     """
     if not control.request(directory.control_socket, {"t": "Ping"}).get("runs_followers"):
         restart = format_command("restart --rolling", directory.path)
         raise SupervisorError(f"the running supervisor is too old to run a follower; run `{restart}` first")
-    store_settings(directory, settings)
-    reply = control.request(directory.control_socket, {"t": "ReloadFollower"})
-    forget = format_command("follow --forget NAME", directory.path)
-    stopped = f"this host runs no follower; if no other follower remains, run `{forget}` to clear the alerts"
-    click.echo(reply["message"] or stopped, err=True)
+    before = _stored_settings(directory)
+    request = {"t": "ChangeFollower", "settings": attrs.asdict(settings) if settings else None}
+    reply = control.request(directory.control_socket, request)
+    if _stored_settings(directory) == settings:
+        print_notes(_change_notes(directory, before, settings))
+    click.echo(reply["message"] or "this host runs no follower", err=True)
     if reply["has_failed"]:
-        raise SupervisorError("the follower has a configuration error; it retries until that is fixed")
+        raise SupervisorError("the database is not followed with these options; fix the error above")
+
+
+def store_for_start(directory: ClusterDirectory, settings: FollowerSettings | None) -> None:
+    """Store the settings for a supervisor that is about to start. Raises `SupervisorError`."""
+    before = _stored_settings(directory)
+    store_settings(directory, settings)
+    print_notes(_change_notes(directory, before, settings))
+
+
+def _stored_settings(directory: ClusterDirectory) -> FollowerSettings | None:
+    try:
+        return FollowerSettings.load(directory)
+    except SupervisorError:
+        return None  # The new options replace a corrupt file.
+
+
+def _change_notes(
+    directory: ClusterDirectory, before: FollowerSettings | None, after: FollowerSettings | None
+) -> list[str]:
+    """Return a note about the database, or the tables and columns, that only `before` follows."""
+    if before is None:
+        return []
+    if after is None or after.name != before.name:
+        forget = format_command(f"follow --forget {shlex.quote(before.name)}", directory.path)
+        return [f"if no other follower of {before.name} remains, run `{forget}` to clear the alerts"]
+    from pycluster.cdc.options import parse_tables
+
+    kept, dropped = parse_tables(after.tables), []
+    for table, columns in parse_tables(before.tables).items():
+        if table not in kept:
+            dropped.append(table)
+        else:
+            dropped += [f"column {each} of {table}" for each in columns if each not in kept[table]]
+    note = f"no longer followed: {', '.join(dropped)} (--follow-table replaces the stored tables)"
+    return [note] if dropped else []
 
 
 def _validated_name(dsn: str, name: str | None, tables: tuple[str, ...], replicas: tuple[str, ...]) -> str:

@@ -63,7 +63,8 @@ class FollowedDatabase:
         if self.state == UNKNOWN:
             return f"lag unknown: {self.problem}"
         if self.state == DOWN:
-            return f"not followed{lag}, so cached calls run their loaders: {self.problem}"
+            since = "" if self.lag_s is None else f" for {self.lag_s:.1f} s"
+            return f"not followed{since}, so cached calls run their loaders: {self.problem}"
         followed = f"{pluralize(self.following_count, 'follower')}{lag}"
         return followed if self.state == OK else f"{followed}, so calls with a lower max_lag bypass the cache"
 

@@ -1,6 +1,7 @@
 """Supervises this host's PostgreSQL follower, which runs as `pycluster follow`."""
 
 import logging
+import math
 import socket
 import sys
 from hashlib import sha256
@@ -24,23 +25,27 @@ from pycluster.supervisor.following.reports import (
     REPORTS_KEY,
     STANDBY,
     FollowerReport,
+    delete_reports,
     read_reports,
     report_holders,
 )
-from pycluster.supervisor.following.settings import FollowerSettings, configuration_error
+from pycluster.supervisor.following.settings import FollowerSettings, configuration_error, store_settings
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
-from pycluster.supervisor.processes.log_tail import log_size, unformatted_output
+from pycluster.supervisor.processes.log_tail import log_size, logged_errors
+from pycluster.supervisor.processes.process import describe_exit_status
 from pycluster.supervisor.state.sample import NodeState
 
 log = logging.getLogger(__name__)
 
-STATUS_CONFIGURATION_ERROR = 2
+STATUS_FAILED, STATUS_CONFIGURATION_ERROR = 1, 2
 START_TIMEOUT_S = 60.0
-"""How long `up` waits for a new follower's first result, and how long its predecessor keeps running."""
+"""How long `up` waits for a new follower's first result."""
+REPLACE_TIMEOUT_S = 45.0
+"""How long a new follower has to take over from its predecessor. `up` must still be waiting by then."""
 START_POLL_INTERVAL_S = 0.1
-EXIT_AFTER_FAILURE_S = 1.0
-"""A follower that reports a failure may be about to exit with a configuration error."""
+FAILURE_GRACE_S = 1.0
+"""A follower that reports a failure may be about to recover, or to exit with a configuration error."""
 PROBE_INTERVAL_S = 2.0
 STUCK_AFTER_S = 300.0
 """A follower with this lag is replaced. The cache is bypassed anyway, and a new follower has no backlog."""
@@ -50,7 +55,7 @@ STUCK_AFTER_S = 300.0
 class StartResult:
     """A message about a follower's start, which is empty if this host has no follower.
 
-    `has_failed` means that the user must fix its configuration.
+    `has_failed` means that the new follower has failed, or cannot start.
     """
 
     message: str = ""
@@ -58,7 +63,7 @@ class StartResult:
 
 
 class FollowerManager(HelperManager):
-    """Runs the follower that `follower.json` describes. A replacement starts before its predecessor stops."""
+    """Runs the follower that `follower.json` describes. A working one runs until its successor follows."""
 
     def __init__(self, directory: ClusterDirectory, forker: Forker) -> None:
         super().__init__("follower", directory.follower_pid_file, forker)
@@ -66,6 +71,14 @@ class FollowerManager(HelperManager):
         self._settings: FollowerSettings | None = None
         self._may_run = trio.Event()
         self._to_restart: ProcessIdentity | None = None
+        self._reload_lock = trio.Lock()
+        self._is_replacing = False
+        self._previous_settings: FollowerSettings | None = None
+        """The settings to restore if the follower with the new settings fails."""
+        self._kept: tuple[ProcessIdentity, dict[str, Any] | None] | None = None
+        """The follower whose successor has failed, and the request for which it stays in place."""
+        self._rejection = ""
+        """The message about that failure."""
         self._log_offset = log_size(directory.follower_log)
         self._probe_due_s, self._was_responsive = 0.0, True
 
@@ -73,7 +86,8 @@ class FollowerManager(HelperManager):
         """Keep the follower running from the first `reload` on, which is when the cluster serves."""
         await self._may_run.wait()
         if predecessor := lock_holder(self._directory.old_follower_pid_file):
-            await self._terminate(predecessor)
+            # The previous supervisor has exited during a replacement, which starts again.
+            await self._reinstate(predecessor, lock_holder(self._record_file))
         await super().run()
 
     async def stop(self) -> None:
@@ -85,12 +99,37 @@ class FollowerManager(HelperManager):
 
     async def reload(self, *, restarts: bool = False) -> StartResult:
         """Apply the stored settings, and wait for the result. `restarts` replaces even a current follower."""
+        async with self._reload_lock:
+            await self._wait_for_replacement()
+            try:
+                settings = FollowerSettings.load(self._directory)
+            except SupervisorError as exc:
+                return StartResult(f"the follower cannot start: {exc}", has_failed=True)
+            return await self._apply(settings, restarts=restarts)
+
+    async def change(self, settings: FollowerSettings | None) -> StartResult:
+        """Store and apply settings, and wait for the result. None stops following.
+
+        The previous settings are restored if their follower is working and the new follower fails.
+
+        Raises:
+            SupervisorError: the settings cannot be stored.
+        """
+        async with self._reload_lock:
+            await self._wait_for_replacement()
+            store_settings(self._directory, settings)
+            return await self._apply(settings)
+
+    async def _wait_for_replacement(self) -> None:
+        while self._is_replacing:  # noqa: ASYNC110
+            await trio.sleep(START_POLL_INTERVAL_S)
+
+    async def _apply(self, settings: FollowerSettings | None, *, restarts: bool = False) -> StartResult:
         assert self._config is not None, "the process tree applies the config first"
-        try:
-            self._settings = FollowerSettings.load(self._directory)
-        except SupervisorError as exc:
-            return StartResult(f"the follower cannot start: {exc}", has_failed=True)
+        self._previous_settings, self._settings = self._settings, settings
+        self._kept, self._rejection = None, ""
         self._store_error("")
+        self._log_offset = log_size(self._directory.follower_log)
         self._to_restart = self.identity if restarts else None
         self.apply_config(self._config)
         self._may_run.set()
@@ -101,41 +140,48 @@ class FollowerManager(HelperManager):
         return StartResult("the follower is not following yet; check with `status`")
 
     async def _wait_for_result(self) -> StartResult:
-        while self._config and ((request := self._fork_request(self._config)) or self.identity):
-            if error := configuration_error(self._directory):
+        while (request := self._current_request()) or self.identity:
+            if self._rejection:
+                return StartResult(self._rejection, has_failed=True)
+            if request and (error := configuration_error(self._directory)):
                 prefix = "the cache is serving, but the follower cannot start until this is fixed"
                 return StartResult(f"{prefix}:\n{error}", has_failed=True)
-            identity = self.identity
+            # During a replacement, `identity` is the predecessor, but the pid record is the successor's.
+            identity = None if self._is_replacing else self.identity
             is_current = request and identity and not self._is_outdated(request)
             if identity and is_current and (report := await self._wait_for_report(identity)):
                 if report.state == FOLLOWING:
                     return StartResult(f"following the database {report.database}")
-                return StartResult(f"the follower is not following yet, and keeps trying: {report.detail}")
+                message = f"the follower is not following yet, and keeps trying: {report.detail}"
+                return StartResult(message, has_failed=report.state == FAILED)
             await trio.sleep(START_POLL_INTERVAL_S)
         return StartResult()
 
     async def _wait_for_report(self, identity: ProcessIdentity) -> FollowerReport | None:
         """Wait until a follower has finished starting, and return its report. Return None if it exits."""
+        failed_after_s = math.inf
         while identity.is_alive():
             try:
                 report = await trio.to_thread.run_sync(self._read_report, identity, abandon_on_cancel=True)
             except (ProbeError, SupervisorError) as exc:
                 log.debug("cannot read the follower's report: %s", exc)
                 report = None
-            if report and report.state == FAILED:
-                await trio.sleep(EXIT_AFTER_FAILURE_S)
-            is_waiting = report and report.detail  # for PostgreSQL, or as a standby
-            if report and (report.state == FOLLOWING or is_waiting) and identity.is_alive():
+            if report and report.state == FAILED and trio.current_time() < failed_after_s:
+                failed_after_s = min(failed_after_s, trio.current_time() + FAILURE_GRACE_S)
+            elif report and (report.state == FOLLOWING or report.detail) and identity.is_alive():
                 return report
             await trio.sleep(START_POLL_INTERVAL_S)
         return None
+
+    def _current_request(self) -> dict[str, Any] | None:
+        return self._fork_request(self._config) if self._config else None
 
     def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
         if (settings := self._settings) is None or not config.sharded_nodes:
             return None
         args = [
             *(sys.executable, "-m", "pycluster.supervisor", "follow", f"--dir={self._directory.path}"),
-            *(f"--name={settings.name}", f"--log-format={config.log_format}"),
+            *(f"--name={settings.name}", f"--log-format={config.log_format}", "--log-errors"),
             *(f"--table={table}" for table in settings.tables),
         ]
         # Unlike its command line, a process's environment is visible only to its own user.
@@ -157,37 +203,107 @@ class FollowerManager(HelperManager):
         }
 
     def _is_outdated(self, request: dict[str, Any]) -> bool:
+        if (self.identity, request) == self._kept:
+            return False
         return self.identity == self._to_restart or super()._is_outdated(request)
 
     async def _replace(
         self, outdated: ProcessIdentity, request: dict[str, Any] | None
     ) -> ProcessIdentity | None:
         """Let the two followers overlap, so that no change is missed and the cached values stay valid."""
-        successor = None
-        if request is not None:
-            try:
-                # The predecessor's lock moves with the file.
-                self._record_file.rename(self._directory.old_follower_pid_file)
-                self._log_offset = log_size(self._directory.follower_log)
-                successor = await self._forker.fork(request)
-            except (OSError, StartError) as exc:
-                log.error("cannot start a follower before stopping its predecessor: %s", exc)
-            else:
-                log.info("follower started, pid %d, to replace pid %d", successor.pid, outdated.pid)
-                with trio.move_on_after(0 if self._is_stopping else START_TIMEOUT_S):
-                    await self._wait_for_report(successor)
-                if not successor.is_alive():
-                    self._handle_exit(await self._forker.exit_status(successor.pid))
-        await self._terminate(outdated)
-        if successor and self._is_stopping:
+        if request is None:
+            return await super()._replace(outdated, request)
+        self._is_replacing = True
+        try:
+            successor, error = await self._start_successor(outdated, request)
+            if error and not self._is_stopping and await self._is_working(outdated):
+                await self._reinstate(outdated, successor)
+                if successor:
+                    await trio.to_thread.run_sync(self._delete_reports, successor)
+                self._reject(outdated, error)
+                return outdated
+            self._previous_settings = None
+            await self._terminate(outdated)
+            if successor and self._is_stopping:
+                await self._terminate(successor)
+            self._store_error("" if successor and successor.is_alive() else error)
+            return successor
+        finally:
+            self._is_replacing = False
+
+    async def _start_successor(
+        self, outdated: ProcessIdentity, request: dict[str, Any]
+    ) -> tuple[ProcessIdentity | None, str]:
+        """Start a second follower. Return it if it has started, and the reason if it is not working."""
+        try:
+            # The predecessor's lock moves with the file.
+            self._record_file.rename(self._directory.old_follower_pid_file)
+            self._log_offset = log_size(self._directory.follower_log)
+            successor = await self._forker.fork(request)
+        except (OSError, StartError) as exc:
+            return None, str(exc)
+        log.info("follower started, pid %d, to replace pid %d", successor.pid, outdated.pid)
+        error = f"no report within {REPLACE_TIMEOUT_S:.0f} s"
+        with trio.move_on_after(0 if self._is_stopping else REPLACE_TIMEOUT_S):
+            while report := await self._wait_for_report(successor):
+                if report.state in (FOLLOWING, STANDBY):
+                    return successor, ""
+                error = report.detail
+                if report.state == FAILED:
+                    break
+                await trio.sleep(START_POLL_INTERVAL_S)
+        if successor.is_alive():
+            return successor, error
+        return successor, self._exit_error(await self._forker.exit_status(successor.pid))
+
+    async def _is_working(self, identity: ProcessIdentity) -> bool:
+        """Whether a follower is following or on standby. If that is unknown, it counts as working."""
+        try:
+            report = await trio.to_thread.run_sync(self._read_report, identity, abandon_on_cancel=True)
+        except (ProbeError, SupervisorError) as exc:
+            log.debug("cannot read the follower's report: %s", exc)
+            return identity.is_alive()
+        return report is not None and report.state in (FOLLOWING, STANDBY) and identity.is_alive()
+
+    async def _reinstate(self, predecessor: ProcessIdentity, successor: ProcessIdentity | None) -> None:
+        """Stop the successor, and move the predecessor's pid record back."""
+        if successor:
             await self._terminate(successor)
-        return successor
+        try:
+            if lock_holder(self._directory.old_follower_pid_file):
+                self._directory.old_follower_pid_file.rename(self._record_file)
+        except OSError as exc:
+            log.error("cannot restore %s, so the previous follower stops: %s", self._record_file, exc)
+            await self._terminate(predecessor)
+
+    def _reject(self, kept: ProcessIdentity, error: str) -> None:
+        """Restore the previous settings after a successor has failed, and do not try it again."""
+        outcome = "the previous follower keeps running"
+        if self._previous_settings not in (None, self._settings):
+            try:
+                store_settings(self._directory, self._previous_settings)
+            except SupervisorError as exc:
+                outcome += f", but its options are not restored ({exc})"
+            else:
+                self._settings = self._previous_settings
+                outcome += " and the options are unchanged"
+        self._kept, self._to_restart = (kept, self._current_request()), None
+        self._rejection = f"the new follower has failed, so {outcome}:\n{error}"
+        log.warning("%s", " ".join(self._rejection.splitlines()))
 
     def _handle_exit(self, status: int | None) -> None:
+        error, request = self._exit_error(status), self._current_request()
+        # The error of a follower with earlier settings says nothing about the current settings.
+        is_current = request is not None and not super()._is_outdated(request)
+        has_failed = is_current and status in (STATUS_FAILED, STATUS_CONFIGURATION_ERROR)
+        self._store_error(error if has_failed else "")
+
+    def _exit_error(self, status: int | None) -> str:
+        """Return the error that a follower has logged before its exit."""
         path = self._directory.follower_log
-        error = unformatted_output(path, since_bytes=self._log_offset) or f"see {path}"
-        self._store_error(error.removeprefix("pycluster: ") if status == STATUS_CONFIGURATION_ERROR else "")
+        error = logged_errors(path, since_bytes=self._log_offset)
         self._log_offset = log_size(path)
+        return error or f"the process exited ({describe_exit_status(status)}); see {path}"
 
     def _store_error(self, error: str) -> None:
         path = self._directory.follower_error_file
@@ -213,6 +329,8 @@ class FollowerManager(HelperManager):
             if (report := self._read_report(identity)) is not None:
                 if report.state in (FOLLOWING, STANDBY):
                     self._store_error("")
+                elif self._kept and self._kept[0] == identity:
+                    return False  # It was kept only because it worked, and its settings may be outdated.
                 return report.state != FOLLOWING or (report.lag_s or 0) < STUCK_AFTER_S
             # This changes nothing, but fails like any write if the memory or the disk is full.
             [reply] = execute(self._report_holder().target, [("SET", f"{{{REPORTS_KEY}}}:absent", "", "XX")])
@@ -226,6 +344,13 @@ class FollowerManager(HelperManager):
         process = (socket.gethostname(), identity.pid)
         reports = read_reports(self._report_holder())
         return next((each for each in reports if each.is_alive and (each.host, each.pid) == process), None)
+
+    def _delete_reports(self, identity: ProcessIdentity) -> None:
+        """Under a new name, a rejected follower's report would show a database that is down. Blocks."""
+        try:
+            delete_reports(self._report_holder(), socket.gethostname(), identity.pid)
+        except (ProbeError, SupervisorError) as exc:
+            log.warning("cannot delete the report of the follower with pid %d: %s", identity.pid, exc)
 
     def _report_holder(self) -> NodeState[Any]:
         assert self._config is not None, "the process tree applies the config first"

@@ -3,6 +3,7 @@
 Any client can write to the hash, so its size is limited and every field is validated.
 """
 
+import contextlib
 import json
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
@@ -11,7 +12,7 @@ import attrs
 
 from pycluster.cluster.slots import key_slot
 from pycluster.supervisor.connections.exchange import ProbeError, Query, Replies
-from pycluster.supervisor.connections.probe import query_blocking
+from pycluster.supervisor.connections.probe import execute, query_blocking
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.state.sample import NodeState, locate_node
 
@@ -70,6 +71,22 @@ def report_holders(config: ClusterConfig, cluster_map: "ClusterMap") -> list[Nod
 def read_reports(node: NodeState[Any]) -> list[FollowerReport]:
     """Return the valid reports on a node of `report_holders`. Blocks. Raises `ProbeError`."""
     return query_blocking(node.target, _REPORTS_QUERY) if query_blocking(node.target, EXISTS_QUERY) else []
+
+
+def delete_reports(node: NodeState[Any], host: str, pid: int) -> None:
+    """Delete the reports of a process that has exited. Blocks. Raises `ProbeError`."""
+    for field, text in query_blocking(node.target, Query([_SCAN_COMMAND], _parse_fields)):
+        with contextlib.suppress(ValueError, KeyError, TypeError, RecursionError):  # not a report
+            fields = json.loads(text)
+            if (fields["host"], fields["pid"]) == (host, pid):
+                execute(node.target, [("HDEL", REPORTS_KEY, field)])
+
+
+def _parse_fields(replies: Replies) -> list[tuple[str, str]]:
+    [page] = replies.values()
+    if not isinstance(page, list):
+        raise ProbeError(f"{page!s:.200}")
+    return [*zip(page[1][::2], page[1][1::2], strict=True)]
 
 
 def _parse_exists(replies: Replies) -> bool:
@@ -131,4 +148,5 @@ def parse_report(text: str, now_ms: int) -> FollowerReport:
 
 EXISTS_QUERY = Query([("MEMORY", "USAGE", REPORTS_KEY)], _parse_exists)
 """Whether the hash exists. Unlike `EXISTS`, it does not count as a keyspace miss."""
-_REPORTS_QUERY = Query([("TIME",), ("HSCAN", REPORTS_KEY, "0", "COUNT", str(REPORTS_MAX))], _parse_reports)
+_SCAN_COMMAND = ("HSCAN", REPORTS_KEY, "0", "COUNT", str(REPORTS_MAX))
+_REPORTS_QUERY = Query([("TIME",), _SCAN_COMMAND], _parse_reports)

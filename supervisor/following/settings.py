@@ -5,7 +5,8 @@ may contain passwords and the rest of the configuration is shown, backed up and 
 """
 
 import json
-from typing import Self
+from collections.abc import Mapping
+from typing import Any, Self
 
 import attrs
 from attrs.validators import deep_iterable, instance_of
@@ -34,18 +35,22 @@ class FollowerSettings:
     replicas: tuple[str, ...] = attrs.field(default=(), repr=False, validator=deep_iterable(instance_of(str)))
 
     @classmethod
+    def from_plain(cls, fields: Mapping[str, Any]) -> Self:
+        """Parse the output of `attrs.asdict`. Raises `KeyError` or `TypeError`."""
+        return cls(
+            dsn=fields["dsn"],
+            name=fields["name"],
+            is_name_given=fields["is_name_given"],
+            tables=tuple(fields["tables"]),
+            replicas=tuple(fields["replicas"]),
+        )
+
+    @classmethod
     def load(cls, directory: ClusterDirectory) -> Self | None:
         """Read the settings. Return None if this host has no follower. Raises `SupervisorError`."""
         path = directory.follower_settings_file
         try:
-            fields = json.loads(path.read_text())
-            return cls(
-                dsn=fields["dsn"],
-                name=fields["name"],
-                is_name_given=fields["is_name_given"],
-                tables=tuple(fields["tables"]),
-                replicas=tuple(fields["replicas"]),
-            )
+            return cls.from_plain(json.loads(path.read_text()))
         except FileNotFoundError:
             return None
         except OSError as exc:

@@ -1,5 +1,7 @@
 """Extracts a process's last message from its log."""
 
+import contextlib
+import json
 import os
 import re
 from pathlib import Path
@@ -9,6 +11,7 @@ from pycluster.runtime.parsing.text import split_lines
 READ_BYTES = 64 * 1024
 _OS_ERROR_PATTERN = re.compile(r"([^:]+) \(os error \d+\)")
 _LOG_PREFIX = re.compile(r"^\d{4}-\S+Z [A-Z]+ \S+ ")
+_ERROR_RECORD = re.compile(r"\d{4}-\S+Z ERROR \S+ (.*)")
 
 
 def last_log_message(path: Path, *, since_bytes: int = 0) -> str:
@@ -20,11 +23,17 @@ def last_log_message(path: Path, *, since_bytes: int = 0) -> str:
     return next(filter(None, messages), "")
 
 
-def unformatted_output(path: Path, *, since_bytes: int) -> str:
-    """Return the lines after the last log record, which a process has printed before its exit."""
-    lines = _last_lines(path, since_bytes)
-    records = [index for index, line in enumerate(lines) if _LOG_PREFIX.match(line) or line.startswith('{"')]
-    return "\n".join(lines[max(records, default=-1) + 1 :]).strip()
+def logged_errors(path: Path, *, since_bytes: int) -> str:
+    """Return the messages of the error records after an offset, one per line. The log is text or JSON."""
+    messages = []
+    for line in _last_lines(path, since_bytes):
+        if match := _ERROR_RECORD.fullmatch(line):
+            messages.append(match[1])
+        elif line.startswith('{"'):
+            with contextlib.suppress(ValueError, KeyError):  # not a complete record
+                if (record := json.loads(line))["level"] == "error":
+                    messages.append(record["message"])
+    return "\n".join(messages).strip()
 
 
 def last_os_error(path: Path) -> str:

@@ -72,7 +72,10 @@ def rolling_restart_host(
             if directory.follower_settings_file.exists():
                 # The cache serves without a follower, so its failure does not stop the restart.
                 reply = control.request(directory.control_socket, {"t": "ReloadFollower", "restarts": True})
-                report_done(f"follower restarted: {reply['message']}")
+                if reply["has_failed"]:
+                    report_note(f"warning: {reply['message']}")
+                else:
+                    report_done(f"follower restarted: {reply['message']}")
             # The next host may run a release that does not wait for indexes.
             local_ids = {plan.node_id for plan in config.nodes}
             wait_for_backfills(

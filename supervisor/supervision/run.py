@@ -25,6 +25,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.following.manager import StartResult
+from pycluster.supervisor.following.settings import FollowerSettings
 from pycluster.supervisor.processes.forker import Forker, ForkServerProcess
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
@@ -329,6 +330,9 @@ class SupervisorRun:
             case "ReloadFollower":
                 result = await self._tree.follower.reload(restarts=bool(request.get("restarts")))
                 return {"t": "Done", **attrs.asdict(result)}
+            case "ChangeFollower":
+                settings = FollowerSettings.from_plain(request["settings"]) if request["settings"] else None
+                return {"t": "Done", **attrs.asdict(await self._tree.follower.change(settings))}
             case "GiveWay":
                 return await self._handle_replace(ReexecCommand.from_plain(request))
             case "Wait":

@@ -107,21 +107,42 @@ def test_follower_is_restarted_resumed_adopted_and_remembered(host: Host, dsn: s
     host.cli.succeed("up", "--detach")
     host.wait_until_following()
 
-    assert "follow --forget" in host.cli.run("up", "--follow", "").stderr
+    assert "follow --forget db_" in host.cli.run("up", "--follow", "").stderr
     wait_until(lambda: host.follower is None, "the follower's exit")
     assert not host.cli.directory.follower_settings_file.exists()
 
 
 @pytest.mark.timeout(600)
-def test_rolling_restart_starts_the_new_follower_before_it_stops_the_old_one(host: Host, dsn: str) -> None:
-    assert host.up("--follow", dsn, "--follow-table", "orders").returncode == 0
+def test_working_follower_runs_until_its_successor_is_following(
+    host: Host, dsn: str, postgres: PostgresServer
+) -> None:
+    execute(dsn, "CREATE TABLE plans (id int PRIMARY KEY)")
+    assert host.up("--follow", dsn, "--follow-table", "orders", "--follow-table", "plans").returncode == 0
     host.wait_until_following()
-    old = host.follower
+    old, settings_file = host.follower, host.cli.directory.follower_settings_file
     assert old is not None
-    assert "follower restarted" in host.cli.succeed("restart", "--rolling", timeout_s=300)
-    host.wait_until_following(instead_of=old)
-    wait_until(lambda: not old.is_alive(), "the old follower's exit")
+    stored = settings_file.read_text()
+    for args, error in (
+        (("--follow-table", "missing"), "missing"),
+        (("--follow", f"host={host.cli.path} dbname=shop"), "cannot connect"),
+    ):
+        failed = host.cli.run("up", *args)
+        assert (failed.returncode, error in failed.stderr) == (1, True), failed.stderr
+        assert "no longer followed" not in failed.stderr
+        assert (host.follower, settings_file.read_text()) == (old, stored)
+
+    name = host.database()["name"]
+    execute(postgres.dsn(), f"ALTER DATABASE {name} ALLOW_CONNECTIONS false")
+    restarted = host.cli.run("restart", "--rolling", timeout_s=300)
+    assert "the previous follower keeps running" in restarted.stdout + restarted.stderr
+    assert (restarted.returncode, host.follower) == (0, old)
+    execute(postgres.dsn(), f"ALTER DATABASE {name} ALLOW_CONNECTIONS true")
+    assert "follower restarted: following" in host.cli.succeed("restart", "--rolling", timeout_s=300)
+    assert not old.is_alive()
     assert f"to replace pid {old.pid}" in host.cli.succeed("logs", "supervisor")
+
+    changed = host.cli.run("up", "--follow-table", "orders")
+    assert (changed.returncode, "no longer followed: plans" in changed.stderr) == (0, True), changed.stderr
 
 
 @pytest.mark.timeout(600)
@@ -154,6 +175,8 @@ def test_configuration_error_reaches_the_user_and_clears_once_it_is_fixed(host: 
     execute(dsn, f"ALTER TABLE keyless {sql}")
     host.wait_until_following()
     wait_until(lambda: not host.database()["configuration_error"], "the error to clear")
+    lines = host.cli.directory.follower_log.read_text().splitlines()
+    assert {line.split()[1] for line in lines if sql in line} == {"ERROR"}
 
 
 def test_lag_of_an_unsupervised_follower_is_shown_only_once_it_has_reported(host: Host) -> None:
