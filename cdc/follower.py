@@ -28,6 +28,7 @@ from pycluster.runtime.backoff import ExponentialBackoff
 
 RETRY_DELAY_S: Final = 0.05
 RETRY_DELAY_S_MAX: Final = 2.0
+_DATABASE_SQL: Final = "SELECT oid, datname FROM pg_database WHERE datname = current_database()"
 
 
 def check(options: FollowerOptions) -> Plan:
@@ -89,11 +90,11 @@ class Follower:
         if plan.server_problems or not plan.tables or (is_starting and plan.problems):
             raise ConfigurationError(describe(plan.problems))
         replication, history, replicas = _connect_to_servers(stack, control, options)
-        database_oid = control.query("SELECT oid FROM pg_database WHERE datname = current_database()")[0][0]
+        database_oid, dbname = control.query(_DATABASE_SQL)[0]
         tables = tuple({table.name: table for table in plan.tables.values()}.values())
         source = f"{history.system}/{database_oid}"
         subscription = Subscription(
-            options.database, source, history.timeline, tables, options.partitions, len(replicas)
+            options.database, source, history.timeline, tables, options.partitions, len(replicas), dbname
         )
         if self._is_superseded:  # a standby needs no slot until the other follower has stopped
             self._driver.run(Publisher(subscription, self._started_ms).begin_heartbeat(), hurry=CACHE_BUDGET)

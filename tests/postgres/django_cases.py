@@ -17,11 +17,13 @@ from asgiref.sync import async_to_sync, sync_to_async
 from django.conf import settings
 from django.core.cache import cache
 from django.db import DataError, connection, connections, models, transaction
+from django.test.utils import setup_test_environment, teardown_test_environment
 from django.utils.functional import SimpleLazyObject
 from support.cached_reads import MAX_LAG_S, CountedReads, suspended
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import Database
+from pycluster.client.patterns.database import transactions
 
 SITE = json.loads(os.environ["TEST_SITE"])
 DATABASE = {
@@ -281,6 +283,19 @@ def test_async_function_caches_a_queryset_and_follows_transactions(user):
 
     counted.function = async_items
     asyncio.run(read_and_write())
+
+
+def test_calls_bypass_the_cache_while_django_tests_use_another_database(user, monkeypatch):
+    monkeypatch.setattr(transactions, "test_databases", {})
+    setup_test_environment()
+    try:
+        execute("SELECT 1")
+        assert reads.is_hit(user)
+        monkeypatch.setitem(connection.settings_dict, "NAME", f"test_{SITE['name']}")
+        execute("SELECT 1")
+        assert not reads.is_hit(user)
+    finally:
+        teardown_test_environment()
 
 
 def test_global_queryset_is_evaluated_again_for_each_load():

@@ -175,6 +175,19 @@ def test_write_through_a_view_is_not_cached_and_a_function_that_only_reads_is(sh
     reads.warm()
 
 
+def test_value_from_another_database_is_not_cached(shop, caplog):
+    user = shop.new_user()
+    with shop.db.watch(psycopg.connect(shop.database.server.dsn(), autocommit=True)) as other:
+
+        def load():
+            return list(other.execute("SELECT 'other'").fetchone())
+
+        depends = [shop.db.rows(Order, user=user)]
+        assert shop.cache.get_or_load(f"items:{user}", load, 600, depends=depends) == ["other"]
+    assert shop.items(user) == ["old"]
+    assert "the database postgres, which is not the followed one" in caplog.text
+
+
 def test_loader_that_uses_a_cached_value_without_dependencies_logs_a_warning(shop, caplog, monkeypatch):
     monkeypatch.setattr(loads, "_has_warned", False)
     shop.cache.set("inner", 1, 600)

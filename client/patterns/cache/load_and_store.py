@@ -100,8 +100,7 @@ class LoadAndStore(Lookup):
                 return (yield step)
         finally:
             # The outcome may be from an older state, or include writes that are rolled back later.
-            if load.has_read_standby and not all(one.subscription.replicas for one in request.tags.checks):
-                load.problem = "its loader has read from a standby; list it with `pycluster follow --replica`"
+            load.check_sources([one.subscription for one in request.tags.checks])
             if not load.problem:
                 flight.is_private = is_in_transaction(request.databases, TransactionState.WRITING)
             elif renewal is not None:

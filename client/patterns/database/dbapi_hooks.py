@@ -59,6 +59,11 @@ class DbapiConnection(WatchedConnection):
             return bool(self._driver.get_parameter_status("in_hot_standby") == "on")
         return dict(getattr(self._driver, "parameter_statuses", ())).get("in_hot_standby") == "on"
 
+    def database_name(self) -> str | None:
+        if self._is_psycopg2 and not self.is_closed():
+            return str(self._driver.info.dbname)
+        return getattr(getattr(self._driver, "_params", None), "database", None)  # asyncpg
+
     def is_autocommit(self) -> bool:
         return bool(getattr(self.connection, "autocommit", False))
 

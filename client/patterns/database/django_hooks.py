@@ -7,6 +7,7 @@ module wraps methods of the base class of all connections.
 from __future__ import annotations
 
 import functools
+import sys
 import weakref
 from typing import Any, Final
 
@@ -63,12 +64,20 @@ def _report_block(reference: weakref.ref[Any], watched: WatchedConnection) -> Tr
     return watched.report() or (SNAPSHOT if watched.uses_snapshot() else CURRENT)
 
 
+def _detect_tests(wrapper: Any) -> None:
+    """Record a database that is used after ``setup_test_environment``, which pytest-django also calls."""
+    state = getattr(sys.modules.get("django.test.utils"), "_TestState", None)
+    if hasattr(state, "saved_data"):
+        transactions.test_databases[wrapper.alias] = str(wrapper.settings_dict["NAME"])
+
+
 def _install() -> None:
     base = BaseDatabaseWrapper
     prepare_cursor, set_autocommit = base._prepare_cursor, base.set_autocommit
 
     @functools.wraps(prepare_cursor)
     def prepare_watched_cursor(self: Any, cursor: Any) -> Any:
+        _detect_tests(self)
         watched = _watch(self)
         return prepare_cursor(
             self, WatchedCursor(cursor, watched) if isinstance(watched, DbapiConnection) else cursor
@@ -105,6 +114,8 @@ def _install() -> None:
     for known in classes:
         classes += known.__subclasses__()
     for wrapper in transactions.instances_of(*classes) if len(classes) > 1 else ():
+        if getattr(wrapper, "connection", None) is not None:
+            _detect_tests(wrapper)
         if hasattr(wrapper, "connection") and (existing := _watch(wrapper)) is not None:
             existing.adopt()
             transactions.record_commit()

@@ -52,6 +52,11 @@ class PsycopgConnection(WatchedConnection):
             return False
         return connection.pgconn.parameter_status(b"in_hot_standby") == b"on"
 
+    def database_name(self) -> str | None:
+        if self.is_closed() or (connection := self._connection()) is None:
+            return None
+        return connection.pgconn.db.decode(errors="replace")
+
     def is_autocommit(self) -> bool:
         return (connection := self._connection()) is None or connection.autocommit
 

@@ -34,11 +34,13 @@ _joined: ContextVar[Mapping[Hashable, Report]] = ContextVar("_joined", default={
 _adopted: dict[Hashable, Report] = {}
 _trackers: set[weakref.ref[FreshnessTracker]] = set()
 _last_commit_ns = 0
+test_databases: dict[str, str] = {}
+"""While Django runs tests, the database that each connection alias has last used."""
 
 
 def register(tracker: FreshnessTracker) -> None:
     """Report this process's transactions and commits to ``tracker`` for as long as it exists."""
-    tracker.transaction_checks.append(caller_state)
+    tracker.transaction_checks.append(functools.partial(caller_state, tracker.keys.name))
     _trackers.add(weakref.ref(tracker, _trackers.discard))
     if _last_commit_ns:
         tracker.last_commit = Barrier(_last_commit_ns)
@@ -53,8 +55,10 @@ def record_commit() -> None:
             tracker.record_commit()
 
 
-def caller_state() -> TransactionState:
+def caller_state(database: str) -> TransactionState:
     """Return the worst state of the transactions that the calling thread or task takes part in."""
+    if test_databases and database not in test_databases.values():
+        return WRITING  # like uncommitted rows, test data must not be mixed with the followed database's
     worst = CURRENT
     for report in _joined.get().values():
         if (state := report()) and state > worst:
@@ -128,6 +132,10 @@ class WatchedConnection(abc.ABC):
     def is_standby(self) -> bool:
         """Return whether the server has reported that it is a hot standby, without I/O."""
 
+    @abc.abstractmethod
+    def database_name(self) -> str | None:
+        """Return the name of the connection's database, if the driver reveals it."""
+
     def _reset(self) -> None:
         self._is_open = self._wrote = self._began_by_sql = self._set_snapshot = self._set_default = False
         self._verified_snapshot: bool | None = None
@@ -175,6 +183,8 @@ class WatchedConnection(abc.ABC):
             self._started_ns = time.monotonic_ns()
         for load in running_loads.get():
             load.has_read_standby |= self.is_standby()
+            if name := self.database_name():
+                load.databases.add(name)
             if self._started_ns < load.started_ns and (self._wrote or self.uses_snapshot()):
                 load.problem = (
                     "its loader used an earlier transaction that has a snapshot or may have written"

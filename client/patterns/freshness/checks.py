@@ -190,8 +190,10 @@ def _describe_unfollowed(dependency: Dependency, subscription: Subscription | No
     if subscription is None:
         database = shlex.quote(dependency.tracker.keys.name)
         return (
-            "bypassing the cache, because no follower has run; start one with "
-            f"`pycluster follow DSN --name {database} {option}`"
+            "bypassing the cache, because no follower has this name; use a name that `pycluster status` "
+            f"lists, or run `pycluster follow DSN --name {database} {option}`"
         )
     missing = f"table {name}" if table is None else f"column {name}.{columns[0]}"
-    return f"bypassing the cache, because {missing} is not followed; restart the follower with `{option}`"
+    similar = [one for one in subscription.tables_by_name if table is None and one.lower() == name.lower()]
+    fix = f"did you mean {similar[0]}?" if similar else f"add `{option}` to the follower's other options"
+    return f"bypassing the cache, because {missing} is not followed; {fix}"

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from contextvars import ContextVar
 from typing import Self
+
+from pycluster.client.patterns.freshness.subscription import Subscription
 
 log = logging.getLogger(__name__)
 
@@ -22,6 +24,7 @@ class Load:
     Attributes:
         started_ns: The start, on the monotonic clock.
         problem: Why the result may differ from the committed state at the start, or "".
+        databases: The names of the databases that the loader has used through watched connections.
         has_read_standby: Whether the loader has used a connection to a standby.
         writing: The transactions that may have had uncommitted writes while the loader used them. They may
             have been rolled back since, which no follower sees.
@@ -30,6 +33,7 @@ class Load:
 
     def __init__(self) -> None:
         self.started_ns, self.problem, self.has_read_standby = time.monotonic_ns(), "", False
+        self.databases: set[str] = set()
         self.writing: set[Hashable] = set()
         self.fresh_objects: set[Hashable] = set()
 
@@ -44,6 +48,18 @@ class Load:
             self.problem = "its loader has used a transaction with uncommitted writes"
         self.writing.clear()
         self.fresh_objects.clear()
+
+    def check_sources(self, subscriptions: Sequence[Subscription]) -> None:
+        """Set :attr:`problem` if the loader has read from a server or a database that is not followed."""
+        # A connection pooler can give a database another name.
+        followed = {name for one in subscriptions for name in (one.dbname, one.database.name)}
+        if self.has_read_standby and not all(one.replicas for one in subscriptions):
+            self.problem = "its loader has read from a standby; list it with `pycluster follow --replica`"
+        if subscriptions and self.databases and followed.isdisjoint(self.databases):
+            self.problem = (
+                f"its loader has read from the database {min(self.databases)}, which is not the followed one; "
+                "if that is a pooler's alias, use it as the name in `Database` and `pycluster follow --name`"
+            )
 
 
 def warn_about_unfollowed_input(key: str) -> None:

@@ -118,6 +118,7 @@ class Subscription:
         tables: The followed tables.
         partitions: The number of partitions.
         replicas: The number of standbys that must replay a commit before its tags are deleted.
+        dbname: The database's name in PostgreSQL.
     """
 
     database: DatabaseKeys
@@ -126,6 +127,7 @@ class Subscription:
     tables: tuple[FollowedTable, ...]
     partitions: int = PARTITIONS_DEFAULT
     replicas: int = 0
+    dbname: str = ""
 
     @classmethod
     def decode(cls, database: DatabaseKeys, raw: bytes) -> Subscription:
@@ -141,8 +143,8 @@ class Subscription:
                 FollowedTable(name, {column: Kind(kind) for column, kind in columns.items()}, tuple(aliases))
                 for name, columns, aliases in fields["tables"]
             )
-            counts = fields["partitions"], fields["replicas"]
-            found = cls(database, fields["source"], fields["timeline"], tables, *counts)
+            options = fields["partitions"], fields["replicas"], fields["dbname"]
+            found = cls(database, fields["source"], fields["timeline"], tables, *options)
             if found.encoded != raw or not 0 < found.partitions <= PARTITIONS_MAX:
                 raise ValueError("its digest is wrong")
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as exc:
@@ -159,6 +161,7 @@ class Subscription:
             "timeline": self.timeline,
             "partitions": self.partitions,
             "replicas": self.replicas,
+            "dbname": self.dbname,
             "tables": sorted(tables, key=lambda table: str(table[0])),
         }
         text = json.dumps(fields, sort_keys=True).encode()
