@@ -4,6 +4,7 @@ import datetime
 import decimal
 import time
 import uuid
+from typing import Any
 
 import psycopg
 from support.cached_queries import ORDERS, CachedQuery
@@ -54,7 +55,12 @@ def test_values_match_however_python_and_postgresql_spell_them(database):
         ALTER DATABASE {database.name} SET DateStyle = German;
         ALTER DATABASE {database.name} SET client_encoding = LATIN1""")
     database.follow('Odd "name:u,c,t,n,d,b,e é')
-    values = {"u": str(uuid.uuid4()).upper(), "c": "é", "t": "MiXed", "n": decimal.Decimal("1.50")}
+    values: dict[str, Any] = {
+        "u": str(uuid.uuid4()).upper(),
+        "c": "é",
+        "t": "MiXed",
+        "n": decimal.Decimal("1.50"),
+    }
     values |= {"d": datetime.date(2020, 2, 3), "b": True, "e é": "glad"}
     queries = [CachedQuery(database, 'Odd "name', **{name: one}).warm() for name, one in values.items()]
     database.execute("""INSERT INTO "Odd ""name" DEFAULT VALUES""")

@@ -18,6 +18,7 @@ SETTINGS = {
     "synchronous_commit": "local",
     "max_prepared_transactions": "1",
 }
+PAUSE_STATE = "SELECT pg_get_wal_replay_pause_state()"
 SLOTS = "SELECT slot_name FROM pg_replication_slots WHERE database = current_database()"
 
 
@@ -107,8 +108,7 @@ def test_changes_and_ddl_wait_for_a_lagging_replica_and_an_unreachable_one_drops
             query = read_from(CachedQuery(database, user_id=1), reader).warm()
             for sql in ("UPDATE orders SET note = 'c'", "ALTER TABLE orders ADD extra int DEFAULT 1"):
                 reader.execute("SELECT pg_wal_replay_pause()")
-                state = "SELECT pg_get_wal_replay_pause_state()"
-                wait_until(lambda state=state: reader.execute(state).fetchone() == ("paused",), "the pause")
+                wait_until(lambda: reader.execute(PAUSE_STATE).fetchone() == ("paused",), "the pause")
                 database.execute(sql)
                 follower.wait_for("failed", "waiting for replica 1")
                 read_from(CachedQuery(database, user_id=1), reader).read()

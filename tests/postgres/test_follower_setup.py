@@ -166,6 +166,7 @@ def test_unreachable_database_is_retried_and_the_password_stays_private(database
     with subprocess.Popen(
         [sys.executable, "-m", "pycluster.supervisor", *args], stderr=subprocess.PIPE
     ) as process:
+        assert process.stderr is not None
         try:
             assert b"chmod o-r" in process.stderr.readline()
             line = process.stderr.readline()

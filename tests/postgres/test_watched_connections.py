@@ -267,7 +267,7 @@ def test_hooks_keep_neither_a_database_nor_a_connection_alive(shop):
     db, connection = Database(shop.cache, "other"), psycopg.connect(shop.database.dsn)
     db.watch(connection).execute(INSERT, [0])
     connection.close()
-    references = [weakref.ref(db._tracker), weakref.ref(connection)]
+    references: list[weakref.ref[object]] = [weakref.ref(db._tracker), weakref.ref(connection)]
     del db, connection
     gc.collect()
     assert [reference() for reference in references] == [None, None]

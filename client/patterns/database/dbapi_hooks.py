@@ -117,7 +117,8 @@ class WatchedCursor:
         setattr(self._cursor, name, value)
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(self._cursor)
+        rows: Iterator[Any] = iter(self._cursor)
+        return rows
 
     def __enter__(self) -> WatchedCursor:
         return self

@@ -57,7 +57,7 @@ def _watch(connection: Connection) -> WatchedConnection | None:
             watched = DbapiConnection(pooled.dbapi_connection, driver)
             _wrap_dialect(connection.dialect)
         pooled.info[_KEY] = watched
-    return watched  # type: ignore[no-any-return]
+    return watched
 
 
 def _watch_psycopg(driver: Any) -> WatchedConnection:

@@ -57,8 +57,8 @@ class Load:
             self.problem = "its loader has read from a standby; list it with `pycluster follow --replica`"
         if subscriptions and self.databases and followed.isdisjoint(self.databases):
             self.problem = (
-                f"its loader has read from the database {min(self.databases)}, which is not the followed one; "
-                "if that is a pooler's alias, use it as the name in `Database` and `pycluster follow --name`"
+                f"its loader has read from the database {min(self.databases)}, which is not the followed "
+                "one; if that is a pooler's alias, use it in `Database` and `pycluster follow --name`"
             )
 
 

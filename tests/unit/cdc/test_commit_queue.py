@@ -29,8 +29,10 @@ def test_heartbeat_does_not_overtake_an_invisible_or_unreplayed_commit():
     for batch in (change(10), change(11), Batch(xids=[12], lsn=12, as_of_ms=5)):
         queue.append(batch)
     assert queue.release(Snapshot.parse("10:13:10"), 12) is None
-    assert queue.release(ALL_VISIBLE, 10).tags == {b"10"}
-    released = queue.release(ALL_VISIBLE, 12)
+    first, released = queue.release(ALL_VISIBLE, 10), queue.release(ALL_VISIBLE, 12)
+    assert first is not None
+    assert first.tags == {b"10"}
+    assert released is not None
     assert (released.tags, released.as_of_ms, len(queue)) == ({b"11"}, 5, 0)
 
 
@@ -42,4 +44,5 @@ def test_long_wait_replaces_tags_with_tables_and_still_waits(monkeypatch):
         assert queue.release(blocked, xid) is None
         assert len(queue) <= 20
     released = queue.release(ALL_VISIBLE, 500)
+    assert released is not None
     assert (released.invalid_tables, len(released.xids) <= 20) == ({"t"}, True)
