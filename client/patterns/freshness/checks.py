@@ -195,5 +195,6 @@ def _describe_unfollowed(dependency: Dependency, subscription: Subscription | No
         )
     missing = f"table {name}" if table is None else f"column {name}.{columns[0]}"
     similar = [one for one in subscription.tables_by_name if table is None and one.lower() == name.lower()]
-    fix = f"did you mean {similar[0]}?" if similar else f"add `{option}` to the follower's other options"
+    addition = f"add `{option}` to the follower's other tables (the option of `up` is --follow-table)"
+    fix = f"did you mean {similar[0]}?" if similar else addition
     return f"bypassing the cache, because {missing} is not followed; {fix}"
