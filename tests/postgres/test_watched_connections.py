@@ -156,6 +156,25 @@ def test_value_is_not_cached_if_its_loader_rolls_back_a_write(shop, connection, 
     assert shop.items(user) == ["old"]
 
 
+@pytest.mark.parametrize("is_hidden", [False, True])
+def test_server_side_cursor_is_cached_only_if_its_fetches_have_not_written(shop, connection, is_hidden):
+    user, reads = shop.new_user(), CountedReads()
+    writing = f"SELECT add_order({user}) IS NULL AS done"
+    shop.database.execute(f"CREATE VIEW fetching_{user} AS {writing}")
+    shop.db.sync()
+
+    @shop.cache.cached(600, key=f"cursor:{user}:{{sql}}", depends=[shop.db.rows(Order, user=user)])
+    def fetch(sql):
+        with connection.transaction(force_rollback=True), connection.cursor("named") as cursor:
+            return reads.loaded(len(cursor.execute(sql).fetchall()))
+
+    reads.function = fetch
+    reads.warm("SELECT 1")
+    for _ in range(2):
+        shop.db.sync()
+        assert not reads.is_hit(f"TABLE fetching_{user}" if is_hidden else writing)
+
+
 def test_write_through_a_view_is_not_cached_and_a_function_that_only_reads_is(shop, connection):
     user = shop.new_user()
     shop.database.execute(f"CREATE VIEW ordering AS SELECT add_order({user}) IS NULL AS done")

@@ -80,13 +80,15 @@ class DbapiConnection(WatchedConnection):
             return cursor.fetchone()[0]
 
     @contextlib.contextmanager
-    def statement(self, effects: Effects) -> Iterator[None]:
-        """Record the statement that the block sends."""
+    def statement(self, effects: Effects, cursor: Any) -> Iterator[None]:
+        """Record the statement that the block sends through ``cursor``."""
         self.observe()
         # In a failed transaction, a probe would fail like a query, but ROLLBACK TO must succeed.
         while effects.reads and (probe := self.next_probe()):
             self.learn(probe, self.query_value(probe))
         self.start(effects)
+        if getattr(cursor, "name", None) or getattr(cursor, "server_side", False):
+            self.open_cursor(effects)
         try:
             yield
             if self.should_verify(effects):
@@ -108,7 +110,8 @@ class WatchedCursor:
 
         def send(*args: Any, **kwargs: Any) -> Any:
             is_write = name in _WRITING_METHODS or not args
-            with self._watched.statement(Effects(writes=True) if is_write else classify(args[0])):
+            effects = Effects(writes=True) if is_write else classify(args[0])
+            with self._watched.statement(effects, self._cursor):
                 return found(*args, **kwargs)
 
         return send

@@ -23,6 +23,7 @@ from pycluster.client.patterns.database.transactions import HAS_WRITTEN_SQL, Wat
 _ATTRIBUTE: Final = "_pycluster_watched"
 _BUSY: Final = frozenset({TransactionStatus.ACTIVE, TransactionStatus.INTRANS, TransactionStatus.INERROR})
 _USABLE: Final = frozenset({TransactionStatus.IDLE, TransactionStatus.INTRANS})
+_SERVER_CURSORS: Final = (psycopg.ServerCursor, psycopg.AsyncServerCursor)
 _execute: Final[Any] = psycopg.Cursor.execute
 _execute_async: Final[Any] = psycopg.AsyncCursor.execute
 
@@ -146,6 +147,8 @@ def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> It
     while probe := _next_probe(connection, watched):
         watched.learn(probe, query_value(connection, probe))
     watched.start(effects := _effects(cursor, args, kwargs))
+    if isinstance(cursor, _SERVER_CURSORS):
+        watched.open_cursor(effects, cursor.name)
     try:
         yield
         if watched.should_verify(effects) and _can_query(connection):
@@ -163,6 +166,8 @@ async def _statement_async(cursor: Any, args: tuple[Any, ...], kwargs: dict[str,
     while probe := _next_probe(connection, watched):
         watched.learn(probe, await _query_value_async(connection, probe))
     watched.start(effects := _effects(cursor, args, kwargs))
+    if isinstance(cursor, _SERVER_CURSORS):
+        watched.open_cursor(effects, cursor.name)
     try:
         yield
         if watched.should_verify(effects) and _can_query(connection):
@@ -211,6 +216,29 @@ def _wrap_stream(method: Any) -> Any:
     return stream, stream_async
 
 
+def _wrap_close(method: Any) -> Any:
+    """Wrap a server-side cursor's ``close``, to verify that fetching its rows has not written."""
+
+    def to_verify(cursor: Any) -> WatchedConnection | None:
+        watched: WatchedConnection | None = getattr(cursor.connection, _ATTRIBUTE, None)
+        is_needed = watched is not None and not cursor.closed and watched.should_verify(Effects(reads=True))
+        return watched if is_needed and _can_query(cursor.connection) else None
+
+    def close(self: Any) -> None:
+        if (watched := to_verify(self)) is not None:
+            watched.learn_written(query_value(self.connection, HAS_WRITTEN_SQL))
+            watched.close_cursor(self.name)
+        method(self)
+
+    async def close_async(self: Any) -> None:
+        if (watched := to_verify(self)) is not None:
+            watched.learn_written(await _query_value_async(self.connection, HAS_WRITTEN_SQL))
+            watched.close_cursor(self.name)
+        await method(self)
+
+    return close, close_async
+
+
 def _wrap_control(method: Any, effects: Effects | None = None) -> Any:
     """Wrap a method of a connection or a pipeline that can begin or end a transaction."""
 
@@ -248,7 +276,8 @@ def _install() -> None:
         (cursors, "executemany", _wrap_execute),
         (cursors, "copy", _wrap_copy),
         (cursors, "stream", _wrap_stream),
-        ((psycopg.ServerCursor, psycopg.AsyncServerCursor), "execute", _wrap_execute),
+        (_SERVER_CURSORS, "execute", _wrap_execute),
+        (_SERVER_CURSORS, "close", _wrap_close),
         (connections, "wait", _wrap_control),  # every exchange with the server passes through it
         (connections, "commit", functools.partial(_wrap_control, effects=Effects(commits=True))),
         (connections, "tpc_commit", functools.partial(_wrap_control, effects=Effects(writes=True))),

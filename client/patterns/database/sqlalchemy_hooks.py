@@ -77,7 +77,7 @@ def _wrap_dialect(dialect: Any) -> None:
         connection = getattr(context, "root_connection", None)
         if not isinstance(watched := connection and _watch(connection), DbapiConnection):
             return method(cursor, statement, *args, **kwargs)
-        with watched.statement(classify(statement)):
+        with watched.statement(classify(statement), cursor):
             return method(cursor, statement, *args, **kwargs)
 
     def commit(method: Any, pooled: Any) -> None:

@@ -138,6 +138,7 @@ class WatchedConnection(abc.ABC):
 
     def _reset(self) -> None:
         self._is_open = self._wrote = self._began_by_sql = self._set_snapshot = self._set_default = False
+        self._has_writing_cursor = False
         self._verified_snapshot: bool | None = None
         self._started_ns = 0
 
@@ -206,9 +207,24 @@ class WatchedConnection(abc.ABC):
 
     def learn_written(self, has_written: bool) -> None:
         """Record whether the open transaction has written so far."""
-        self._wrote = has_written
+        self._wrote = has_written or self._has_writing_cursor
         for load in running_loads.get():
-            (load.writing.add if has_written else load.writing.discard)((self, self._number))
+            (load.writing.add if self._wrote else load.writing.discard)((self, self._number))
+
+    def open_cursor(self, effects: Effects, key: Hashable | None = None) -> None:
+        """Record that the started statement declares a server-side cursor, which runs its query later.
+
+        With ``key``, a load is stored only after :meth:`close_cursor`.
+        """
+        self._has_writing_cursor |= effects.writes
+        if key is not None and (self._is_open or not self.is_autocommit()):
+            for load in running_loads.get():
+                load.writing.add((self, self._number, key))
+
+    def close_cursor(self, key: Hashable) -> None:
+        """Record that :meth:`learn_written` was called after a cursor's last fetch."""
+        for load in running_loads.get():
+            load.writing.discard((self, self._number, key))
 
     def finish(self, effects: Effects) -> None:
         """Record that the statement has succeeded or failed."""

@@ -45,7 +45,7 @@ class Load:
     def __exit__(self, *exc_info: object) -> None:
         running_loads.set(self._outer)
         if self.writing:
-            self.problem = "its loader has used a transaction with uncommitted writes"
+            self.problem = "its loader has used a transaction that may have written, or left a cursor open"
         self.writing.clear()
         self.fresh_objects.clear()
 
