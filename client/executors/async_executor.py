@@ -241,6 +241,13 @@ class AsyncExecutor:
                 if multiplexer is not None:
                     multiplexer.submit(calls[position], multiplexer in multiplexers[position + 1 :])
                     submitted.append((position, multiplexer, calls[position]))
+            if None in multiplexers:
+                deadline_ms = now_ms() + timeout_ms
+                for position in (at for at, multiplexer in enumerate(multiplexers) if multiplexer is None):
+                    remaining_ms = max(1, deadline_ms - now_ms())
+                    replies[position] = await self._call_again(
+                        requests[position], UNANSWERED, remaining_ms, retries_max
+                    )
             # Once the last reply has arrived, the earlier ones usually have too, so the task suspends once.
             while submitted:
                 position, multiplexer, call = submitted[-1]
@@ -255,10 +262,10 @@ class AsyncExecutor:
         finally:
             for _, multiplexer, call in submitted:
                 multiplexer.cancel(call)
-        if has_failed or None in multiplexers:
+        if has_failed:
             start_ms = min((call.sent_ms for call in calls if call.was_sent), default=now_ms())
             for position, reply in enumerate(replies):
-                if reply is UNANSWERED or isinstance(reply, _RETRIED_ERRORS):
+                if multiplexers[position] is not None and isinstance(reply, _RETRIED_ERRORS):
                     remaining_ms = max(1, start_ms + timeout_ms - now_ms())
                     replies[position] = await self._call_again(
                         requests[position], reply, remaining_ms, retries_max
