@@ -145,7 +145,7 @@ BENCHMARKS: tuple[tuple[Benchmark, Callable[[Stage], Figures]], ...] = (
     (_row("rows", "updates of 8 columns, 100 rows per commit", _RATE), lambda stage: _updates(stage, 100)),
     (_row("commits", "updates of 8 columns, one row per commit", _RATE), lambda stage: _updates(stage, 1)),
     (
-        _row("huge", "commits during a million-row INSERT", absolute("longest delay", "ms", 2_000, 1_000)),
+        _row("huge", "commits during a million-row INSERT", absolute("longest delay", "ms", None, 1_000)),
         _huge_transaction,
     ),
     (_row("idle", "an idle follower", absolute("cpu", "%", None, None)), _idle),

@@ -31,7 +31,7 @@ def test_helm_lint_passes() -> None:
 
 
 def test_references_between_objects_resolve(everything: Objects) -> None:
-    external = {("Secret", "pycluster-tls"), ("Secret", "pycluster-authority")}
+    external = {("Secret", "pycluster-tls"), ("Secret", "pycluster-authority"), ("Secret", "shop")}
     existing = {*everything, *external}
     for found in everything.values():
         for kind, name in references(found):

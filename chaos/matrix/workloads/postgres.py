@@ -24,6 +24,8 @@ from pycluster.runtime.polling import retry_on
 from pycluster.supervisor.processes.log_tail import last_log_message
 
 MAX_LAG_S = 1.0
+PROGRESS_MAX_LAG_S = 10.0
+"""For the check that the cache is in use, because a busy machine can keep leases older than `MAX_LAG_S`."""
 START_TIMEOUT_S = 120.0
 TTL_S = 3_600
 ROWS = 24
@@ -66,17 +68,19 @@ class FollowedRows(Workload):
         self._database = Database(self._cache, self.name, max_lag=self.client_max_lag_s)
         # Like another process, this instance shares no barriers with the readers.
         self._syncer = Database(Cache(self.connect()), self.name, max_lag=self.client_max_lag_s)
+        self._prober = Database(self._cache, self.name, max_lag=PROGRESS_MAX_LAG_S)
         self._log = Path(self.resources.enter_context(tempfile.TemporaryDirectory())) / "follower.log"
         self.start_follower()
         self.resources.callback(self.kill_follower)
-        retry_on((NoProgressError,), partial(self._require_hit, self._table), START_TIMEOUT_S, 0.2)
+        retry_on((NoProgressError,), self._require_hit, START_TIMEOUT_S, 0.2)
 
     def loops(self) -> Sequence[Callable[[], None]]:
         return [
             partial(self._write_next, itertools.cycle([*self._rows, self._table])),
             self._write_and_sync,
             self.step,
-            partial(self._require_hit, self._table),
+            self._read_table,
+            self._require_hit,
         ]
 
     def step(self) -> None:
@@ -84,14 +88,15 @@ class FollowedRows(Workload):
             raise ViolationError(f"the follower exited with status {status}: {last_log_message(self._log)}")
         for value in self.rng.sample(self._rows, READS_PER_STEP):
             self._read(value)
-        self._require_hit(self.rng.choice(self._rows))
+
+    def _read_table(self) -> None:
+        self._read(self._table)
 
     def verify(self, circumstances: Circumstances) -> None:
         time.sleep(MAX_LAG_S)
         for value in self._values:
             self._read(value)
-        for value in (self._rows[0], self._table):
-            self._require_hit(value)
+        self._require_hit()
 
     def start_follower(self) -> None:
         """Run a follower for this workload's tables."""
@@ -143,26 +148,24 @@ class FollowedRows(Workload):
         value.history.committed(number, time.monotonic())
         return number
 
-    def _require_hit(self, value: _Value) -> None:
-        """Fail the step unless the cache is in use. A cache that is always bypassed is never stale."""
-        if not (self._read(value) or self._read(value)):
+    def _require_hit(self) -> None:
+        """Fail the step unless the follower advances the leases. A cache that is bypassed is never stale."""
+        self._prober.sync()
+        depends, loads = [self._prober.rows(self._rows[0].table, id=-1)], list[None]()
+        for _ in range(2):
+            self._cache.get_or_load("probe", lambda: loads.append(None), TTL_S, depends=depends)
+        if len(loads) == 2:
             raise NoProgressError(
                 f"no cache hit; the follower's log ends with: {last_log_message(self._log)}"
             )
 
-    def _read(self, value: _Value, database: Database[None] | None = None) -> bool:
-        """Read a value through the cache and check it. Return True for a hit."""
-        loads: list[int] = []
-
-        def load() -> int:
-            loads.append(self._execute(f"SELECT value FROM {value.table} WHERE id = {value.row}"))
-            return loads[-1]
-
+    def _read(self, value: _Value, database: Database[None] | None = None) -> None:
+        """Read a value through the cache and check it."""
+        load = partial(self._execute, f"SELECT value FROM {value.table} WHERE id = {value.row}")
         key, equal = f"{value.table}:{value.row}", {} if value.is_whole_table else {"id": value.row}
         depends = [(database or self._database).rows(value.table, **equal)]
         start_s = time.monotonic()
         value.history.check(key, self._cache.get_or_load(key, load, TTL_S, depends=depends), start_s)
-        return not loads
 
     def _execute(self, statement: str) -> int:
         """Run a statement on this thread's connection. Return its value, or 0 if it has none."""
