@@ -12,7 +12,7 @@ from pycluster.client import ClusterError, LoadingError
 
 FIRST_DOCUMENTS, CURSOR_PAGE = 8, 2
 RESULTS_MAX = 10_000
-SEARCH_TIMEOUT_S, SEARCH_RETRIES_MAX = 25, 1_000
+SEARCH_TIMEOUT_S, CONNECT_TIMEOUT_S, SEARCH_RETRIES_MAX = 25, 10, 1_000
 """Generous, so that a slow machine does not make a search fail."""
 _SCHEMA = "$.n AS n NUMERIC $.v AS v VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 EF_RUNTIME 1000"
 
@@ -28,7 +28,12 @@ class Search(Workload):
     def prepare(self) -> None:
         self._client, self._documents = self.connect(protocol=2), GrowingSet("indexed documents")
         self._without_retries = self.connect(protocol=2, retries_max=0)
-        self._patient = self.connect(protocol=2, timeout_s=SEARCH_TIMEOUT_S, retries_max=SEARCH_RETRIES_MAX)
+        self._patient = self.connect(
+            protocol=2,
+            timeout_s=SEARCH_TIMEOUT_S,
+            connect_timeout_s=CONNECT_TIMEOUT_S,
+            retries_max=SEARCH_RETRIES_MAX,
+        )
         self._failures: list[ClusterError] = []
         schema = ("SCHEMA", *_SCHEMA.split())
         self._client.execute("FT.CREATE", self.name, "ON", "JSON", "PREFIX", 1, self.prefix, *schema)
