@@ -176,6 +176,7 @@ USES_ENGINE = {
     "restore": False,
     "node": True,
     "import": True,
+    "follow": False,
     "check": True,
     "bench": True,
     "chaos": False,
