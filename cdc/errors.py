@@ -25,3 +25,11 @@ class QueryError(FollowerError):
 
 class SchemaChangedError(FollowerError):
     """DDL has changed the subscription or its tables' sources, which requires a new stream."""
+
+
+class SupersededError(FollowerError):
+    """A live follower with another subscription has the same name. This follower waits on standby."""
+
+
+class NameInUseError(SupersededError):
+    """A live follower of another PostgreSQL database has the same name."""

@@ -8,19 +8,25 @@ from typing import Any, Final, NoReturn
 
 from pycluster.cdc.barriers import BarrierListener
 from pycluster.cdc.connection import Connection
-from pycluster.cdc.errors import ConfigurationError, FollowerError, SchemaChangedError
+from pycluster.cdc.errors import (
+    ConfigurationError,
+    FollowerError,
+    NameInUseError,
+    SchemaChangedError,
+    SupersededError,
+)
 from pycluster.cdc.heartbeats import HeartbeatSender
 from pycluster.cdc.options import FollowerOptions
 from pycluster.cdc.pgoutput import ChangeDecoder
 from pycluster.cdc.plan import Plan, describe
 from pycluster.cdc.publication import prepare_publication, read_plan
+from pycluster.cdc.publisher import Publisher
 from pycluster.cdc.replicas import Replica
 from pycluster.cdc.server_watch import SERVER_IDENTITY_SQL, ServerWatch
 from pycluster.cdc.session import CACHE_BUDGET, Session
 from pycluster.cdc.status import StatusReporter
 from pycluster.cdc.stream import ReplicationStream, WalHistory, connect_for_replication, identify_system
 from pycluster.client import Cluster, ClusterError
-from pycluster.client.patterns.freshness.publisher import NameInUseError, Publisher, SupersededError
 from pycluster.client.patterns.freshness.subscription import Subscription
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.runtime import clock

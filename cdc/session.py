@@ -16,12 +16,12 @@ from pycluster.cdc.errors import ConfigurationError, FollowerError
 from pycluster.cdc.heartbeats import Heartbeat, HeartbeatSender
 from pycluster.cdc.pgoutput import ChangeDecoder
 from pycluster.cdc.plan import describe
+from pycluster.cdc.publisher import Publisher
 from pycluster.cdc.replicas import Replica
 from pycluster.cdc.server_watch import ServerWatch
 from pycluster.cdc.status import StatusReporter
 from pycluster.cdc.stream import ReplicationStream
 from pycluster.client.errors import AuthenticationError, ClusterError, NoPermissionError
-from pycluster.client.patterns.freshness.publisher import Publisher, SupersededError
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.routing.circuit_breaker import RetryBudget
@@ -77,7 +77,7 @@ class Session:
     _cache_error: str = attrs.field(default="", init=False)
 
     def run(self) -> NoReturn:
-        """Follow until an error occurs. Raises FollowerError or SupersededError."""
+        """Follow until an error occurs. Raises FollowerError."""
         self.control.prepare("snapshot", "SELECT pg_current_snapshot()")
         has_barrier = False
         while True:
@@ -171,8 +171,6 @@ class Session:
         """Return None if the cache has failed. The publisher then treats the affected partitions as a gap."""
         try:
             return self.driver.run(steps, hurry=CACHE_BUDGET)
-        except SupersededError:
-            raise
         except (AuthenticationError, NoPermissionError) as exc:
             raise ConfigurationError(
                 f"the cache denies access: {exc}; allow scripts on the keys cdc:*"

@@ -9,10 +9,10 @@ from typing import Any, Final
 
 from pycluster.bench.clients.loads import Load, Node
 from pycluster.bench.errors import BenchError
+from pycluster.cdc.publisher import Publisher
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache, Database
 from pycluster.client.patterns.freshness.column_values import Kind
-from pycluster.client.patterns.freshness.publisher import Publisher
 from pycluster.client.patterns.freshness.subscription import DatabaseKeys, FollowedTable, Subscription
 
 HOT_KEYS: Final = 500

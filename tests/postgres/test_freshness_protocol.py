@@ -8,13 +8,15 @@ import uuid
 import pytest
 from support.waiting import wait_until
 
+from pycluster.cdc import publisher
+from pycluster.cdc.errors import SupersededError
+from pycluster.cdc.publisher import Publisher
 from pycluster.client import Cluster
 from pycluster.client.errors import NoPermissionError, UsageError
 from pycluster.client.patterns import Cache, Database, NearCache
 from pycluster.client.patterns.errors import SerializationError
-from pycluster.client.patterns.freshness import checks, publisher
+from pycluster.client.patterns.freshness import checks
 from pycluster.client.patterns.freshness.column_values import Kind
-from pycluster.client.patterns.freshness.publisher import Publisher, SupersededError
 from pycluster.client.patterns.freshness.subscription import DatabaseKeys, FollowedTable, Subscription
 from pycluster.client.patterns.freshness.tracker import TransactionState
 

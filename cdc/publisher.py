@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.errors import PatternError
+from pycluster.cdc.errors import NameInUseError, SupersededError
 from pycluster.client.patterns.freshness.subscription import (
     CLOCK_EXPIRY_MS,
     LEASE_GENERATION_OFFSET,
@@ -96,14 +96,6 @@ return '{_NEW_GENERATION.decode()}'
 """,
     repeatable=True,
 )
-
-
-class SupersededError(PatternError):
-    """A live follower with another subscription has the same name. The caller may retry later."""
-
-
-class NameInUseError(SupersededError):
-    """A live follower of another PostgreSQL database has the same name."""
 
 
 @attrs.define(eq=False)
