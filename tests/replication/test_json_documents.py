@@ -149,8 +149,9 @@ def test_replica_that_resumes_from_another_server_needs_a_full_sync_for_an_ambig
 ) -> None:
     node, redis_8 = start(), start("redis 8.8")
     redis_8.replicate_from(node.port)
-    redis_8.promote()
-    node.replicate_from(redis_8.port)
+    # FAILOVER freezes the stream. With REPLICAOF, a heartbeat that Redis misses would force a full sync.
+    node.command("FAILOVER")
+    node.wait_linked()
     assert sync_counts(redis_8) == (0, 1)
 
     for args in AMBIGUOUS_WRITES[:2]:
