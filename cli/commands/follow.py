@@ -76,7 +76,7 @@ _FILE = click.Path(path_type=Path, dir_okay=False)
     "defaults to $REDISCLI_AUTH.",
 )
 @click.option("--log-format", type=click.Choice(logs.LOG_FORMATS), default="text", help="Log format.")
-@click.option("--log-errors", "logs_errors", is_flag=True, hidden=True)
+@click.option("--log-file", type=_FILE, hidden=True)  # for the supervisor, which reads fatal errors from it
 def follow(
     *,
     dsns: tuple[str, ...],
@@ -91,7 +91,7 @@ def follow(
     path: Path,
     url: str | None,
     log_format: logs.LogFormat,
-    logs_errors: bool,
+    log_file: Path | None,
 ) -> None:
     """Invalidate cached values when PostgreSQL rows change.
 
@@ -110,7 +110,7 @@ def follow(
 
     set_process_title("follow", short_name="pycluster-cdc")  # the arguments may contain passwords
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    logs.setup("follow", log_format=log_format)
+    logs.setup("follow", log_format=log_format, file=log_file, output=logs.STDOUT_STDERR_FDS)
     from pycluster.client.errors import ClusterError, UsageError
 
     try:
@@ -123,16 +123,18 @@ def follow(
         set_process_title(f"follow {options.database.name}", short_name="pycluster-cdc")
         if check:
             _check(options)
-        else:
-            _follow(_connect_to_cache(path, url), options)
+            return
+        if log_file is None:
+            _drop_unread_output(log_format)
+        _follow(_connect_to_cache(path, url), options)
     except (ConfigurationError, UsageError) as exc:
-        if logs_errors:
+        if log_file:
             _log_and_exit(exc, 2)
         # Unlike other errors, this one keeps its lines, so that the SQL can be copied.
         click.echo(f"pycluster: {exc}", err=True)
         sys.exit(2)
     except (FollowerError, ClusterError, SupervisorError) as exc:
-        if logs_errors:
+        if log_file:
             _log_and_exit(exc, 2 if isinstance(exc, InputError) else 1)
         if isinstance(exc, SupervisorError):
             raise
@@ -146,11 +148,17 @@ def _log_and_exit(error: Exception, status: int) -> NoReturn:
     sys.exit(status)
 
 
-def _follow(client: "Cluster[bytes]", options: "FollowerOptions") -> None:
-    from pycluster.cdc.follower import Follower
+def _drop_unread_output(log_format: logs.LogFormat) -> None:
+    """Keep a full pipe or a stopped terminal from blocking the follower."""
     from pycluster.runtime.reporting.output import enable_output_dropping
 
     enable_output_dropping()
+    logs.setup("follow", log_format=log_format)  # the previous handler writes to the replaced stream
+
+
+def _follow(client: "Cluster[bytes]", options: "FollowerOptions") -> None:
+    from pycluster.cdc.follower import Follower
+
     with contextlib.suppress(KeyboardInterrupt):
         Follower(client, options).run()
 

@@ -181,7 +181,8 @@ class FollowerManager(HelperManager):
             return None
         args = [
             *(sys.executable, "-m", "pycluster.supervisor", "follow", f"--dir={self._directory.path}"),
-            *(f"--name={settings.name}", f"--log-format={config.log_format}", "--log-errors"),
+            *(f"--name={settings.name}", f"--log-format={config.log_format}"),
+            f"--log-file={self._directory.follower_log}",
             *(f"--table={table}" for table in settings.tables),
         ]
         # Unlike its command line, a process's environment is visible only to its own user.

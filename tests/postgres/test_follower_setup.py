@@ -1,5 +1,6 @@
 """Bad input, missing rights, secrets, and `--forget`."""
 
+import fcntl
 import os
 import subprocess
 import sys
@@ -9,7 +10,8 @@ from pathlib import Path
 import pytest
 from support.cached_queries import ORDERS, CachedQuery
 from support.followed_database import FollowedDatabase
-from support.forked_commands import run_command
+from support.forked_commands import ForkedCommand, run_command
+from support.waiting import wait_until
 
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.cli.commands import follow
@@ -205,3 +207,19 @@ def test_missing_extra_is_named():
 def test_command_has_the_partition_limits_of_the_client():
     assert follow.PARTITIONS_DEFAULT == subscription.PARTITIONS_DEFAULT
     assert follow.PARTITIONS_MAX == subscription.PARTITIONS_MAX
+
+
+def test_follower_keeps_working_if_its_output_is_not_read(database, tmp_path):
+    database.execute(ORDERS)
+    path = tmp_path / "pipe"
+    os.mkfifo(path)
+    with path.open("r+b", buffering=0) as pipe:
+        pipe.write(bytes(fcntl.fcntl(pipe, fcntl.F_GETPIPE_SZ)))
+        args = ["follow", database.dsn, "--url", database.cache_url, "--table=orders"]
+        process = ForkedCommand(args, (path, path), cwd=tmp_path)
+        try:
+            wait_until(CachedQuery(database).is_hit, "a cache hit")
+        finally:
+            process.kill()
+            process.wait()
+            path.unlink()  # a failure report would block on reading it

@@ -179,6 +179,20 @@ def test_configuration_error_reaches_the_user_and_clears_once_it_is_fixed(host: 
     assert {line.split()[1] for line in lines if sql in line} == {"ERROR"}
 
 
+def test_follower_log_is_reopened_after_rotation(host: Host, dsn: str) -> None:
+    assert host.up("--follow", dsn, "--follow-table", "orders").returncode == 0
+    pid, log = host.wait_until_following()["pid"], host.cli.directory.follower_log
+    log.rename(log.with_name("follower.log.1"))
+    execute(
+        dsn,
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() "
+        "AND pid <> pg_backend_pid()",
+    )
+    wait_until(lambda: ": following" in log.read_text(), "a record in the new file")
+    assert host.wait_until_following()["pid"] == pid
+    assert Path(f"/proc/{pid}/fd/2").samefile(log)
+
+
 def test_lag_of_an_unsupervised_follower_is_shown_only_once_it_has_reported(host: Host) -> None:
     assert host.up().returncode == 0
     with redis.Redis(port=host.port) as client:
