@@ -65,6 +65,9 @@ def _notices_of(package: dict[str, Any]) -> dict[str, str]:
         and path.suffix != ".rs"
         and any(map(_NOTICE_NAME.match, path.relative_to(folder).parts))
     }
+    if package["name"] == "lz4-sys":
+        # The crate vendors LZ4's whole repository, whose programs have another licence, but compiles only `lib`.
+        notices = {path: notices[path] for path in ("LICENSE", "liblz4/lib/LICENSE")}
     if package["name"] == "lua-src":
         (comment,) = re.findall(
             r"/\*{70,}\n(.*?)\*{70,}/", (folder / LUA_FOLDER / "lua.h").read_text(), re.DOTALL

@@ -121,6 +121,8 @@ pub struct Config {
     pub(crate) replica_announce_ip: String,
     pub active_expire_effort: i64,
     pub defragmentation: DefragmentationSettings,
+    /// Whether string values are compressed in memory.
+    pub value_compression: bool,
     /// Data is being imported from another server, which controls expiry. Expired keys are hidden but not
     /// removed.
     pub import_mode: bool,
@@ -262,6 +264,7 @@ impl Default for Config {
             replica_announce_ip: String::new(),
             active_expire_effort: 1,
             defragmentation: DefragmentationSettings::default(),
+            value_compression: false,
             import_mode: false,
             lazyfree_lazy_eviction: true,
             lazyfree_lazy_expire: true,

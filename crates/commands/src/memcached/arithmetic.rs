@@ -95,7 +95,11 @@ fn restore_item_state(call: &mut Call<'_>, key: &HashedKey<'_>, item: Item) {
 
 /// Parses a value as a counter. Also returns whether Redis would accept it as an integer.
 fn parse_counter(entry: &EntryRef<'_>) -> Result<(u64, bool), CommandError> {
-    match string_value(entry)? {
+    parse_counter_value(string_value(entry)?)
+}
+
+fn parse_counter_value(value: Value<'_>) -> Result<(u64, bool), CommandError> {
+    match value {
         Value::Int(value) => {
             u64::try_from(value).map(|value| (value, true)).map_err(|_| NON_NUMERIC_VALUE_ERROR)
         }
@@ -103,6 +107,7 @@ fn parse_counter(entry: &EntryRef<'_>) -> Result<(u64, bool), CommandError> {
             .map(|value| (value, parse_i64(bytes).is_some()))
             .ok_or(NON_NUMERIC_VALUE_ERROR),
         Value::Large(_) => Err(NON_NUMERIC_VALUE_ERROR),
+        Value::Compressed(_) => value.with_uncompressed(parse_counter_value),
     }
 }
 

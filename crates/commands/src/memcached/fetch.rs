@@ -99,6 +99,7 @@ pub(super) fn write_data(reply: &mut Reply, value: Value<'_>) {
         Value::Bytes { bytes, .. } => reply.raw(bytes),
         Value::Int(value) => reply.raw(itoa::Buffer::new().format(value).as_bytes()),
         Value::Large(value) => reply.raw_shared(value),
+        Value::Compressed(frame) => frame.with_value(|bytes| reply.raw(bytes)),
     }
 }
 

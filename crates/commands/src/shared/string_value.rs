@@ -34,6 +34,7 @@ pub(crate) fn reply_string(reply: &mut Reply, value: Value<'_>) {
         Value::Bytes { bytes, .. } => reply.bulk(bytes),
         Value::Int(value) => reply.bulk_integer(value),
         Value::Large(value) => reply.bulk_shared(value),
+        Value::Compressed(frame) => frame.with_value(|bytes| reply.bulk(bytes)),
     }
 }
 
@@ -60,6 +61,7 @@ pub(crate) fn length_of(value: Value<'_>) -> usize {
         Value::Int(value) => itoa::Buffer::new().format(value).len(),
         Value::Bytes { bytes, .. } => bytes.len(),
         Value::Large(bytes) => bytes.len(),
+        Value::Compressed(frame) => frame.value_len(),
     }
 }
 
@@ -69,6 +71,7 @@ pub(crate) fn bytes_of(value: Value<'_>) -> Cow<'_, [u8]> {
         Value::Int(value) => Cow::Owned(itoa::Buffer::new().format(value).as_bytes().to_vec()),
         Value::Bytes { bytes, .. } => Cow::Borrowed(bytes),
         Value::Large(bytes) => Cow::Borrowed(bytes.as_slice()),
+        Value::Compressed(frame) => Cow::Owned(frame.to_vec()),
     }
 }
 
@@ -78,6 +81,6 @@ pub(crate) fn integer_of(value: Value<'_>) -> Option<i64> {
     match value {
         Value::Int(value) => Some(value),
         Value::Bytes { bytes, .. } => parse_i64(bytes),
-        Value::Large(_) => None,
+        Value::Large(_) | Value::Compressed(_) => None,
     }
 }

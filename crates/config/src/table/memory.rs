@@ -71,6 +71,7 @@ pub(super) const TABLE: &[Setting] = &[
     noop_setting("lazyfree-lazy-user-del", "yes", AllowedValues::Flag),
     noop_setting("lazyfree-lazy-user-flush", "yes", AllowedValues::Flag),
     flag!("huge-pages", huge_pages),
+    flag!("value-compression", value_compression),
     flag!("activedefrag", defragmentation.active),
     integer!("active-defrag-cycle-max", defragmentation.cycle_max, 1, 99),
     integer!("active-defrag-cycle-min", defragmentation.cycle_min, 1, 99),

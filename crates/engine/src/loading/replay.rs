@@ -58,7 +58,9 @@ impl Replay {
     /// commands have been executed.
     pub(super) fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
         let runner = &mut self.runner;
-        self.reader.feed(bytes, &mut |offset, args| runner.handle_command(core, offset, args))
+        let result = self.reader.feed(bytes, &mut |offset, args| runner.handle_command(core, offset, args));
+        core.keyspace.compress_loaded(bytes.len());
+        result
     }
 
     /// Returns the end of the last complete command, or the start of the unfinished transaction. Later bytes

@@ -43,7 +43,7 @@ impl Reactor {
         self.flush_links(core);
         self.close_killed_clients(core);
         self.append_to_aof(core)?;
-        if core.keyspace.search.has_waiters {
+        if core.keyspace.search.has_waiters || core.keyspace.has_compression_work() {
             self.schedule_early_tick()?;
         }
         self.deadline_timer.arm(core.server.waiting.blocking.next_deadline_us())?;

@@ -22,6 +22,7 @@ enum Operation {
     Wait { ms: i64 },
     ExpireStep,
     Clear,
+    Compress { is_enabled: bool, should_rotate: bool, steps: usize },
 }
 
 fn operations() -> impl Strategy<Value = Operation> {
@@ -29,6 +30,7 @@ fn operations() -> impl Strategy<Value = Operation> {
     let value = prop_oneof![
         8 => prop::collection::vec(any::<u8>(), 0..40),
         1 => prop::collection::vec(any::<u8>(), 1_000..3_000),
+        4 => (any::<u8>(), 30..400usize).prop_map(|(byte, length)| vec![byte; length]),
     ];
     let expiry = prop::option::of(0..2_000i64);
     let int = prop_oneof![any::<i64>(), -70_000..70_000i64];
@@ -46,6 +48,8 @@ fn operations() -> impl Strategy<Value = Operation> {
         2 => (key.clone(), key.clone()).prop_map(|(from, to)| Operation::Copy { from, to }),
         1 => (0..300i64).prop_map(|ms| Operation::Wait { ms }),
         1 => Just(Operation::ExpireStep),
+        2 => (prop::bool::weighted(0.8), any::<bool>(), 0..80usize)
+            .prop_map(|(is_enabled, should_rotate, steps)| Operation::Compress { is_enabled, should_rotate, steps }),
         1 => prop_oneof![19 => Just(Operation::ExpireStep), 1 => Just(Operation::Clear)],
     ]
 }
@@ -65,6 +69,7 @@ fn value_bytes(value: Value<'_>) -> Vec<u8> {
         Value::Int(value) => value.to_string().into_bytes(),
         Value::Bytes { bytes, .. } => bytes.to_vec(),
         Value::Large(bytes) => bytes.to_vec(),
+        Value::Compressed(frame) => frame.to_vec(),
     }
 }
 
@@ -158,6 +163,13 @@ fn apply_patches(keys: &mut Keys<'_>, model: &mut Model, operation: &Operation) 
             keys.keyspace.expire_step(now_ms, || true);
             assert_eq!(keys.database().len(), model.len() as u64);
         }
+        Operation::Compress { is_enabled, should_rotate, steps } => {
+            keys.keyspace.set_compression(*is_enabled);
+            if *should_rotate {
+                keys.keyspace.request_dictionary_rotation();
+            }
+            (0..*steps).for_each(|_| _ = keys.keyspace.compression_step(|| false));
+        }
         Operation::Clear => {
             keys.database_mut().clear();
             model.clear();
@@ -169,7 +181,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(case_count(400)))]
 
     #[test]
-    fn keyspace_matches_the_map_model_with_expiry(operations in prop::collection::vec(operations(), 1..120)) {
+    fn keyspace_matches_the_map_model_with_expiry_and_compression(operations in prop::collection::vec(operations(), 1..120)) {
         let mut keyspace = Keyspace::new([1, 2, 3, 4], 2);
         let empty_bytes = keyspace.slab_bytes();
         let mut model = Model::new();
@@ -206,5 +218,6 @@ proptest! {
         prop_assert_eq!(keyspace.total_len(), 0);
         while keyspace.free_step(7) {}
         prop_assert_eq!(keyspace.slab_bytes(), empty_bytes);
+        prop_assert_eq!(keyspace.compression_status().totals, Default::default());
     }
 }

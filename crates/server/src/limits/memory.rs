@@ -15,6 +15,7 @@ use pycluster_store::evict::{Evictor, NoCandidate, Policy, time_budget_us, unevi
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::clock::{Now, monotonic_us};
 
+use super::compression;
 use crate::clients::ClientKey;
 use crate::observe::LatencyEvent;
 use crate::server::Server;
@@ -30,7 +31,7 @@ const BATCH_TIME_BUDGET_FACTOR: u64 = 10;
 /// the batch.
 const HIGH_PRESSURE_US: u64 = 2_000;
 /// When the time budget runs out, usage may remain above the limit by 1/256 of the limit.
-const OVERSHOOT_TOLERANCE_SHIFT: u32 = 8;
+pub(super) const OVERSHOOT_TOLERANCE_SHIFT: u32 = 8;
 
 /// Eviction continues below the limit by `limit >> HEADROOM_SHIFT`, at most `HEADROOM_BYTES_MAX`, so that not
 /// every new key triggers it.
@@ -128,7 +129,7 @@ pub(crate) fn record_limit_change(keyspace: &Keyspace, server: &mut Server) {
         (charged_bytes(keyspace, server), 0);
 }
 
-/// Returns the memory in use, excluding client buffers and script heaps.
+/// Returns the memory in use, excluding client buffers, script heaps and the allowance for compression.
 #[inline]
 pub fn charged_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     keyspace.used_bytes().saturating_sub(transient_bytes(server))
@@ -139,6 +140,7 @@ fn transient_bytes(server: &Server) -> u64 {
     server.clients.buffers.bytes()
         + (server.scripting.scripts.interpreter_bytes() + server.scripting.functions.interpreter_bytes())
             as u64
+        + server.memory.allowance.uncharged_bytes()
 }
 
 /// Whether usage exceeds the limit and this node is currently allowed to evict.
@@ -266,7 +268,7 @@ pub fn import_free_bytes(keyspace: &Keyspace, server: &Server, client: ClientKey
 }
 
 /// Returns the bytes in use that count towards the limit.
-fn counted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
+pub(super) fn counted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     keyspace.used_bytes().saturating_sub(uncounted_bytes(keyspace, server))
 }
 
@@ -295,6 +297,9 @@ pub fn enforce_limit(
     server: &mut Server,
     evictor: &mut dyn Evictor,
 ) -> Result<EvictionOutcome, NoCandidate> {
+    if keyspace.is_compression_active() && compression::defers_eviction(keyspace, server) {
+        return Ok(EvictionOutcome::Unfinished);
+    }
     if tolerate_read_overhead(keyspace, server) {
         return Ok(EvictionOutcome::WithinLimit);
     }
@@ -314,7 +319,7 @@ pub fn enforce_limit(
     let start_us = monotonic_us();
     let target_bytes = limit_bytes - (limit_bytes >> HEADROOM_SHIFT).min(HEADROOM_BYTES_MAX);
     let transient_bytes = transient_bytes(server);
-    let mut steps = 0;
+    let (mut steps, start_bytes) = (0, keyspace.used_bytes());
     let result = loop {
         let used_bytes = keyspace.used_bytes().saturating_sub(transient_bytes);
         let counted_bytes = used_bytes.saturating_sub(outgoing_bytes(keyspace, server));
@@ -342,6 +347,7 @@ pub fn enforce_limit(
             break if over_bytes == 0 { Ok(EvictionOutcome::WithinLimit) } else { Err(NoCandidate) };
         }
     };
+    server.memory.allowance.repay(start_bytes.saturating_sub(keyspace.used_bytes()));
     let elapsed_us = monotonic_us() - start_us;
     *server.memory.pressure.batch_eviction_us_mut(batch_start_us) += elapsed_us;
     server.memory.pressure.baseline_bytes = charged_bytes(keyspace, server);

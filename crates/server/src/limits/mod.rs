@@ -1,5 +1,6 @@
 //! The memory limits that a write must pass.
 
+pub mod compression;
 pub mod coordination;
 pub mod memory;
 pub mod rebuild_reserve;

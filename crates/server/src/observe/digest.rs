@@ -109,6 +109,7 @@ impl Digest {
             Value::Int(value) => self.mix(itoa::Buffer::new().format(value).as_bytes()),
             Value::Bytes { bytes, .. } => self.mix(bytes),
             Value::Large(string) => self.mix(string),
+            Value::Compressed(frame) => frame.with_value(|bytes| self.mix(bytes)),
         }
     }
 

@@ -10,6 +10,7 @@ const SAMPLES_MAX: usize = 160;
 pub enum LatencyEvent {
     ActiveDefragCycle,
     Command,
+    CompressionCycle,
     EvictionCycle,
     ExpireCycle,
     /// A command that should always be fast.
@@ -22,6 +23,7 @@ impl LatencyEvent {
         match self {
             Self::ActiveDefragCycle => "active-defrag-cycle",
             Self::Command => "command",
+            Self::CompressionCycle => "compression-cycle",
             Self::EvictionCycle => "eviction-cycle",
             Self::ExpireCycle => "expire-cycle",
             Self::FastCommand => "fast-command",
@@ -35,6 +37,9 @@ impl LatencyEvent {
             Self::Command => {
                 "Commands on many or large keys (KEYS, SMEMBERS, SORT) block all other clients: use \
                      the SCAN family of commands, or smaller collections."
+            }
+            Self::CompressionCycle => {
+                "Check whether the machine is overloaded, or set value-compression to no."
             }
             Self::EvictionCycle => {
                 "Eviction cannot keep up: raise maxmemory, or spread the keys over more nodes."

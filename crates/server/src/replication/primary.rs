@@ -79,6 +79,10 @@ impl Replication {
         link.last_seen_us = now_us;
         link.waiting_since_us = now_us;
         session.flags.insert(SessionFlags::REPLICA);
+        if self.replicas.is_empty() {
+            // The first heartbeat is due one period from now, even if no tick has run yet.
+            self.last_ping_us = now_us;
+        }
         self.replicas.push(session.key);
         self.has_waiting_replicas |= state == ReplicaState::Waiting;
     }

@@ -8,8 +8,8 @@ use pycluster_store::keyspace::ExpiryMode;
 use pycluster_system::clock::monotonic_us;
 
 use super::Core;
-use crate::limits::coordination as coordination_limit;
 use crate::limits::memory::{self as memory_limit, EvictionOutcome};
+use crate::limits::{compression, coordination as coordination_limit};
 use crate::observe::LatencyEvent;
 
 /// Milliseconds between slices while work remains.
@@ -86,6 +86,7 @@ impl Core {
             self.run_local_expire_slice(),
             self.run_lazy_free_slice(is_idle),
             coordination_limit::run_slice(&mut self.keyspace, &self.server.config, self.server.now.unix_us),
+            compression::run_slice(&mut self.keyspace, &mut self.server, is_idle),
             self.run_eviction_slice(),
             self.defragment_slice(is_idle),
             self.run_advisor_slice(),

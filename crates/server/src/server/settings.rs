@@ -5,6 +5,7 @@ use pycluster_memory::use_huge_pages;
 use pycluster_store::keyspace::{ExpiryMode, Keyspace};
 
 use super::Server;
+use crate::limits::compression;
 use crate::limits::memory::record_limit_change;
 
 /// The name prefix of the TLS settings.
@@ -45,6 +46,7 @@ impl Server {
         self.config.configure_access_clock(&mut keyspace.access_clock);
         keyspace.set_protected_patterns(&self.config.eviction_protect);
         use_huge_pages(self.config.huge_pages);
+        compression::apply_setting(keyspace, self);
         record_limit_change(keyspace, self);
         let wanted = self.config.notify_keyspace_events;
         let is_published = wanted.intersects(NOTIFY_CHANNEL_FLAGS);

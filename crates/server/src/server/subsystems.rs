@@ -14,6 +14,7 @@ use crate::cluster::export::Export;
 use crate::cluster::migration::Migrations;
 use crate::cluster::ownership::{Imports, Lease, Topology};
 use crate::cluster::search_coordinator::SearchCoordinator;
+use crate::limits::compression::Allowance;
 use crate::limits::memory::MemoryPressure;
 use crate::observe::hot_keys::HotKeys;
 use crate::observe::{CommandLogs, HeartbeatPage, LatencyMonitor, Stats};
@@ -100,6 +101,7 @@ pub struct MemoryManagement {
     pub pressure: MemoryPressure,
     pub(crate) advisor: Advisor,
     pub defragmentation: DefragmentationPace,
+    pub(crate) allowance: Allowance,
     pub clients: ClientMemory,
     /// Memory usage at startup, in bytes.
     pub startup_bytes: u64,

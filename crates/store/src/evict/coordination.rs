@@ -44,6 +44,8 @@ pub(crate) fn is_coordination_key(entry: EntryRef<'_>, now_us: i64) -> bool {
             Value::Int(value) => entry.expiry_ms().is_some() && is_timestamp_key(entry.key(), value, now_us),
             Value::Bytes { bytes, .. } => is_coordination_value(bytes),
             Value::Large(bytes) => is_coordination_value(bytes),
+            // Coordination values are never compressed.
+            Value::Compressed(_) => false,
         },
         ValueType::List => entry.expiry_ms().is_some() && is_limiter_name(entry.key()),
         ValueType::Stream => is_journal(entry),
@@ -70,12 +72,13 @@ pub fn is_coordination_write(name: &str, args: Args<'_>, now_us: i64) -> bool {
 /// If `entry` is a value of the client's cache, returns the holder key of a `Lock` with the same name. Such a
 /// value may have replaced the lock's owner token, and removing it would then release the lock.
 pub(crate) fn lock_holder_key(entry: EntryRef<'_>) -> Option<Vec<u8>> {
-    let value: &[u8] = match entry.value() {
-        Value::Int(_) => return None,
-        Value::Bytes { bytes, .. } => bytes,
-        Value::Large(bytes) => bytes,
+    let is_envelope = match entry.value() {
+        Value::Int(_) => false,
+        Value::Bytes { bytes, .. } => bytes.starts_with(ENVELOPE_PREFIX),
+        Value::Large(bytes) => bytes.starts_with(ENVELOPE_PREFIX),
+        Value::Compressed(frame) => frame.with_value(|bytes| bytes.starts_with(ENVELOPE_PREFIX)),
     };
-    value.starts_with(ENVELOPE_PREFIX).then(|| same_slot_key(entry.key(), b":held"))
+    is_envelope.then(|| same_slot_key(entry.key(), b":held"))
 }
 
 /// If `entry` is a string, returns the key whose existence marks it as a lock with a custom token.
@@ -102,6 +105,7 @@ pub(crate) fn has_marked_token(lock: EntryRef<'_>, marker: EntryRef<'_>) -> bool
             Value::Int(value) => value.to_string().into_bytes(),
             Value::Bytes { bytes, .. } => bytes.to_vec(),
             Value::Large(bytes) => bytes.to_vec(),
+            Value::Compressed(frame) => frame.to_vec(),
         })
     };
     text(lock)
@@ -119,7 +123,7 @@ fn same_slot_key(name: &[u8], suffix: &[u8]) -> Vec<u8> {
 
 /// Whether a string is the token of a held lock, or a value that its database does not have yet.
 #[inline]
-fn is_coordination_value(value: &[u8]) -> bool {
+pub(crate) fn is_coordination_value(value: &[u8]) -> bool {
     if let Some(rest) = value.strip_prefix(ENVELOPE_PREFIX) {
         return rest.first().is_some_and(|flags| flags & UNWRITTEN_FLAGS == UNWRITTEN_FLAGS)
             || rest.strip_prefix(WRITER_LOCK_PREFIX).is_some_and(is_token);

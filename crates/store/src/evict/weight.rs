@@ -18,6 +18,8 @@ pub(super) fn weight(entry: EntryRef<'_>) -> u64 {
         (None, Value::Int(_)) => 0,
         (None, Value::Bytes { bytes, .. }) => bytes.len() as u64,
         (None, Value::Large(bytes)) => bytes.len() as u64,
+        // Compression must not change the eviction order.
+        (None, Value::Compressed(frame)) => frame.value_len() as u64,
     };
     OVERHEAD_BYTES + entry.key().len() as u64 + value_bytes
 }

@@ -235,6 +235,13 @@ impl Database {
         });
     }
 
+    /// Visits the key with the given rank in `slot`, even if it is hidden.
+    pub(super) fn visit_in_slot(&self, slot: SlotIndex, rank: usize, mut visit: impl FnMut(EntryRef<'_>)) {
+        if let Some(table) = self.tables.get(slot.index()) {
+            table.walk(rank, false, &mut 1, &mut visit);
+        }
+    }
+
     /// Runs one scan step in table order: visits about `count` keys starting at `cursor`, and returns the next cursor, or 0
     /// at the end.
     ///

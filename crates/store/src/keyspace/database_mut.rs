@@ -53,10 +53,14 @@ impl DatabaseMut<'_> {
     /// Stores a value, replacing any existing one. Returns true if the key is new.
     #[inline]
     pub fn set(&mut self, key: &HashedKey<'_>, value: NewValue<'_>, expiry: NewExpiry) -> bool {
+        if self.store.codec.is_enabled() {
+            return self.set_with_item(key, value, expiry, Item::default());
+        }
         self.store(key, value, expiry, |_| Item::default())
     }
 
     /// Like `set`, but also stores memcached item metadata.
+    #[inline(never)]
     pub fn set_with_item(
         &mut self,
         key: &HashedKey<'_>,
@@ -64,10 +68,24 @@ impl DatabaseMut<'_> {
         expiry: NewExpiry,
         item: Item,
     ) -> bool {
-        self.store(key, value, expiry, |_| item)
+        let codec = &mut self.store.codec;
+        let bytes: &[u8] = match &value {
+            NewValue::Bytes(bytes) => bytes,
+            NewValue::Large(bytes) => bytes,
+            _ => &[],
+        };
+        let mut compressor =
+            (codec.is_enabled() && codec.admit(bytes)).then(|| codec.compressor.take()).flatten();
+        let frame = compressor.as_mut().and_then(|compressor| codec.compress(compressor, bytes));
+        let is_new = self.store(key, frame.map_or(value, NewValue::Compressed), expiry, |_| item);
+        if compressor.is_some() {
+            self.store.codec.compressor = compressor;
+        }
+        is_new
     }
 
-    /// Like `set`, for a value derived from the current one. The memcached client flags are preserved.
+    /// Like `set`, for a value derived from the current one. The memcached client flags are preserved. The value
+    /// is not compressed, because it is likely to be modified again.
     pub fn set_modified_value(
         &mut self,
         key: &HashedKey<'_>,
@@ -305,6 +323,7 @@ impl DatabaseMut<'_> {
                 Value::Int(value) => text.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
                 Value::Bytes { bytes, .. } => text.extend_from_slice(bytes),
                 Value::Large(bytes) => text.extend_from_slice(bytes),
+                Value::Compressed(frame) => frame.with_value(|bytes| text.extend_from_slice(bytes)),
             }
             text.resize(length, 0);
         } else {
@@ -443,6 +462,7 @@ fn value_bytes(value: Value<'_>) -> usize {
         Value::Int(value) => itoa::Buffer::new().format(value).len(),
         Value::Bytes { bytes, .. } => bytes.len(),
         Value::Large(bytes) => bytes.len(),
+        Value::Compressed(frame) => frame.value_len(),
     }
 }
 

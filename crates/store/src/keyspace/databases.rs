@@ -58,6 +58,11 @@ impl Databases {
         self.indexes.range(next..).next().map_or(0, |(number, _)| *number)
     }
 
+    /// Returns the number of keys in all databases, including hidden keys.
+    pub(super) fn stored_len(&self) -> u64 {
+        self.iter().map(|database| database.len() + database.hidden_len()).sum()
+    }
+
     /// Iterates over the allocated databases in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = &Database> {
         self.all.iter()

@@ -3,7 +3,8 @@
 use pycluster_memory::SlabAllocator;
 
 use super::cell::Cell;
-use super::entry::EntryRef;
+use super::entry::{EntryRef, Layout, POINTER_BYTES};
+use super::entry_builder::EMBEDDED_VALUE_BYTES_MAX;
 use super::value::{Collection, Value, ValueType};
 use crate::collections::packed_encoding_name;
 
@@ -29,11 +30,17 @@ impl EntryRef<'_> {
         match self.value() {
             Value::Int(_) => "int",
             Value::Bytes { bytes, raw: false }
-                if embstr_block_bytes(self.key(), bytes) <= EMBSTR_BLOCK_BYTES_MAX =>
+                if embstr_block_bytes(self.key(), bytes.len()) <= EMBSTR_BLOCK_BYTES_MAX =>
             {
                 "embstr"
             }
-            Value::Bytes { .. } | Value::Large(_) => "raw",
+            Value::Compressed(frame)
+                if !self.header().is_raw()
+                    && embstr_block_bytes(self.key(), frame.value_len()) <= EMBSTR_BLOCK_BYTES_MAX =>
+            {
+                "embstr"
+            }
+            Value::Bytes { .. } | Value::Large(_) | Value::Compressed(_) => "raw",
         }
     }
 
@@ -46,11 +53,25 @@ impl EntryRef<'_> {
         };
         block + size_of::<Cell>() + large
     }
+
+    /// Returns what [`memory_bytes`](Self::memory_bytes) would be with an uncompressed string of `length` bytes.
+    pub(super) fn memory_bytes_uncompressed(self, length: usize) -> usize {
+        let Layout { key_start, key_bytes, .. } = self.layout();
+        let key_end = key_start + key_bytes;
+        let bytes = if length <= EMBEDDED_VALUE_BYTES_MAX {
+            SlabAllocator::usable_bytes(key_end + length)
+        } else {
+            SlabAllocator::usable_bytes(key_end.next_multiple_of(POINTER_BYTES) + POINTER_BYTES)
+                + LARGE_OVERHEAD_BYTES
+                + SlabAllocator::usable_bytes(length)
+        };
+        bytes + size_of::<Cell>()
+    }
 }
 
 /// Returns the size of Valkey's allocation for a key and value. Keys of 32 bytes or more have a longer
 /// header.
-fn embstr_block_bytes(key: &[u8], value: &[u8]) -> usize {
+fn embstr_block_bytes(key: &[u8], value_bytes: usize) -> usize {
     let key_header_bytes = if key.len() < 32 { 1 } else { 3 };
-    EMBSTR_OVERHEAD_BYTES + key_header_bytes + key.len() + value.len()
+    EMBSTR_OVERHEAD_BYTES + key_header_bytes + key.len() + value_bytes
 }

@@ -8,6 +8,8 @@ use std::marker::PhantomData;
 use std::ptr::NonNull;
 use std::sync::Arc;
 
+use pycluster_compression::Frame;
+
 use super::header::{EXPIRY_BYTES, Encoding, HEADER_BYTES, Header, LONG_KEY_LENGTH_BYTES};
 use super::item::Item;
 use super::prefetch::prefetch;
@@ -84,7 +86,7 @@ impl<'a> EntryRef<'a> {
     pub(super) fn layout(self) -> Layout {
         let header = self.header();
         let value_bytes = match header.encoding() {
-            Encoding::Bytes => usize::from(header.value_length()),
+            Encoding::Bytes | Encoding::Compressed => usize::from(header.value_length()),
             Encoding::ShortInt => 0,
             Encoding::Int => INT_BYTES,
             Encoding::Large | Encoding::Object => POINTER_BYTES,
@@ -195,6 +197,10 @@ impl<'a> EntryRef<'a> {
                 },
                 Encoding::Large => Value::Large(value_pointer.cast::<Arc<Vec<u8>>>().as_ref()),
                 Encoding::Object => Value::Bytes { bytes: &[], raw: false },
+                Encoding::Compressed => Value::Compressed(Frame::from_bytes(std::slice::from_raw_parts(
+                    value_pointer.as_ptr(),
+                    value_bytes,
+                ))),
             }
         }
     }
@@ -207,7 +213,9 @@ impl<'a> EntryRef<'a> {
         }
         match self.value() {
             Value::Bytes { bytes, raw } => Collection::Packed { bytes, flag: raw },
-            Value::Int(_) | Value::Large(_) => Collection::Packed { bytes: &[], flag: false },
+            Value::Int(_) | Value::Large(_) | Value::Compressed(_) => {
+                Collection::Packed { bytes: &[], flag: false }
+            }
         }
     }
 

@@ -21,6 +21,8 @@ pub(super) enum Payload<'a> {
     Large(Arc<Vec<u8>>),
     /// A value that arrived in its own allocation but is short enough to be stored inline.
     Copied(Arc<Vec<u8>>),
+    /// The bytes of a frame.
+    Compressed(&'a [u8]),
     Object(Box<Object>),
 }
 
@@ -47,6 +49,7 @@ impl<'a> EntryBuilder<'a> {
             NewValue::Bytes(bytes) | NewValue::Raw(bytes) => Payload::Large(Arc::new(bytes.to_vec())),
             NewValue::Large(bytes) if bytes.len() <= EMBEDDED_VALUE_BYTES_MAX => Payload::Copied(bytes),
             NewValue::Large(bytes) => Payload::Large(bytes),
+            NewValue::Compressed(frame) => Payload::Compressed(frame.as_bytes()),
             NewValue::Packed { value_type: packed_type, bytes, flag } => {
                 (value_type, raw) = (packed_type, flag);
                 Payload::Bytes(bytes)
@@ -65,6 +68,17 @@ impl<'a> EntryBuilder<'a> {
         Self { item, header: self.header.with_item(!item.is_default()), ..self }
     }
 
+    /// Sets whether a string counts as modified in place.
+    pub(super) fn with_raw(self, raw: bool) -> Self {
+        Self { header: self.header.with_raw(raw), ..self }
+    }
+
+    /// Whether the value is a compressed string.
+    #[inline]
+    pub(super) fn is_compressed(&self) -> bool {
+        matches!(self.payload, Payload::Compressed(_))
+    }
+
     /// Prepares a copy of `entry` with the given key and expiry. A large string is shared. An object is not
     /// copied: the caller passes the new entry's object as `object`.
     pub(super) fn from_entry(
@@ -79,6 +93,7 @@ impl<'a> EntryBuilder<'a> {
             (None, Value::Int(value)) => u16::try_from(value).map_or(Payload::Int(value), Payload::ShortInt),
             (None, Value::Bytes { bytes, .. }) => Payload::Bytes(bytes),
             (None, Value::Large(bytes)) => Payload::Large(Arc::clone(bytes)),
+            (None, Value::Compressed(frame)) => Payload::Compressed(frame.as_bytes()),
         };
         // As in Valkey, a string that was too long for `embstr` with its old key stays "raw" when it gets a
         // shorter key.
@@ -105,6 +120,7 @@ impl<'a> EntryBuilder<'a> {
             // Inline values are shorter than 64 KiB, so the casts do not truncate.
             Payload::Bytes(bytes) => (Encoding::Bytes, bytes.len() as u16),
             Payload::Copied(bytes) => (Encoding::Bytes, bytes.len() as u16),
+            Payload::Compressed(bytes) => (Encoding::Compressed, bytes.len() as u16),
             Payload::Large(_) => (Encoding::Large, 0),
             Payload::Object(_) => (Encoding::Object, 0),
         };
@@ -120,7 +136,7 @@ impl<'a> EntryBuilder<'a> {
         let value_bytes = match &self.payload {
             Payload::ShortInt(_) => 0,
             Payload::Int(_) => INT_BYTES,
-            Payload::Bytes(bytes) => bytes.len(),
+            Payload::Bytes(bytes) | Payload::Compressed(bytes) => bytes.len(),
             Payload::Copied(bytes) => bytes.len(),
             Payload::Large(_) | Payload::Object(_) => POINTER_BYTES,
         };
@@ -162,7 +178,7 @@ impl<'a> EntryBuilder<'a> {
             match self.payload {
                 Payload::ShortInt(_) => {}
                 Payload::Int(value) => value_pointer.cast::<i64>().write_unaligned(value),
-                Payload::Bytes(bytes) => copy_into(bytes, value_pointer),
+                Payload::Bytes(bytes) | Payload::Compressed(bytes) => copy_into(bytes, value_pointer),
                 Payload::Copied(bytes) => copy_into(&bytes, value_pointer),
                 Payload::Large(bytes) => value_pointer.cast::<Arc<Vec<u8>>>().write(bytes),
                 Payload::Object(object) => value_pointer.cast::<Box<Object>>().write(object),

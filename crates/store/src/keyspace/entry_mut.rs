@@ -10,7 +10,7 @@ use super::entry_builder::EntryBuilder;
 use super::header::{Encoding, Epoch, HEADER_BYTES, Header};
 use super::item::Item;
 use super::store::Store;
-use super::value::Splice;
+use super::value::{NewValue, Splice};
 use crate::collections::Object;
 
 /// An owned entry that is not in a table. Dropping it leaks the entry, so insert it into a table or call
@@ -25,8 +25,23 @@ impl EntryBox {
         let block = store.slabs.allocate(builder.size());
         // SAFETY: the block was just allocated with `builder.size()` bytes and is 8-byte aligned. Being new,
         // it cannot overlap the key or value that `builder` borrows.
+        unsafe { EntryBox::write(store, builder, block) }
+    }
+
+    /// Writes an entry into `block`.
+    ///
+    /// # Safety
+    /// As for [`EntryBuilder::write`]. The block must come from `store.slabs` and hold no live entry.
+    #[inline(always)]
+    unsafe fn write(store: &mut Store, builder: EntryBuilder<'_>, block: NonNull<u8>) -> EntryBox {
+        let is_compressed = builder.is_compressed();
+        // SAFETY: the caller guarantees that the block is aligned, large enough and disjoint from the builder's data.
         unsafe { builder.write(block, store.epoch) };
-        EntryBox(block)
+        let entry = EntryBox(block);
+        if is_compressed {
+            store.codec.add(entry.get());
+        }
+        entry
     }
 
     /// Takes ownership of the entry that a cell points to.
@@ -110,8 +125,21 @@ impl EntryBox {
         self.drop_value(store);
         // SAFETY: the new entry has the same size class, so it fits in this aligned block. `builder` cannot
         // borrow from this entry, because `self` was moved into this call.
-        unsafe { builder.write(self.0, store.epoch) };
-        self
+        unsafe { EntryBox::write(store, builder, self.0) }
+    }
+
+    /// Returns a reallocated entry that stores the same string as `value`. The entry keeps its epoch, because a
+    /// snapshot writes the same bytes for it.
+    pub(super) fn with_encoding(self, store: &mut Store, value: NewValue<'_>) -> EntryBox {
+        let (entry, header) = (self.get(), self.get().header());
+        let builder = EntryBuilder::new(entry.key(), value, entry.expiry_ms(), header.access_bits())
+            .with_item(entry.memcached_item())
+            .with_raw(header.is_raw());
+        let new = EntryBox::build(store, builder).with_fetched(header.is_fetched());
+        // SAFETY: `new` owns a live entry that was just built, so no other reference to it exists.
+        unsafe { EntryMut::from_pointer(new.0) }.set_epoch(header.epoch());
+        self.free(store);
+        new
     }
 
     /// Returns the entry with a different expiry. The address may change.
@@ -202,11 +230,12 @@ impl EntryBox {
         EntryBox(block)
     }
 
-    /// Drops the entry's reference to a large string, or frees its object.
+    /// Drops the entry's reference to a large string or a dictionary, or frees its object.
     #[inline]
     fn drop_value(&self, store: &mut Store) {
         match self.get().header().encoding() {
             Encoding::Bytes | Encoding::ShortInt | Encoding::Int => {}
+            Encoding::Compressed => store.codec.remove(self.get()),
             Encoding::Large => {
                 let Layout { value_start, .. } = self.get().layout();
                 // SAFETY: the encoding is `Large`, so an initialised, aligned `Arc` is at `value_start`.

@@ -17,6 +17,8 @@ pub(super) enum Encoding {
     Large = 3,
     /// A `Box<Object>` after the key.
     Object = 4,
+    /// A compressed string after the key. The header holds the length of its frame.
+    Compressed = 5,
 }
 
 /// Bit layout, from the lowest bit: type (3), fetched flag (1), encoding (3), flags (4), epoch (5), access
@@ -143,7 +145,8 @@ impl Header {
             1 => Encoding::ShortInt,
             2 => Encoding::Int,
             3 => Encoding::Large,
-            _ => Encoding::Object,
+            4 => Encoding::Object,
+            _ => Encoding::Compressed,
         }
     }
 

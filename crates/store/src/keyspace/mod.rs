@@ -6,6 +6,7 @@
 
 mod access_log;
 mod cell;
+mod compression;
 mod coordination_meter;
 mod database;
 mod database_mut;
@@ -47,6 +48,7 @@ mod value;
 pub(crate) use access_log::{AccessEvent, AccessKind, KEYS_PER_SAMPLE};
 pub use cell::Cell;
 pub(crate) use cell::ORDER_BITS;
+pub use compression::{CompressionEstimate, CompressionStatus, CompressionTotals};
 pub use database::{Database, KeyPosition};
 pub use databases::describe_database_limit;
 pub use edit::{CollectionEdit, PackedCollection, Representation};

@@ -3,6 +3,7 @@
 use pycluster_resp::slot::{SlotIndex, SlotSet};
 
 use super::access_log::AccessKind;
+use super::compression::Maintenance;
 use super::database::Database;
 use super::database_mut::{DatabaseMut, copy_entry};
 use super::databases::Databases;
@@ -71,6 +72,7 @@ pub struct Keyspace {
     pub(super) lazy_free_tables: Vec<EntryTable>,
     pub(super) store: Store,
     pub(super) defragmentation: Defragmentation,
+    pub(super) compression: Maintenance,
     pub(super) protection: Protection,
     pub stats: KeyspaceStats,
     /// Side effects that the caller has not taken yet.
@@ -114,6 +116,7 @@ impl Keyspace {
             lazy_free_tables: Vec::new(),
             store: Store::default(),
             defragmentation: Defragmentation::default(),
+            compression: Maintenance::default(),
             protection: Protection::default(),
             stats: KeyspaceStats::default(),
             effects: Effects::default(),
@@ -152,6 +155,7 @@ impl Keyspace {
         empty.access_clock = self.access_clock.snapshot();
         empty.cas_generator = self.cas_generator;
         empty.protection = self.protection.clone();
+        empty.set_compression(self.store.codec.is_enabled());
         empty
     }
 
@@ -337,6 +341,7 @@ impl Keyspace {
             Some(snapshot) => tables.for_each(|table| snapshot.adopt_table(db, table)),
             None => self.lazy_free_tables.extend(tables),
         }
+        self.forget_flushed_values();
     }
 
     /// Flushes a database. Its keys are freed synchronously unless a snapshot is in progress.
@@ -347,6 +352,7 @@ impl Keyspace {
             self.effects.access_log.log_flush();
             self.database_mut(index).clear();
             self.search.on_database_flushed(index);
+            self.forget_flushed_values();
         }
     }
 
@@ -402,6 +408,12 @@ impl Keyspace {
         self.store.lazy_free_len()
             + held_by_snapshot
             + self.lazy_free_tables.iter().map(EntryTable::len).sum::<usize>()
+    }
+
+    /// Whether flushed keys are waiting to be freed.
+    pub(super) fn has_flushed_keys(&self) -> bool {
+        !self.lazy_free_tables.is_empty()
+            || self.store.snapshot.as_ref().is_some_and(|snapshot| snapshot.flushed_key_count() > 0)
     }
 
     /// Removes an expired key, unless it is the marker of a lock that is still held.

@@ -1,9 +1,10 @@
-//! The keyspace's allocator, snapshot state and lazy-free queue.
+//! The keyspace's allocator, snapshot state, dictionaries and lazy-free queue.
 
 use std::collections::VecDeque;
 
 use pycluster_memory::SlabAllocator;
 
+use super::compression::Codec;
 use super::header::Epoch;
 use super::snapshot::Snapshot;
 use crate::collections::Object;
@@ -22,6 +23,7 @@ pub(super) struct Store {
     /// since the last complete snapshot.
     pub(crate) epochs_used: u64,
     pub snapshot: Option<Box<Snapshot>>,
+    pub codec: Codec,
     lazy_free_queue: VecDeque<Box<Object>>,
 }
 

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use pycluster_compression::Frame;
 use pycluster_resp::slot::SlotIndex;
 
+use super::entry_builder::EMBEDDED_VALUE_BYTES_MAX;
 use crate::collections::Object;
 use crate::collections::extension::ExtensionType;
 
@@ -60,6 +62,22 @@ pub enum Value<'a> {
     Bytes { bytes: &'a [u8], raw: bool },
     /// A long string in a separate allocation, shared with replies that are being sent.
     Large(&'a Arc<Vec<u8>>),
+    /// A compressed string. It is never an integer or a HyperLogLog.
+    Compressed(Frame<'a>),
+}
+
+impl Value<'_> {
+    /// Calls `read` with the value as it would be stored without compression, which is never `Compressed`.
+    #[inline]
+    pub fn with_uncompressed<R>(self, read: impl FnOnce(Value<'_>) -> R) -> R {
+        match self {
+            Self::Compressed(frame) if frame.value_len() > EMBEDDED_VALUE_BYTES_MAX => {
+                read(Value::Large(&Arc::new(frame.to_vec())))
+            }
+            Self::Compressed(frame) => frame.with_value(|bytes| read(Value::Bytes { bytes, raw: false })),
+            uncompressed => read(uncompressed),
+        }
+    }
 }
 
 /// A borrowed collection value.
@@ -84,6 +102,8 @@ pub enum NewValue<'a> {
     /// Like `Bytes`, but marked as modified in place.
     Raw(&'a [u8]),
     Large(Arc<Vec<u8>>),
+    /// A string that was compressed with a dictionary of the keyspace that stores it.
+    Compressed(Frame<'a>),
     /// A small collection; see [`Collection::Packed`]. Shorter than 64 KiB.
     Packed {
         value_type: ValueType,
@@ -102,7 +122,7 @@ impl NewValue<'_> {
                 value_type.name(|| Collection::Packed { bytes, flag })
             }
             Self::Object(object) => object.value_type().name(|| Collection::Object(object)),
-            Self::Int(_) | Self::Bytes(_) | Self::Raw(_) | Self::Large(_) => {
+            Self::Int(_) | Self::Bytes(_) | Self::Raw(_) | Self::Large(_) | Self::Compressed(_) => {
                 BUILT_IN_TYPE_NAMES[ValueType::String as usize]
             }
         }
@@ -114,6 +134,7 @@ impl NewValue<'_> {
             Self::Int(_) => 0,
             Self::Bytes(bytes) | Self::Raw(bytes) | Self::Packed { bytes, .. } => bytes.len(),
             Self::Large(bytes) => bytes.len(),
+            Self::Compressed(frame) => frame.value_len(),
             Self::Object(object) => object.memory_bytes(),
         }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use pycluster_config::{Config, ConfigError, Setting, find_setting};
 use pycluster_protocol::{CommandError, Flags, Group};
 use pycluster_server::clients::SessionFlags;
+use pycluster_server::limits::compression;
 use pycluster_system::descriptors::raise_descriptor_limit;
 use pycluster_system::log_lines;
 
@@ -13,6 +14,8 @@ use crate::Command;
 use crate::admin::control::{commit_port_change, forward_to_python, is_port_client};
 use crate::call::{Call, CommandResult};
 use crate::shared::help;
+
+const COMPRESSION_SETTING: &str = "value-compression";
 
 /// CONFIG GET pattern [pattern ...]
 fn get(call: &mut Call<'_>) -> CommandResult {
@@ -40,17 +43,49 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// CONFIG SET name value [name value ...]
+/// CONFIG SET name value [name value ...] [FORCE]. FORCE confirms switching `value-compression` off.
 fn set(call: &mut Call<'_>) -> CommandResult {
-    if !call.args.len().is_multiple_of(2) {
+    let last = call.args.len() - 1;
+    let pairs = (2..last).step_by(2).map(|index| (call.args.get(index), call.args.get(index + 1)));
+    let pairs: Vec<_> = pairs.collect();
+    let sets_compression =
+        pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(COMPRESSION_SETTING.as_bytes()));
+    let is_forced = last.is_multiple_of(2);
+    if is_forced && !(sets_compression && call.is_keyword(last, "FORCE")) {
         return Err(CommandError::SYNTAX);
     }
-    let pairs = (2..call.args.len()).step_by(2).map(|index| (call.args.get(index), call.args.get(index + 1)));
-    let pairs: Vec<_> = pairs.collect();
+    if sets_compression {
+        check_decompression(call, &pairs, is_forced).map_err(to_command_error)?;
+    }
     if change_for_client(call, pairs)? {
         call.reply.ok();
     }
     Ok(())
+}
+
+/// Rejects an unconfirmed change that would decompress more values than fit into memory.
+fn check_decompression(
+    call: &Call<'_>,
+    pairs: &[(&[u8], &[u8])],
+    is_forced: bool,
+) -> Result<(), ConfigError> {
+    let invalid = |reason: String| ConfigError::Invalid { name: COMPRESSION_SETTING, reason: reason.into() };
+    // A port's setting applies to other nodes too, and only the command line can report on all of them.
+    let confirmation = if is_port_client(call) {
+        "`pycluster config set value-compression no`"
+    } else {
+        "CONFIG SET value-compression no FORCE"
+    };
+    if is_forced && is_port_client(call) {
+        return Err(invalid(format!("FORCE is not available at this port; use {confirmation}")));
+    }
+    let mut changed = call.server.config.clone();
+    changed.set_all(pairs.iter().copied())?;
+    if is_forced || changed.value_compression || !call.server.config.value_compression {
+        return Ok(());
+    }
+    let problem = compression::describe_decompression_risk(call.keys.keyspace, call.server, &changed);
+    problem.map_or(Ok(()), |problem| Err(invalid(format!("{problem}, or confirm with {confirmation}"))))
 }
 
 /// Changes settings at a client's request. Returns false if Python sends the reply, after it has committed them.

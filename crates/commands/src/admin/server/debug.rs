@@ -64,6 +64,10 @@ fn debug(call: &mut Call<'_>) -> CommandResult {
             call.server.replication.history.id = new_replication_id(&mut call.server.rng);
             call.reply.ok();
         }
+        (b"compression-rotate", 2) => {
+            call.keys.keyspace.request_dictionary_rotation();
+            call.reply.ok();
+        }
         (b"structsize", 2) => call.reply.bulk(b"bits:64"),
         // Valkey's tests toggle these mechanisms, which do not exist here.
         (
@@ -89,6 +93,7 @@ fn is_local(address: &str) -> bool {
 fn help(call: &mut Call<'_>) {
     let lines = [
         ("CHANGE-REPL-ID", "Generate a new replication id."),
+        ("COMPRESSION-ROTATE", "Replace the dictionary of value compression in the background."),
         ("DIGEST", "Return a digest of all data. Servers with the same data return the same digest."),
         ("DIGEST-VALUE [<key> ...]", "Return a digest of each key's value."),
         ("ERROR <message>", "Reply with the given error."),

@@ -113,6 +113,21 @@ enum StatValue {
     Float(f64),
 }
 
+/// MEMORY COMPRESSION-ESTIMATE. The estimate is made in the background, so the caller polls.
+fn compression_estimate(call: &mut Call<'_>) -> CommandResult {
+    let Some(estimate) = call.keys.keyspace.poll_compression_estimate(call.server.now.monotonic_us) else {
+        call.reply.null();
+        return Ok(());
+    };
+    call.reply.map(2);
+    for (name, value) in [("sampled-values", estimate.sampled_values), ("saved-bytes", estimate.saved_bytes)]
+    {
+        call.reply.bulk(name.as_bytes());
+        call.reply.integer(value as i64);
+    }
+    Ok(())
+}
+
 /// MEMORY DOCTOR
 fn doctor(call: &mut Call<'_>) -> CommandResult {
     let text = memory_report::doctor_report(&MemoryUsage::read(call.keys.keyspace, call.server), call.server);
@@ -144,6 +159,12 @@ pub(super) const TABLE: &[Command] = &[Command::container(
     "memory",
     Group::Server,
     &[
+        Command::new("memory|compression-estimate", 2, Group::Server, compression_estimate)
+            .tips(ALL_SHARDS_TIPS)
+            .with_docs(
+                "9.1.0",
+                "Estimate the memory that value compression saves. Returns null until the estimate is ready.",
+            ),
         Command::new("memory|doctor", 2, Group::Server, doctor)
             .tips(ALL_SHARDS_TIPS)
             .with_docs("4.0.0", "Report memory problems and suggest fixes."),

@@ -82,6 +82,7 @@ fn parse_float_value(value: Value<'_>) -> Result<LongDouble, CommandError> {
         Value::Int(value) => Ok(LongDouble::from(value)),
         Value::Bytes { bytes, .. } => LongDouble::parse(bytes).ok_or(CommandError::NOT_A_FLOAT),
         Value::Large(_) => Err(CommandError::NOT_A_FLOAT),
+        Value::Compressed(_) => value.with_uncompressed(parse_float_value),
     }
 }
 

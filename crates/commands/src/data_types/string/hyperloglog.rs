@@ -26,7 +26,7 @@ pub(super) fn bytes_of<'a>(entry: &EntryRef<'a>) -> Result<(&'a [u8], Encoding),
     let bytes = match string_value(entry)? {
         Value::Bytes { bytes, .. } => bytes,
         Value::Large(bytes) => bytes.as_slice(),
-        Value::Int(_) => return Err(NOT_A_HYPERLOGLOG_ERROR),
+        Value::Int(_) | Value::Compressed(_) => return Err(NOT_A_HYPERLOGLOG_ERROR),
     };
     Ok((bytes, hll::encoding(bytes).ok_or(NOT_A_HYPERLOGLOG_ERROR)?))
 }

@@ -181,6 +181,7 @@ impl Number for LongDouble {
             Value::Int(value) => Some(Self::from(value)),
             Value::Bytes { bytes, .. } => Self::parse(bytes),
             Value::Large(_) => None,
+            Value::Compressed(_) => value.with_uncompressed(Self::from_value),
         }
     }
 

@@ -9,6 +9,7 @@ mod clients_memory;
 mod clients_output_limit;
 mod clients_pause;
 mod clients_permission_replication;
+mod compression;
 mod defragmentation;
 pub(super) mod export;
 mod housekeeping;

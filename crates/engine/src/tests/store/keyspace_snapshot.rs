@@ -96,6 +96,9 @@ impl Harness {
     fn new(seed: u64) -> Self {
         let mut harness =
             Self { node: Node::standalone(), rng: Rng::from_seed(seed), expected: None, bytes: Vec::new() };
+        if seed % 2 == 1 {
+            harness.node.run("CONFIG SET value-compression yes");
+        }
         for db in 0..DATABASE_COUNT {
             harness.node.run(&format!("SELECT {db}"));
             for _ in 0..harness.rng.next_below(60) {
@@ -195,7 +198,7 @@ impl Harness {
         let now_ms = self.node.core.server.now.unix_ms();
         let keyspace = &mut self.node.core.keyspace;
         let (key, other) = (keyspace.hash_key(name.as_bytes()), keyspace.hash_key(other.as_bytes()));
-        match self.rng.next_below(16) {
+        match self.rng.next_below(17) {
             0 => {
                 self.node.run(&format!("SELECT {db}"));
             }
@@ -224,6 +227,10 @@ impl Harness {
                 self.node.run("FLUSHALL");
             }
             14 => drop(keyspace.database_mut(db).remove(&key)),
+            15 => {
+                keyspace.request_dictionary_rotation();
+                (0..number / 4).for_each(|_| _ = keyspace.compression_step(|| false));
+            }
             _ => {
                 keyspace.expire_step(now_ms, || true);
                 keyspace.expire_fields_step(now_ms, || true);
@@ -287,6 +294,7 @@ impl Harness {
         }
         while self.keyspace().free_step(1_000) {}
         assert_eq!(self.keyspace().slab_bytes(), 0);
+        assert_eq!(self.keyspace().compression_status().totals, Default::default());
     }
 }
 

@@ -108,10 +108,15 @@ pub(super) fn append_command(out: &mut Vec<u8>, args: &[&[u8]]) {
 
 fn write_string(out: &mut Vec<u8>, entry: EntryRef<'_>) {
     let mut digits = itoa::Buffer::new();
+    let decompressed;
     let bytes = match entry.value() {
         Value::Int(value) => digits.format(value).as_bytes(),
         Value::Bytes { bytes, .. } => bytes,
         Value::Large(string) => string,
+        Value::Compressed(frame) => {
+            decompressed = frame.to_vec();
+            &decompressed
+        }
     };
     match entry.expiry_ms() {
         None => append_command(out, &[b"SET", entry.key(), bytes]),

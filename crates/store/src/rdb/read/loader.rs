@@ -127,6 +127,7 @@ impl Loader {
         if result.is_err() {
             self.abandon(target.keyspace());
         }
+        target.keyspace().compress_loaded(input.len());
         result
     }
 

@@ -131,5 +131,12 @@ fn write_string(value: Value<'_>, out: &mut Encoder) {
         Value::Int(value) => out.write_integer(value),
         Value::Bytes { bytes, .. } => out.write_string(bytes),
         Value::Large(string) => out.write_shared_string(string),
+        Value::Compressed(_) => write_compressed_string(value, out),
     }
+}
+
+/// Writes the same bytes as for the uncompressed value, because a dictionary never leaves the process.
+#[inline(never)]
+fn write_compressed_string(value: Value<'_>, out: &mut Encoder) {
+    value.with_uncompressed(|value| write_string(value, out));
 }

@@ -1,6 +1,7 @@
 //! INFO memory.
 
 use pycluster_config::format_memory;
+use pycluster_store::keyspace::{CompressionStatus, Keyspace};
 
 use super::InfoContext;
 use super::fields::Fields;
@@ -58,6 +59,24 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("coordination_keys", coordination.keys);
     fields.add("used_memory_coordination", coordination.bytes);
     fields.add("maxmemory_coordination", coordination_limit::limit_bytes(&server.config).unwrap_or(0));
+    add_compression(fields, subject.keyspace, server);
+}
+
+fn add_compression(fields: &mut Fields, keyspace: &Keyspace, server: &Server) {
+    let CompressionStatus { totals, dictionaries, rotations, .. } = keyspace.compression_status();
+    let ratio = if totals.values == 0 { 1.0 } else { totals.raw_bytes as f64 / totals.stored_bytes as f64 };
+    fields.add("value_compression", if server.config.value_compression { "yes" } else { "no" });
+    fields.add("value_compression_values", totals.values);
+    fields.add("value_compression_raw_bytes", totals.raw_bytes);
+    fields.add("value_compression_stored_bytes", totals.stored_bytes);
+    fields.add_ratio("value_compression_ratio", ratio);
+    fields.add("value_compression_saved_bytes", totals.saved_bytes);
+    fields.add("value_compression_dictionaries", dictionaries);
+    fields.add("value_compression_rotations", rotations);
+    fields.add("value_compression_in_progress", u8::from(keyspace.is_compression_in_progress()));
+    fields.add("value_compression_allowance_bytes", server.memory.allowance.bytes);
+    fields.add("value_compression_cpu_us", server.monitoring.stats.compression_us);
+    fields.add("value_compression_slice_max_us", server.monitoring.stats.compression_slice_us_max);
 }
 
 /// Adds the memory used by scripts and functions: their Lua VMs and their source code.

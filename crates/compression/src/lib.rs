@@ -1,0 +1,12 @@
+//! Compresses small values with a shared LZ4 dictionary.
+//!
+//! A [`Frame`] names its [`Dictionary`] by an ID that is valid only in this process, so frames must never be
+//! written to a file or sent to a peer.
+
+mod dictionary;
+mod frame;
+mod lz4;
+
+pub use dictionary::{Dictionary, DictionaryId};
+pub use frame::{Compressor, Frame, VALUE_BYTES_MAX, VALUE_BYTES_MIN};
+pub use lz4::DICTIONARY_BYTES_MAX;

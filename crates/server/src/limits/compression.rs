@@ -1,0 +1,164 @@
+//! Runs the background work of value compression, and keeps that work from causing evictions.
+//!
+//! Each process trains its own dictionaries, so the same keys take slightly more or less memory after a load,
+//! a promotion or a rotation. Keys that fitted before must not be evicted for that. The node therefore grants
+//! itself an *allowance* above `maxmemory`, which shrinks again as later writes evict keys.
+
+use pycluster_config::{Config, format_memory};
+use pycluster_store::evict::Policy;
+use pycluster_store::keyspace::Keyspace;
+use pycluster_system::clock::monotonic_us;
+use pycluster_system::log_lines;
+
+use super::memory::{OVERSHOOT_TOLERANCE_SHIFT, counted_bytes};
+use crate::observe::{LatencyEvent, process};
+use crate::server::Server;
+
+/// The length of a slice in microseconds, under load and when idle.
+const SLICE_US: u64 = 250;
+const SLICE_IDLE_US: u64 = 500;
+/// The allowance is at most 1/8 of `maxmemory`, once all values have been re-encoded.
+const ALLOWANCE_SHIFT: u32 = 3;
+/// An allowance includes 1/256 of `maxmemory` as free space, so that existing keys can still be overwritten.
+const SLACK_SHIFT: u32 = 8;
+/// Each evicted byte repays 1/8 of a byte.
+const REPAYMENT_SHIFT: u32 = 3;
+
+/// The memory of value compression that does not count towards `maxmemory`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Allowance {
+    pub bytes: u64,
+    /// The memory of the dictionaries, buffers and samples, which comes and goes regardless of the keys.
+    working_bytes: u64,
+    /// Whether the limit of another process has admitted the keys, because this node is or was a replica.
+    is_inherited: bool,
+    /// Whether background work was pending at the last update.
+    was_working: bool,
+    /// The start of the batch of requests in which a slice last ran instead of an eviction.
+    slice_batch_us: u64,
+}
+
+impl Allowance {
+    #[inline]
+    pub(super) fn uncharged_bytes(&self) -> u64 {
+        self.bytes + self.working_bytes
+    }
+
+    /// Reduces the allowance after an eviction that has freed `evicted_bytes`.
+    pub(super) fn repay(&mut self, evicted_bytes: u64) {
+        self.bytes = self.bytes.saturating_sub(evicted_bytes >> REPAYMENT_SHIFT);
+    }
+}
+
+/// Applies `value-compression` to the keyspace.
+pub(crate) fn apply_setting(keyspace: &mut Keyspace, server: &mut Server) {
+    keyspace.set_compression(server.config.value_compression);
+    server.memory.allowance.working_bytes = keyspace.compression_status().working_bytes;
+}
+
+/// Works for one time slice. Returns true if more remains.
+pub(crate) fn run_slice(keyspace: &mut Keyspace, server: &mut Server, is_idle: bool) -> bool {
+    // The keyspace of a full sync has missed the changes of the setting during the transfer.
+    keyspace.set_compression(server.config.value_compression);
+    if !keyspace.is_compression_active() {
+        server.memory.allowance = Allowance::default();
+        return false;
+    }
+    if server.ownership.imports.is_active() {
+        keyspace.expect_bulk_writes();
+    }
+    update_allowance(keyspace, server);
+    if keyspace.has_compression_work() {
+        work(keyspace, server, if is_idle { SLICE_IDLE_US } else { SLICE_US });
+    }
+    keyspace.has_compression_work()
+}
+
+/// Lets compression free memory before an eviction. Returns true if the eviction should wait for more of it.
+pub(super) fn defers_eviction(keyspace: &mut Keyspace, server: &mut Server) -> bool {
+    update_allowance(keyspace, server);
+    if !keyspace.compression_status().is_catching_up {
+        return false;
+    }
+    let batch_start_us = server.now.monotonic_us;
+    if std::mem::replace(&mut server.memory.allowance.slice_batch_us, batch_start_us) != batch_start_us {
+        work(keyspace, server, SLICE_US);
+    }
+    let limit_bytes = server.config.maxmemory;
+    let over_bytes = counted_bytes(keyspace, server).saturating_sub(limit_bytes);
+    (1..=limit_bytes >> OVERSHOOT_TOLERANCE_SHIFT).contains(&over_bytes)
+}
+
+fn work(keyspace: &mut Keyspace, server: &mut Server, limit_us: u64) {
+    let is_catching_up = keyspace.compression_status().is_catching_up;
+    let start_us = monotonic_us();
+    let growth_bytes = keyspace.compression_step(|| monotonic_us() - start_us < limit_us);
+    let elapsed_us = monotonic_us() - start_us;
+    // The memory that a better dictionary frees is available to clients at once.
+    let granted_bytes = if is_catching_up { growth_bytes.max(0) } else { growth_bytes };
+    let allowance = &mut server.memory.allowance;
+    (allowance.bytes, allowance.was_working) = (allowance.bytes.saturating_add_signed(granted_bytes), true);
+    update_allowance(keyspace, server);
+    let stats = &mut server.monitoring.stats;
+    stats.compression_us += elapsed_us;
+    stats.compression_slice_us_max = stats.compression_slice_us_max.max(elapsed_us);
+    server.record_latency(LatencyEvent::CompressionCycle, elapsed_us);
+}
+
+/// Grants the allowance after a load or a promotion, and reduces it to the need when background work ends.
+fn update_allowance(keyspace: &mut Keyspace, server: &mut Server) {
+    let has_loaded = keyspace.update_compression(server.now.monotonic_us);
+    let (status, limit_bytes) = (keyspace.compression_status(), server.config.maxmemory);
+    let mut allowance = Allowance { working_bytes: status.working_bytes, ..server.memory.allowance };
+    server.memory.allowance = Allowance { bytes: 0, ..allowance };
+    if limit_bytes == 0 || !server.config.value_compression {
+        return;
+    }
+    let excess_bytes = counted_bytes(keyspace, server).saturating_sub(limit_bytes);
+    let needed_bytes = if excess_bytes == 0 { 0 } else { excess_bytes + (limit_bytes >> SLACK_SHIFT) };
+    let is_replica = server.ownership.topology.is_replica() || server.replication.is_replica();
+    if std::mem::replace(&mut allowance.is_inherited, is_replica) || is_replica || has_loaded {
+        allowance.bytes = needed_bytes;
+    }
+    let is_working = keyspace.has_compression_work();
+    if std::mem::replace(&mut allowance.was_working, is_working) && !is_working {
+        allowance.bytes = allowance.bytes.min(needed_bytes);
+    }
+    let bytes_max = (limit_bytes >> ALLOWANCE_SHIFT).min(status.totals.saved_bytes);
+    if !status.is_catching_up && allowance.bytes > bytes_max {
+        if excess_bytes > limit_bytes >> ALLOWANCE_SHIFT && !is_replica {
+            log_lines::add(&format!(
+                "the compressed data exceeds 'maxmemory' by {}, so the node {}; raise 'maxmemory'",
+                format_memory(excess_bytes),
+                describe_consequence(server.config.maxmemory_policy)
+            ));
+        }
+        allowance.bytes = bytes_max;
+    }
+    server.memory.allowance = allowance;
+}
+
+/// Describes the problem and its remedy, if the decompressed values would not fit under the `changed` settings.
+pub fn describe_decompression_risk(keyspace: &Keyspace, server: &Server, changed: &Config) -> Option<String> {
+    let saved_bytes = keyspace.compression_status().totals.saved_bytes;
+    let needed_bytes = counted_bytes(keyspace, server) + server.memory.allowance.bytes + saved_bytes;
+    let (needed, machine_bytes) = (format_memory(needed_bytes), process::system_memory_bytes());
+    if saved_bytes == 0 {
+        None
+    } else if changed.maxmemory > 0 && needed_bytes > changed.maxmemory {
+        Some(format!(
+            "the uncompressed data needs {needed} but 'maxmemory' is {}, at which the node {}; raise 'maxmemory'",
+            format_memory(changed.maxmemory),
+            describe_consequence(changed.maxmemory_policy)
+        ))
+    } else if needed_bytes > machine_bytes {
+        let machine = format_memory(machine_bytes);
+        Some(format!("the uncompressed data needs {needed} but the machine has {machine}; delete keys"))
+    } else {
+        None
+    }
+}
+
+fn describe_consequence(policy: Policy) -> &'static str {
+    if policy == Policy::NoEviction { "rejects writes" } else { "evicts keys" }
+}

@@ -1,0 +1,237 @@
+//! The keyspace's interface to compression, and the background work: trainings, and the passes that follow them.
+
+use pycluster_compression::Dictionary;
+use pycluster_system::clock::monotonic_us;
+
+use super::codec::CompressionTotals;
+use super::pass::Pass;
+use super::schedule::Schedule;
+use super::training::{Candidate, CompressionEstimate, Training};
+use crate::keyspace::space::Keyspace;
+
+/// No training begins while entries refer to this many previous dictionaries.
+const STALE_DICTIONARIES_MAX: usize = 3;
+/// An estimate is reported for this long.
+const ESTIMATE_LIFETIME_US: u64 = 5_000_000;
+/// A load works for one microsecond per this many loaded bytes, so that a pass advances faster than the load.
+const LOADED_BYTES_PER_US: u64 = 128;
+const LOAD_SLICE_US_MAX: u64 = 1_000;
+
+/// The state of compression, for INFO and for the memory limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CompressionStatus {
+    pub totals: CompressionTotals,
+    /// The dictionaries that exist now, and the number that have been adopted.
+    pub dictionaries: usize,
+    pub rotations: u64,
+    /// The memory of the dictionaries, buffers and samples.
+    pub working_bytes: u64,
+    /// Whether the pending work is expected to free memory.
+    pub is_catching_up: bool,
+}
+
+/// The state of the background work.
+#[derive(Default)]
+pub(in crate::keyspace) struct Maintenance {
+    schedule: Schedule,
+    training: Option<Box<Training>>,
+    /// Whether `training` is a rotation.
+    is_rotating: bool,
+    pass: Option<Pass>,
+    /// Whether uncompressed values may exist that have not been tried with the current dictionary.
+    needs_pass: bool,
+    is_catching_up: bool,
+    /// Whether data was loaded since the last call of `update_compression`.
+    has_loaded: bool,
+    rotations: u64,
+    is_estimate_requested: bool,
+    /// The last requested estimate, and the time of that request.
+    estimate: Option<CompressionEstimate>,
+    estimate_requested_us: u64,
+}
+
+impl Keyspace {
+    /// Switches compression on or off. Existing values follow in [`compression_step`](Self::compression_step).
+    pub fn set_compression(&mut self, is_enabled: bool) {
+        if is_enabled != self.store.codec.is_enabled() {
+            self.restart_compression(is_enabled);
+            if is_enabled {
+                self.catch_up();
+            }
+        }
+    }
+
+    /// Whether compression is on, or still has values to decompress or an estimate to make.
+    #[inline]
+    pub fn is_compression_active(&self) -> bool {
+        self.store.codec.is_in_use() || self.compression.is_estimate_requested
+    }
+
+    pub fn compression_status(&self) -> CompressionStatus {
+        let (codec, state) = (&self.store.codec, &self.compression);
+        let training_bytes = state.training.as_ref().map_or(0, |training| training.memory_bytes());
+        CompressionStatus {
+            totals: codec.totals,
+            dictionaries: codec.dictionary_count(),
+            rotations: state.rotations,
+            working_bytes: (codec.memory_bytes() + training_bytes) as u64,
+            is_catching_up: state.is_catching_up,
+        }
+    }
+
+    /// Schedules the work that is due at `now_us` on the monotonic clock. Must not be called during a load.
+    /// Returns true if a load has ended since the last call.
+    pub fn update_compression(&mut self, now_us: u64) -> bool {
+        let has_loaded = std::mem::take(&mut self.compression.has_loaded);
+        if has_loaded {
+            self.catch_up();
+        }
+        self.store.codec.drop_unused();
+        let version = || (self.stats.dirty, self.databases.stored_len());
+        self.compression.schedule.advance(now_us, self.store.codec.written_bytes, version);
+        has_loaded
+    }
+
+    /// Trains more often, because data of an unknown kind is arriving in bulk.
+    pub fn expect_bulk_writes(&mut self) {
+        self.compression.schedule.expect_bulk(self.slab_bytes());
+    }
+
+    /// Does the share of the background work that belongs to `loaded_bytes` of a file or a full sync.
+    pub fn compress_loaded(&mut self, loaded_bytes: usize) {
+        if self.store.codec.is_enabled() {
+            self.compression.has_loaded = true;
+            self.expect_bulk_writes();
+            let end_us = monotonic_us() + (loaded_bytes as u64 / LOADED_BYTES_PER_US).min(LOAD_SLICE_US_MAX);
+            self.compression_step(|| monotonic_us() < end_us);
+        }
+    }
+
+    /// Replaces the dictionary even if the next candidate is not better.
+    pub fn request_dictionary_rotation(&mut self) {
+        self.compression.schedule.is_rotation_due = true;
+    }
+
+    /// Returns a recent estimate. If there is none, requests one from the background work.
+    pub fn poll_compression_estimate(&mut self, now_us: u64) -> Option<CompressionEstimate> {
+        let state = &mut self.compression;
+        if state.estimate.is_none() || now_us >= state.estimate_requested_us + ESTIMATE_LIFETIME_US {
+            (state.estimate, state.is_estimate_requested, state.estimate_requested_us) = (None, true, now_us);
+        }
+        state.estimate
+    }
+
+    /// Whether [`compression_step`](Self::compression_step) has work to do.
+    #[inline]
+    pub fn has_compression_work(&self) -> bool {
+        let state = &self.compression;
+        self.is_compression_active()
+            && (state.training.is_some()
+                || state.pass.is_some()
+                || self.is_training_due()
+                || self.is_pass_due())
+    }
+
+    /// Whether work remains, including the work that the next `update_compression` schedules after a load.
+    pub fn is_compression_in_progress(&self) -> bool {
+        self.compression.has_loaded || self.has_compression_work()
+    }
+
+    /// Works until `should_continue` returns false. Returns the bytes by which the re-encoded entries have grown.
+    pub fn compression_step(&mut self, mut should_continue: impl FnMut() -> bool) -> i64 {
+        let mut growth_bytes = 0;
+        loop {
+            if let Some(training) = &mut self.compression.training {
+                if training.step(&self.databases, self.store.codec.current()) {
+                    self.finish_training();
+                }
+            } else if self.is_training_due() {
+                self.begin_training();
+            } else if let Some(pass) = &mut self.compression.pass {
+                match pass.step(&mut self.databases, &mut self.store, &self.hasher) {
+                    Some(bytes) => growth_bytes += bytes,
+                    None => self.compression.pass = None,
+                }
+            } else if self.is_pass_due() {
+                (self.compression.pass, self.compression.needs_pass) = (Some(Pass::default()), false);
+            } else {
+                self.compression.is_catching_up = false;
+                break;
+            }
+            if !should_continue() {
+                break;
+            }
+        }
+        self.store.codec.drop_unused();
+        self.compression.is_catching_up &= self.has_compression_work();
+        growth_bytes
+    }
+
+    /// Drops the dictionary and the samples if a flush has left no keys. Lazily freed keys keep their dictionary.
+    pub(in crate::keyspace) fn forget_flushed_values(&mut self) {
+        if self.is_compression_active() && self.databases.stored_len() == 0 {
+            self.restart_compression(self.store.codec.is_enabled());
+        }
+    }
+
+    fn restart_compression(&mut self, is_enabled: bool) {
+        self.store.codec.restart(is_enabled);
+        let Maintenance { rotations, is_estimate_requested, .. } = self.compression;
+        self.compression = Maintenance { rotations, is_estimate_requested, ..Maintenance::default() };
+    }
+
+    /// Schedules a training on all current keys, and a pass.
+    fn catch_up(&mut self) {
+        if self.databases.stored_len() > 0 {
+            self.compression.schedule.request_training();
+            (self.compression.needs_pass, self.compression.is_catching_up) = (true, true);
+        }
+    }
+
+    #[inline]
+    fn is_training_due(&self) -> bool {
+        let (codec, state) = (&self.store.codec, &self.compression);
+        state.is_estimate_requested
+            || state.schedule.is_due(codec.written_bytes)
+                && codec.is_enabled()
+                && codec.stale_count() < STALE_DICTIONARIES_MAX
+    }
+
+    /// A pass is repeated while entries refer to a previous dictionary, because RENAME or SWAPDB can move them
+    /// behind its cursor. Flushed keys are out of its reach, so it waits until they are freed.
+    fn is_pass_due(&self) -> bool {
+        self.compression.needs_pass || self.store.codec.stale_count() > 0 && !self.has_flushed_keys()
+    }
+
+    fn begin_training(&mut self) {
+        let version = (self.stats.dirty, self.databases.stored_len());
+        let written_bytes = std::mem::take(&mut self.store.codec.written_bytes);
+        let state = &mut self.compression;
+        state.is_rotating = state.schedule.begin_training(written_bytes, version);
+        state.training = Some(Box::new(Training::new(&self.databases)));
+    }
+
+    fn finish_training(&mut self) {
+        let (codec, state) = (&mut self.store.codec, &mut self.compression);
+        let Some(Candidate { dictionary, is_better, estimate }) =
+            state.training.take().and_then(|training| training.finish())
+        else {
+            state.is_estimate_requested = false;
+            return;
+        };
+        if std::mem::take(&mut state.is_estimate_requested) {
+            state.estimate = Some(estimate);
+        }
+        if !codec.is_enabled() || !(is_better || state.is_rotating) {
+            return;
+        }
+        // A dictionary that no value uses would only be rotated forever.
+        let is_useful = is_better || codec.totals.values > 0;
+        let dictionary = (!is_useful).then(|| Dictionary::new(Vec::new())).flatten().unwrap_or(dictionary);
+        state.schedule.record_adoption(dictionary.is_empty());
+        codec.adopt(dictionary);
+        state.rotations += 1;
+        state.needs_pass |= is_better;
+        state.is_catching_up |= is_better;
+    }
+}

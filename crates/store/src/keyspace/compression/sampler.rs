@@ -1,0 +1,139 @@
+//! Collects the sample for a training: every Nth key in table order, including hidden keys.
+
+use pycluster_compression::DICTIONARY_BYTES_MAX;
+use pycluster_resp::slot::SlotIndex;
+
+use super::codec::is_eligible;
+use crate::keyspace::databases::Databases;
+use crate::keyspace::entry::EntryRef;
+use crate::keyspace::value::{Value, ValueType};
+
+/// The size of a complete sample.
+const TARGET_BYTES: u64 = 256 << 10;
+/// A longer value is truncated, because its later bytes can refer to its earlier ones.
+const SAMPLE_BYTES_MAX: usize = 4 << 10;
+/// The range of the number of keys to visit. The minimum suits values of `SAMPLE_BYTES_MAX`.
+const VISITS_MIN: u64 = TARGET_BYTES / SAMPLE_BYTES_MAX as u64;
+const VISITS_MAX: u64 = 64 << 10;
+/// A later round visits at most this many times as many keys as the round before it.
+const VISITS_GROWTH_MAX: u64 = 32;
+/// Slots that one step may skip.
+const STEP_SLOTS: usize = 1_024;
+
+/// A sample of the eligible values. Half of them may become a dictionary, and the others are held out to evaluate it.
+#[derive(Default)]
+pub(super) struct Sample {
+    values: Vec<SampledValue>,
+    len_bytes: u64,
+    /// The number of keys that each visited key stands for.
+    pub stride: u64,
+}
+
+pub(super) struct SampledValue {
+    /// At most `SAMPLE_BYTES_MAX` from the start of the value.
+    pub start: Box<[u8]>,
+    pub full_len: usize,
+}
+
+impl Sample {
+    /// Returns the content for a dictionary: whole values, taken at even distances from the sample.
+    ///
+    /// Selecting frequent substrings instead, as zstd's trainer does, gains under 2 % with LZ4.
+    pub(super) fn dictionary_content(&self) -> Vec<u8> {
+        let candidates = || self.values.iter().step_by(2).map(|value| &value.start);
+        let total_bytes: usize = candidates().map(|value| value.len()).sum();
+        let (mut content, mut seen_bytes) = (Vec::new(), 0);
+        for value in candidates() {
+            seen_bytes += value.len();
+            if content.len() * total_bytes < seen_bytes * DICTIONARY_BYTES_MAX {
+                content.extend_from_slice(&value[..value.len().min(DICTIONARY_BYTES_MAX - content.len())]);
+            }
+        }
+        content.shrink_to_fit();
+        content
+    }
+
+    /// Returns one of the values that no dictionary from this sample contains.
+    pub(super) fn held_out(&self, index: usize) -> Option<&SampledValue> {
+        self.values.get(2 * index + 1)
+    }
+
+    pub(super) fn values(&self) -> &[SampledValue] {
+        &self.values
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.len_bytes as usize + self.values.capacity() * size_of::<SampledValue>()
+    }
+
+    fn add(&mut self, entry: EntryRef<'_>) {
+        match entry.value() {
+            _ if entry.value_type() != ValueType::String => {}
+            Value::Int(_) => {}
+            Value::Bytes { bytes, .. } => self.add_bytes(bytes),
+            Value::Large(bytes) => self.add_bytes(bytes),
+            Value::Compressed(frame) => frame.with_value(|bytes| self.add_bytes(bytes)),
+        }
+    }
+
+    fn add_bytes(&mut self, value: &[u8]) {
+        // The size of the sample is planned from an earlier round, which may have missed the long values.
+        if is_eligible(value) && self.len_bytes < 4 * TARGET_BYTES {
+            let start = &value[..value.len().min(SAMPLE_BYTES_MAX)];
+            self.len_bytes += start.len() as u64;
+            self.values.push(SampledValue { start: start.into(), full_len: value.len() });
+        }
+    }
+}
+
+/// A sampling in progress. It starts with few keys, and repeats with more until the sample is large enough.
+pub(super) struct Sampler {
+    pub sample: Sample,
+    visits: u64,
+    db: usize,
+    slot: u16,
+    /// The rank of the next key to visit, counted from the start of `slot`.
+    rank: u64,
+}
+
+impl Sampler {
+    pub(super) fn new(databases: &Databases) -> Self {
+        Self::with_visits(databases, VISITS_MIN)
+    }
+
+    fn with_visits(databases: &Databases, visits: u64) -> Self {
+        let stride = databases.stored_len().div_ceil(visits).max(1);
+        Self { sample: Sample { stride, ..Sample::default() }, visits, db: 0, slot: 0, rank: stride / 2 }
+    }
+
+    /// Visits at most one key. Returns true once the sample is complete.
+    pub(super) fn step(&mut self, databases: &Databases) -> bool {
+        let database = &databases[self.db];
+        for _ in 0..STEP_SLOTS {
+            let Some(slot) = SlotIndex::new(self.slot).filter(|_| !database.has_no_tables()) else {
+                (self.db, self.slot) = (databases.next_allocated_number(self.db), 0);
+                return self.db == 0 && self.finish_round(databases);
+            };
+            let key_count = database.slot_len(slot) as u64;
+            if self.rank < key_count {
+                database.visit_in_slot(slot, self.rank as usize, |entry| self.sample.add(entry));
+                self.rank += self.sample.stride;
+                break;
+            }
+            self.rank -= key_count;
+            self.slot += 1;
+        }
+        false
+    }
+
+    /// Starts a round with more keys if the sample is too small. Returns true otherwise.
+    fn finish_round(&mut self, databases: &Databases) -> bool {
+        let bytes = self.sample.len_bytes;
+        if bytes >= TARGET_BYTES / 2 || self.sample.stride == 1 || self.visits == VISITS_MAX {
+            return true;
+        }
+        let visits = (self.visits * TARGET_BYTES / bytes.max(1)).min(self.visits * VISITS_GROWTH_MAX);
+        *self = Self::with_visits(databases, visits.min(VISITS_MAX));
+        false
+    }
+}
