@@ -61,12 +61,16 @@ class Pair:
                 wire.exchange([(b"CONFIG", b"SET", *setting) for setting in changed])
 
     def check(self, commands: Sequence[Argv], *, resp: int = 2) -> None:
-        """Flush both servers, run a sequence on new connections, and compare the replies and then all data.
+        """Flush both servers, and then `compare` a sequence."""
+        self.reset()
+        self.compare(commands, resp=resp)
+
+    def compare(self, commands: Sequence[Argv], *, resp: int = 2) -> None:
+        """Run a sequence on new connections, and compare the replies and then all data.
 
         Raises:
             MismatchError: the servers differ.
         """
-        self.reset()
         started_s = time.monotonic()
         ours, theirs = (run(server, commands, resp=resp) for server in self.servers)
         # On a busy machine one server may run its commands seconds after the other.

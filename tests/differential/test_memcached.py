@@ -3,7 +3,7 @@
 import random
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 
 import pytest
@@ -12,6 +12,8 @@ from differential.memcached_pair import MemcachedWire, engine_ports, memcached_p
 
 KEYS = ("a", "b", "c", "key:1")
 COUNTERS = ("n", "m")
+TEXT_VALUES = ("", "5", "41", "18446744073709551615", "text", "x" * 40_000)
+META_VALUES = ("", "5", "41", "text")
 SEQUENCES = scaled(20)
 REQUESTS = 150
 
@@ -53,10 +55,10 @@ def new_wires() -> Iterator[Wires]:
         yield pair
 
 
-def text_request(rng: random.Random) -> str:
+def text_request(rng: random.Random, values: Sequence[str] = TEXT_VALUES) -> str:
     """Generate a random text protocol request."""
     key = rng.choice(KEYS)
-    value = rng.choice(("", "5", "41", "18446744073709551615", "text", "x" * 40_000))
+    value = rng.choice(values)
     exptime = rng.choice((0, 0, 0, 1_000, 2_592_000, 2_592_001, -1))
     store = f"{key} {rng.choice((0, 1, 4_294_967_295))} {exptime} {len(value)}"
     noreply = rng.choice(("", "", "", " noreply"))
@@ -78,10 +80,10 @@ def text_request(rng: random.Random) -> str:
     )
 
 
-def meta_request(rng: random.Random) -> str:
+def meta_request(rng: random.Random, values: Sequence[str] = META_VALUES) -> str:
     """Generate a random meta protocol request."""
     key, counter = rng.choice(KEYS), rng.choice(COUNTERS)
-    value = rng.choice(("", "5", "41", "text"))
+    value = rng.choice(values)
 
     def flags(choices: str) -> str:
         words = choices.split()

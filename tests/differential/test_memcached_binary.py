@@ -6,7 +6,7 @@ import shutil
 import socket
 import struct
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing
 from enum import IntEnum
 
@@ -26,6 +26,7 @@ END_OPAQUE = 0xFFFF_FFFF
 KEYS = (b"a", b"b", b"with blank\r\n\0", b"k" * 250)
 COUNTERS = (b"n", b"m")
 """Kept apart from other keys, because memcached pads a counter that becomes shorter."""
+VALUES = (b"", b"5", b"text\r\n", b"x" * 40_000)
 UNUSED_CAS_TOKEN = 1 << 62
 
 
@@ -130,11 +131,11 @@ def store(opcode: Op, key: bytes, value: bytes) -> Request:
     return Request(opcode, key, bytes(8), value)
 
 
-def generated_request(rng: random.Random) -> Request:
+def generated_request(rng: random.Random, values: Sequence[bytes] = VALUES) -> Request:
     """Generate a valid request whose responses do not depend on the server version."""
     key, counter = rng.choice(KEYS), rng.choice(COUNTERS)
     any_key = rng.choice((key, key, counter))
-    value = rng.choice((b"", b"5", b"text\r\n", b"x" * 40_000))
+    value = rng.choice(values)
     # The last value exceeds 30 days, so it is a Unix timestamp, and in the past.
     exptime = struct.pack(">I", rng.choice((0, 0, 0, 1_000, 2_592_000, 2_592_001)))
     flags = struct.pack(">I", rng.choice((0, 1, 0xFFFF_FFFF)))
