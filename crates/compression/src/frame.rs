@@ -118,7 +118,7 @@ mod tests {
             values in prop::collection::vec(text(500), 1..12),
         ) {
             let dictionaries = contents.map(|mut content| {
-                content.truncate(crate::DICTIONARY_BYTES_MAX);
+                content.truncate(crate::lz4::DICTIONARY_BYTES_MAX);
                 Dictionary::new(content).unwrap()
             });
             let mut compressor = Compressor::default();

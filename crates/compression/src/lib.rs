@@ -3,10 +3,11 @@
 //! A [`Frame`] names its [`Dictionary`] by an ID that is valid only in this process, so frames must never be
 //! written to a file or sent to a peer.
 
+mod content;
 mod dictionary;
 mod frame;
 mod lz4;
 
+pub use content::select_content;
 pub use dictionary::{Dictionary, DictionaryId};
 pub use frame::{Compressor, Frame, VALUE_BYTES_MAX, VALUE_BYTES_MIN};
-pub use lz4::DICTIONARY_BYTES_MAX;

@@ -10,7 +10,7 @@ use std::mem::MaybeUninit;
 use lz4_sys as _;
 
 /// LZ4 can refer back at most this many bytes.
-pub const DICTIONARY_BYTES_MAX: usize = u16::MAX as usize;
+pub(crate) const DICTIONARY_BYTES_MAX: usize = u16::MAX as usize;
 
 /// The size of `LZ4_stream_t`: a 16 KiB hash table and four words.
 pub(crate) const STREAM_BYTES: usize = (16 << 10) + 32;

@@ -132,9 +132,9 @@ impl Keyspace {
                 || self.is_pass_due())
     }
 
-    /// Whether work remains, including the work that the next `update_compression` schedules after a load.
+    /// Whether work remains, including work that waits for the next tick or for flushed keys to be freed.
     pub fn is_compression_in_progress(&self) -> bool {
-        self.compression.has_loaded || self.has_compression_work()
+        self.compression.has_loaded || self.store.codec.stale_count() > 0 || self.has_compression_work()
     }
 
     /// Works until `should_continue` returns false. Returns the bytes by which the re-encoded entries have grown.
@@ -221,6 +221,9 @@ impl Keyspace {
         };
         if std::mem::take(&mut state.is_estimate_requested) {
             state.estimate = Some(estimate);
+        }
+        if estimate.sampled_values > 0 && estimate.saved_bytes == 0 {
+            state.schedule.record_no_saving();
         }
         if !codec.is_enabled() || !(is_better || state.is_rotating) {
             return;

@@ -1,6 +1,7 @@
 //! Collects the sample for a training: every Nth key in table order, including hidden keys.
 
-use pycluster_compression::DICTIONARY_BYTES_MAX;
+use pycluster_compression::select_content;
+use pycluster_memory::chunk_bytes;
 use pycluster_resp::slot::SlotIndex;
 
 use super::codec::is_eligible;
@@ -9,7 +10,7 @@ use crate::keyspace::entry::EntryRef;
 use crate::keyspace::value::{Value, ValueType};
 
 /// The size of a complete sample.
-const TARGET_BYTES: u64 = 256 << 10;
+const TARGET_BYTES: u64 = 512 << 10;
 /// A longer value is truncated, because its later bytes can refer to its earlier ones.
 const SAMPLE_BYTES_MAX: usize = 4 << 10;
 /// The range of the number of keys to visit. The minimum suits values of `SAMPLE_BYTES_MAX`.
@@ -17,14 +18,18 @@ const VISITS_MIN: u64 = TARGET_BYTES / SAMPLE_BYTES_MAX as u64;
 const VISITS_MAX: u64 = 64 << 10;
 /// A later round visits at most this many times as many keys as the round before it.
 const VISITS_GROWTH_MAX: u64 = 32;
+/// One value in this many is held out, to evaluate the dictionary that is built from the others.
+pub(super) const HELD_OUT_INTERVAL: usize = 4;
 /// Slots that one step may skip.
 const STEP_SLOTS: usize = 1_024;
 
-/// A sample of the eligible values. Half of them may become a dictionary, and the others are held out to evaluate it.
+/// A sample of the eligible values.
 #[derive(Default)]
 pub(super) struct Sample {
     values: Vec<SampledValue>,
+    /// The total length of the sampled bytes, and their memory.
     len_bytes: u64,
+    heap_bytes: usize,
     /// The number of keys that each visited key stands for.
     pub stride: u64,
 }
@@ -36,26 +41,16 @@ pub(super) struct SampledValue {
 }
 
 impl Sample {
-    /// Returns the content for a dictionary: whole values, taken at even distances from the sample.
-    ///
-    /// Selecting frequent substrings instead, as zstd's trainer does, gains under 2 % with LZ4.
+    /// Returns the content for a dictionary.
     pub(super) fn dictionary_content(&self) -> Vec<u8> {
-        let candidates = || self.values.iter().step_by(2).map(|value| &value.start);
-        let total_bytes: usize = candidates().map(|value| value.len()).sum();
-        let (mut content, mut seen_bytes) = (Vec::new(), 0);
-        for value in candidates() {
-            seen_bytes += value.len();
-            if content.len() * total_bytes < seen_bytes * DICTIONARY_BYTES_MAX {
-                content.extend_from_slice(&value[..value.len().min(DICTIONARY_BYTES_MAX - content.len())]);
-            }
-        }
-        content.shrink_to_fit();
-        content
+        let groups = self.values.chunks(HELD_OUT_INTERVAL);
+        let candidates = groups.flat_map(|group| group.iter().take(HELD_OUT_INTERVAL - 1));
+        select_content(&candidates.map(|value| &*value.start).collect::<Vec<_>>())
     }
 
     /// Returns one of the values that no dictionary from this sample contains.
     pub(super) fn held_out(&self, index: usize) -> Option<&SampledValue> {
-        self.values.get(2 * index + 1)
+        self.values.get(HELD_OUT_INTERVAL * (index + 1) - 1)
     }
 
     pub(super) fn values(&self) -> &[SampledValue] {
@@ -63,7 +58,7 @@ impl Sample {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.len_bytes as usize + self.values.capacity() * size_of::<SampledValue>()
+        self.heap_bytes + self.values.capacity() * size_of::<SampledValue>()
     }
 
     fn add(&mut self, entry: EntryRef<'_>) {
@@ -78,9 +73,10 @@ impl Sample {
 
     fn add_bytes(&mut self, value: &[u8]) {
         // The size of the sample is planned from an earlier round, which may have missed the long values.
-        if is_eligible(value) && self.len_bytes < 4 * TARGET_BYTES {
+        if is_eligible(value) && self.len_bytes < 2 * TARGET_BYTES {
             let start = &value[..value.len().min(SAMPLE_BYTES_MAX)];
             self.len_bytes += start.len() as u64;
+            self.heap_bytes += chunk_bytes(start.len());
             self.values.push(SampledValue { start: start.into(), full_len: value.len() });
         }
     }

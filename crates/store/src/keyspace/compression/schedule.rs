@@ -4,6 +4,8 @@
 const INTERVAL_BYTES_MIN: u64 = 64 << 10;
 /// A training takes about a millisecond, which is under 1 % of the time that this many bytes take to write.
 const INTERVAL_BYTES_MAX: u64 = 1 << 30;
+/// The additional growth of the interval after a training on incompressible values.
+const FUTILE_INTERVAL_FACTOR: u64 = 8;
 /// During a load or an import, an unsuitable dictionary may be used for at most this many bytes, or for a
 /// quarter of the keyspace's size.
 const BULK_INTERVAL_BYTES_MAX: u64 = 32 << 20;
@@ -84,6 +86,11 @@ impl Schedule {
             self.origin = Some((self.now_us, version));
         }
         is_rotation
+    }
+
+    /// Records that the last training found nothing to compress, which is unlikely to change soon.
+    pub(super) fn record_no_saving(&mut self) {
+        self.interval_bytes = (FUTILE_INTERVAL_FACTOR * self.interval_bytes).min(INTERVAL_BYTES_MAX);
     }
 
     /// Records that the result of the last training was adopted.

@@ -120,7 +120,7 @@ fn flush_drops_the_dictionary_once_the_keys_are_freed() {
 fn hidden_keys_of_an_import_are_sampled_and_compressed() {
     let mut keyspace = enabled();
     let mut slots = SlotSet::default();
-    pycluster_resp::slot::SlotIndex::all().for_each(|slot| drop(slots.insert(slot)));
+    pycluster_resp::slot::SlotIndex::all().for_each(|slot| slots.insert(slot));
     keyspace.hide_slots(Some(&slots));
     fill(&mut keyspace, 0, 1, 0..500);
     finish(&mut keyspace);

@@ -4,7 +4,7 @@ use std::mem::take;
 
 use pycluster_compression::{Compressor, Dictionary};
 
-use super::sampler::{Sample, SampledValue, Sampler};
+use super::sampler::{HELD_OUT_INTERVAL, Sample, SampledValue, Sampler};
 use crate::keyspace::databases::Databases;
 
 /// A candidate must make the held-out values smaller by `1 / GAIN_DIVISOR` to justify a pass over all keys.
@@ -61,10 +61,9 @@ impl Training {
     pub(super) fn finish(self) -> Option<Candidate> {
         let Self::Evaluating(evaluation) = self else { return None };
         let Evaluation { dictionary, sample, current_bytes, candidate_bytes, saved_bytes, .. } = evaluation;
-        // The held-out values are half of the sample.
         let estimate = CompressionEstimate {
             sampled_values: sample.values().len() as u64,
-            saved_bytes: 2 * saved_bytes * sample.stride,
+            saved_bytes: HELD_OUT_INTERVAL as u64 * saved_bytes * sample.stride,
         };
         let is_better = candidate_bytes < current_bytes - current_bytes / GAIN_DIVISOR;
         Some(Candidate { dictionary, is_better, estimate })
