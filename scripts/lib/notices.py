@@ -66,7 +66,7 @@ def _notices_of(package: dict[str, Any]) -> dict[str, str]:
         and any(map(_NOTICE_NAME.match, path.relative_to(folder).parts))
     }
     if package["name"] == "lz4-sys":
-        # The crate vendors LZ4's whole repository, whose programs have another licence, but compiles only `lib`.
+        # Only LZ4's `lib` folder is compiled. The rest of its vendored repository has another licence.
         notices = {path: notices[path] for path in ("LICENSE", "liblz4/lib/LICENSE")}
     if package["name"] == "lua-src":
         (comment,) = re.findall(
