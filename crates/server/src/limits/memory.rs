@@ -281,6 +281,7 @@ pub(crate) fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
 /// increase this pending output.
 fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     keyspace.snapshot_retained_bytes()
+        + keyspace.effects.eviction_bytes()
         + server.persistence.snapshots.pending_bytes()
         + server.pending_export_bytes()
         + server.stream.log.len().saturating_sub(backlog_bytes_max(server))

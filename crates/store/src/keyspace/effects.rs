@@ -1,5 +1,7 @@
 //! Side effects on keys, such as expiry and eviction, that commands do not report themselves.
 
+use pycluster_memory::chunk_bytes;
+
 use super::access_log::AccessLog;
 use super::entry::EntryRef;
 use super::protection_state::{NEW_CANDIDATES_MAX, NewCandidates};
@@ -54,10 +56,27 @@ pub struct Effects {
     /// Log of accesses to sampled keys, if enabled.
     pub access_log: AccessLog,
     pending: Vec<Effect>,
+    /// The heap memory of the names of evicted keys in `pending`.
+    evicted_key_bytes: usize,
 }
 
 impl Effects {
-    /// Records an expiration or eviction, if enabled.
+    /// Records an eviction, if enabled.
+    #[inline]
+    pub(super) fn record_eviction(&mut self, db: usize, key: &[u8]) {
+        if self.track_removals {
+            self.pending.push(Effect::Evicted { db, key: key.into() });
+            self.evicted_key_bytes += chunk_bytes(key.len());
+        }
+    }
+
+    /// Returns the memory of the pending evictions. It can exceed the memory of a small evicted key, so an
+    /// eviction cycle that counted it would never reach its target.
+    pub fn eviction_bytes(&self) -> u64 {
+        (self.pending.capacity() * size_of::<Effect>() + self.evicted_key_bytes) as u64
+    }
+
+    /// Records an expiration, if enabled.
     #[inline]
     pub(super) fn record_removal(&mut self, effect: impl FnOnce() -> Effect) {
         if self.track_removals {
@@ -126,6 +145,7 @@ impl Effects {
 
     /// Removes and returns the pending effects in order.
     pub fn take(&mut self) -> Vec<Effect> {
+        self.evicted_key_bytes = 0;
         std::mem::take(&mut self.pending)
     }
 }

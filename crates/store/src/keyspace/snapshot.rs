@@ -64,7 +64,9 @@ pub(super) struct Snapshot {
     access_metadata: AccessMetadata,
     /// Output that is ready to send. It precedes the contents of `output`.
     ready: Vec<Piece>,
+    /// The length of `ready`, and its memory including spare capacity.
     ready_bytes: usize,
+    ready_allocated_bytes: usize,
     output: Section,
     /// Records of other keys, held back until the partially written large value is complete.
     deferred: Section,
@@ -185,6 +187,7 @@ impl Snapshot {
             access_metadata,
             ready: Vec::new(),
             ready_bytes: 0,
+            ready_allocated_bytes: 0,
             deferred: Section { encoder: Encoder::new(encoder.format()), db: None },
             output: Section { encoder, db: None },
             partial: None,
@@ -209,6 +212,13 @@ impl Snapshot {
         self.ready_bytes + self.output.encoder.bytes_pending() + self.deferred.encoder.bytes_pending()
     }
 
+    /// Returns the memory of the output that is not yet taken, including spare capacity.
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.ready_allocated_bytes
+            + self.output.encoder.allocated_bytes()
+            + self.deferred.encoder.allocated_bytes()
+    }
+
     /// Returns the encoder for appending to the output. Use it only while no large value is partially
     /// written.
     pub(super) fn encoder(&mut self) -> &mut Encoder {
@@ -217,7 +227,7 @@ impl Snapshot {
 
     /// Takes all output that is ready to send.
     pub(crate) fn take_output(&mut self) -> Vec<Piece> {
-        self.ready_bytes = 0;
+        (self.ready_bytes, self.ready_allocated_bytes) = (0, 0);
         let mut pieces = std::mem::take(&mut self.ready);
         pieces.append(&mut self.output.encoder.take_pieces());
         pieces
@@ -317,8 +327,11 @@ impl Snapshot {
         }
         if let Some(db) = self.deferred.db.take() {
             self.ready_bytes += self.output.encoder.bytes_pending() + self.deferred.encoder.bytes_pending();
-            self.ready.append(&mut self.output.encoder.take_pieces());
-            self.ready.append(&mut self.deferred.encoder.take_pieces());
+            for encoder in [&mut self.output.encoder, &mut self.deferred.encoder] {
+                let mut pieces = encoder.take_pieces();
+                self.ready_allocated_bytes += pieces.iter().map(Piece::allocated_bytes).sum::<usize>();
+                self.ready.append(&mut pieces);
+            }
             self.output.db = Some(db);
         }
         self.keys_written += 1;

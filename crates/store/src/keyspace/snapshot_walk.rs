@@ -83,7 +83,8 @@ impl Keyspace {
         // The sizes of the flushed keys are unknown, so use the average key size.
         let flushed = snapshot.flushed_key_count() as u64;
         let flushed_bytes = flushed * (self.slab_bytes() / (self.total_len() + flushed).max(1));
-        (snapshot.pending_bytes() + snapshot.orphans_bytes + self.search.save_bytes()) as u64 + flushed_bytes
+        (snapshot.allocated_bytes() + snapshot.orphans_bytes + self.search.save_bytes()) as u64
+            + flushed_bytes
     }
 
     /// Takes the snapshot output that is ready to send.

@@ -446,7 +446,7 @@ impl Keyspace {
             database.access_clock.record_eviction(entry.get());
             entry.dispose(database.store, database.database.snapshot_db);
             self.stats.evicted += 1;
-            self.effects.record_removal(|| Effect::Evicted { db, key: key.bytes.into() });
+            self.effects.record_eviction(db, key.bytes);
             self.reindex(db, key.bytes);
         }
         removed

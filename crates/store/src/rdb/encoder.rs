@@ -70,6 +70,12 @@ pub struct Chunk {
     pub strings: Vec<StringSpan>,
 }
 
+impl Chunk {
+    fn allocated_bytes(&self) -> usize {
+        self.bytes.capacity() + self.strings.capacity() * size_of::<StringSpan>()
+    }
+}
+
 /// The position of a string in its chunk. `start` is the offset of the length prefix. The string's bytes
 /// follow the prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,9 +102,7 @@ impl Piece {
     /// key also holds it.
     pub fn allocated_bytes(&self) -> usize {
         match self {
-            Self::Bytes(Chunk { bytes, strings }) => {
-                bytes.capacity() + strings.capacity() * size_of::<StringSpan>()
-            }
+            Self::Bytes(chunk) => chunk.allocated_bytes(),
             Self::Shared(string) => string.len(),
         }
     }
@@ -114,6 +118,8 @@ pub struct Encoder {
     pieces: Vec<Piece>,
     /// The total size of `pieces`.
     pieces_bytes: usize,
+    /// The memory of `pieces` beyond `pieces_bytes`.
+    pieces_spare_bytes: usize,
     chunk: Chunk,
     /// A scratch buffer for building listpacks.
     buffer: Vec<u8>,
@@ -122,7 +128,14 @@ pub struct Encoder {
 impl Encoder {
     /// Creates an empty encoder.
     pub fn new(format: Format) -> Self {
-        Self { format, pieces: Vec::new(), pieces_bytes: 0, chunk: Chunk::default(), buffer: Vec::new() }
+        Self {
+            format,
+            pieces: Vec::new(),
+            pieces_bytes: 0,
+            pieces_spare_bytes: 0,
+            chunk: Chunk::default(),
+            buffer: Vec::new(),
+        }
     }
 
     pub fn format(&self) -> Format {
@@ -135,10 +148,15 @@ impl Encoder {
         self.pieces_bytes + self.chunk.bytes.len()
     }
 
+    /// Returns the memory that the encoder holds, including spare capacity.
+    pub fn allocated_bytes(&self) -> usize {
+        self.pieces_bytes + self.pieces_spare_bytes + self.chunk.allocated_bytes() + self.buffer.capacity()
+    }
+
     /// Takes all output written since the previous call.
     pub fn take_pieces(&mut self) -> Vec<Piece> {
         self.close_chunk();
-        self.pieces_bytes = 0;
+        (self.pieces_bytes, self.pieces_spare_bytes) = (0, 0);
         std::mem::take(&mut self.pieces)
     }
 
@@ -250,6 +268,7 @@ impl Encoder {
         let next = Chunk { bytes: Vec::with_capacity(capacity), strings: Vec::with_capacity(strings.len()) };
         let chunk = std::mem::replace(&mut self.chunk, next);
         self.pieces_bytes += chunk.bytes.len();
+        self.pieces_spare_bytes += chunk.allocated_bytes() - chunk.bytes.len();
         self.pieces.push(Piece::Bytes(chunk));
     }
 }

@@ -11,6 +11,9 @@ use super::opcode::{EncodedLength, STRING_LZF};
 /// A string is stored compressed only if that saves at least this many bytes.
 const COMPRESSION_GAIN_BYTES_MIN: usize = 4;
 
+/// Larger buffers are freed after the long string that needed them.
+const RETAINED_BYTES_MAX: usize = 320 << 10;
+
 /// Compresses and checksums the pieces of one file or payload.
 pub struct OutputFinisher {
     /// `None` if compression is disabled.
@@ -22,6 +25,9 @@ pub struct OutputFinisher {
 }
 
 impl OutputFinisher {
+    /// The most memory that a finisher holds between two pieces: its buffers and the LZF hash table.
+    pub const MEMORY_BYTES_MAX: usize = RETAINED_BYTES_MAX + (64 << 10);
+
     /// Creates a finisher. The flags correspond to `rdbcompression` and `rdbchecksum`.
     pub fn new(compress: bool, checksum: bool) -> Self {
         Self {
@@ -54,6 +60,9 @@ impl OutputFinisher {
         }
         let written = self.write(&buffer, out);
         self.buffer = buffer;
+        if self.buffer.capacity() + self.compressed.capacity() > RETAINED_BYTES_MAX {
+            (self.buffer, self.compressed) = (Vec::new(), Vec::new());
+        }
         written
     }
 

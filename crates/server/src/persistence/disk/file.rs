@@ -14,6 +14,9 @@ use super::{FileOptions, OpenMode, PageCachePolicy};
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
 
+/// The most memory that an open RDB file holds between two writes.
+pub(crate) const RDB_FILE_MEMORY_BYTES: u64 = (BUFFER_BYTES + OutputFinisher::MEMORY_BYTES_MAX) as u64;
+
 /// An open output file.
 pub(super) struct OutputFile {
     pub path: PathBuf,

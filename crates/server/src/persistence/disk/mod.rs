@@ -19,7 +19,7 @@ use std::thread::JoinHandle;
 
 use pycluster_store::rdb::Piece;
 
-pub(crate) use file::sync_directory;
+pub(crate) use file::{RDB_FILE_MEMORY_BYTES, sync_directory};
 pub use lock::DirectoryLockedError;
 pub(crate) use lock::FileLocks;
 use pycluster_system::waker::Waker;
@@ -214,6 +214,12 @@ impl Drop for Disk {
 }
 
 impl WritePayload {
+    /// Returns the memory that compressing the payload's longest string can take.
+    fn compression_bytes(&self) -> usize {
+        let Self::Pieces(pieces) = self else { return 0 };
+        2 * pieces.iter().filter(|piece| matches!(piece, Piece::Shared(_))).map(Piece::len).max().unwrap_or(0)
+    }
+
     /// Returns the amount of memory that the payload occupies.
     pub fn allocated_bytes(&self) -> usize {
         match self {

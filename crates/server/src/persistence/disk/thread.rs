@@ -89,7 +89,9 @@ impl Worker {
     }
 
     fn write(&mut self, file: FileId, data: WritePayload) {
-        let bytes = data.allocated_bytes() as u64;
+        // This memory must not count towards `maxmemory` either.
+        self.pending_bytes.fetch_add(data.compression_bytes() as u64, Ordering::Relaxed);
+        let bytes = (data.allocated_bytes() + data.compression_bytes()) as u64;
         self.with_open_file(file, "write", |output| match &data {
             WritePayload::Bytes(bytes) => output.write_bytes(bytes),
             WritePayload::Pieces(pieces) => output.write_pieces(pieces),

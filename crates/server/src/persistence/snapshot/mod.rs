@@ -22,7 +22,7 @@ use pycluster_system::clock::{Now, monotonic_us};
 use pycluster_system::waker::Waker;
 
 use crate::clients::{ClientKey, Clients, WaitReason};
-use crate::persistence::disk::Disk;
+use crate::persistence::disk::{Disk, RDB_FILE_MEMORY_BYTES};
 
 /// The destination of a snapshot.
 #[derive(Debug)]
@@ -87,11 +87,12 @@ impl Snapshots {
         }
     }
 
-    /// Returns the snapshot bytes that are queued for the disk or buffered for replicas.
+    /// Returns the snapshot bytes that are queued or buffered for the disk or for replicas.
     pub(crate) fn pending_bytes(&self) -> u64 {
         let buffered_bytes = match self.running.as_ref().map(|running| &running.sink) {
             Some(Sink::Replicas(replicas)) => replicas.buffered_bytes(),
-            Some(Sink::File(_)) | None => 0,
+            Some(Sink::File(_)) => RDB_FILE_MEMORY_BYTES,
+            None => 0,
         };
         self.disk.pending_bytes() + buffered_bytes
     }

@@ -23,6 +23,8 @@ pub struct MemoryUsage {
     pub replicas: u64,
     /// The keyspace's hash tables, excluding the entries.
     pub tables: u64,
+    /// The output of snapshots and migrations, and the working memory of value compression.
+    pub background: u64,
     /// Memory obtained from the OS: `used` plus free space inside slabs.
     pub active: u64,
     /// The RSS of the process, including Python's memory.
@@ -47,6 +49,10 @@ impl MemoryUsage {
             backlog,
             replicas: stream - backlog,
             tables: databases.map(|database| database.table_bytes()).sum(),
+            background: keyspace.snapshot_retained_bytes()
+                + server.persistence.snapshots.pending_bytes()
+                + server.pending_export_bytes()
+                + keyspace.compression_status().working_bytes,
             active: used + keyspace.slab_usage().1,
             resident: process::resident_bytes(),
         }
@@ -54,7 +60,8 @@ impl MemoryUsage {
 
     /// Returns the memory that does not hold data.
     pub fn overhead(&self) -> u64 {
-        (self.startup + self.clients + self.backlog + self.replicas + self.tables).min(self.used)
+        (self.startup + self.clients + self.backlog + self.replicas + self.tables + self.background)
+            .min(self.used)
     }
 
     /// Returns the memory that holds data.
