@@ -2,10 +2,12 @@
 
 import os
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 import attrs
 import click
+
+from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -17,10 +19,20 @@ class Impact:
     Attributes:
         notes: Consequences that lose no data, such as a lower memory limit.
         losses: Data that the change evicts or deletes.
+        refusal: If not empty, the error of a command that has neither `--yes` nor a terminal. Otherwise such
+            a command only warns.
     """
 
     notes: Sequence[str] = ()
     losses: Sequence[str] = ()
+    refusal: str = ""
+
+    def with_decompression(self, losses: Sequence[str]) -> Self:
+        """Add the losses from switching `value-compression` off, which always need a confirmation."""
+        if not losses:
+            return self
+        refusal = "switching value-compression off needs a confirmation: repeat the command with --yes"
+        return attrs.evolve(self, losses=[*self.losses, *losses], refusal=refusal)
 
 
 def yes_option(command: F) -> F:
@@ -33,10 +45,16 @@ def confirm_impact(impact: Impact, *, assume_yes: bool) -> None:
 
     Raises:
         click.Abort: the user declined.
+        InputError: the impact has a `refusal`, and nobody can confirm it.
     """
     for line in (*impact.notes, *(f"warning: {loss}" for loss in impact.losses)):
         click.echo(line, err=True)
-    if impact.losses and not assume_yes and _is_interactive() and not click.confirm("Continue?", err=True):
+    if not impact.losses or assume_yes:
+        return
+    if not _is_interactive():
+        if impact.refusal:
+            raise InputError(f"{impact.refusal}{NOTHING_CHANGED}")
+    elif not click.confirm("Continue?", err=True):
         click.echo("cancelled: nothing has changed", err=True)
         raise click.Abort
 

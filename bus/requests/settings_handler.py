@@ -60,4 +60,8 @@ async def query_supervisor_settings(directory: Path, query: SettingsRequest) -> 
         is_older = "unknown request" in str(exc)
         is_failure = isinstance(query, ValidateSettings) and not exc.is_input_error
         return SettingsReply(problem=OLDER_SUPERVISOR_ERROR if is_older else str(exc), is_failure=is_failure)
-    return SettingsReply(problem=str(reply.get("problem", "")), is_failure=bool(reply.get("is_refused")))
+    return SettingsReply(
+        problem=str(reply.get("problem", "")),
+        is_failure=bool(reply.get("is_refused")),
+        losses=tuple(map(str, reply.get("losses", ()))),
+    )

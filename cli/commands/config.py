@@ -17,6 +17,7 @@ from pycluster.supervisor.confirmation import confirm_impact, yes_option
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster, open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated, join_with_and
 
 if TYPE_CHECKING:
@@ -147,14 +148,14 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         taken_back = (*(name for name in names if name in before), *entries_for_settings(before, names))
         return ChangeSettings(since=common.version, given=given, taken_back=taken_back)
 
-    if "maxmemory" in (*given, *names):
+    if {"maxmemory", COMPRESSION_SETTING} & {*given, *names}:
         cluster_map = load_cluster_map(directory)
-        validate_cluster_settings(directory, cluster_map, build_change(cluster_map.settings))
+        losses = validate_cluster_settings(directory, cluster_map, build_change(cluster_map.settings))
         after = config.with_cluster_wide_change(given, names)
         impact = predict_impact(
             directory, config, after, all_hosts=cluster_map if "maxmemory" in given else None
         )
-        confirm_impact(impact, assume_yes=assume_yes)
+        confirm_impact(impact.with_decompression(losses), assume_yes=assume_yes)
     warnings = change_cluster_settings(directory, build_change)
     for name, value in given.items():
         was = f" (was {before[name] or 'none'})" if before.get(name, value) != value else ""

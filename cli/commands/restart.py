@@ -1,5 +1,6 @@
 """`pycluster restart`: restarts one node gracefully, or performs a rolling restart."""
 
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -10,11 +11,12 @@ from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.bus_state import load_persistent_state, min_replica_count
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.hints import ack_replicas_warnings
+from pycluster.supervisor.hints import ack_replicas_warnings, format_command
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.settings.settings import check_combination
 
 
@@ -76,6 +78,8 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
         raise InputError(
             f"restart refused, because the nodes would fail to start with the current settings: {exc}"
         ) from exc
+    if not force:
+        _check_data_fits(directory, config, config.active_nodes if node is None else [config.find_node(node)])
     for warn in ack_replicas_warnings(config, min_replica_count(directory, config)):
         click.echo(warn, err=True)
     if node is not None:
@@ -95,6 +99,19 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
     with control.require_supervisor(path, "this cluster cannot be restarted"):
         _rolling_restart(directory, config, all_hosts=all_hosts)
     wait_for_view(directory, config)
+
+
+def _check_data_fits(directory: ClusterDirectory, config: ClusterConfig, plans: Sequence[NodePlan]) -> None:
+    """Raise `InputError` if a node's data fits only because of a CONFIG SET that the restart would undo."""
+    from pycluster.supervisor.diagnostics.decompression import predict_decompression, starts_with_compression
+
+    plans = [plan for plan in plans if not starts_with_compression(directory, config, plan)]
+    if losses := predict_decompression(directory, config, config, plans):
+        command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
+        raise InputError(
+            f"restart refused, because it would undo a CONFIG SET at a node port: {'; '.join(losses)}; "
+            f"make the setting permanent with `{command}`"
+        )
 
 
 def _rolling_restart(directory: ClusterDirectory, config: ClusterConfig, *, all_hosts: bool) -> None:

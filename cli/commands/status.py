@@ -50,6 +50,7 @@ from pycluster.supervisor.report.report import (
 )
 from pycluster.supervisor.report.table import (
     COLUMNS,
+    COMPRESSION_COLUMNS,
     FAILOVER_COLUMNS,
     LIMIT_COLUMNS,
     REPLICATION_COLUMNS,
@@ -234,7 +235,8 @@ def status_text(
     # Omit the failover column if there has never been a failover.
     history = FAILOVER_COLUMNS if any(map(_was_promoted, report.all_nodes)) else ()
     limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
-    columns = (*COLUMNS, *replication, *history, *limits, *USAGE_COLUMNS)
+    compression = COMPRESSION_COLUMNS if any(node.compressed_stored_bytes for node in report.nodes) else ()
+    columns = (*COLUMNS, *replication, *history, *limits, *compression, *USAGE_COLUMNS)
     problems = [
         *([report.outage] if report.outage else []),
         *map(str, report.waits),

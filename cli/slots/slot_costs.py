@@ -3,6 +3,7 @@
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 import attrs
 
@@ -50,6 +51,13 @@ def _cpu_seconds(shard: Shard) -> float:
     return float(fields["used_cpu_user"]) + float(fields["used_cpu_sys"])
 
 
+class TransferSize(NamedTuple):
+    """The bytes of migrated keys in the target's keyspace, and in its backlog, which is never compressed."""
+
+    stored: int
+    replicated: int
+
+
 @attrs.frozen(kw_only=True)
 class MemoryUsage:
     """A primary's memory usage in bytes. `limit` is 0 if there is none.
@@ -57,6 +65,7 @@ class MemoryUsage:
     `backlog` is the current size of the replication backlog, which grows with writes up to `backlog_max`.
     `coordination` is the part of `data` in locks, rate limits and unwritten changes, which are never evicted.
     `indexes` is the part in search indexes, and `documents` has the sampled size of each slot's indexed keys.
+    `saved` is the growth of `data` if all values were decompressed.
     """
 
     used: int
@@ -69,6 +78,16 @@ class MemoryUsage:
     coordination: int = 0
     indexes: int = 0
     documents: Mapping[int, int] = attrs.field(factory=dict)
+    compresses: bool = False
+    saved: int = 0
+
+    def transfer_size(
+        self, slots: Sequence[SlotRange], key_share: float, target: "MemoryUsage"
+    ) -> TransferSize:
+        """Estimate the bytes of these slots, which have this share of the primary's keys, at `target`."""
+        size = self.size_of(slots, key_share)
+        plain = size + round(self.saved * key_share)
+        return TransferSize(stored=size if target.compresses else plain, replicated=plain)
 
     def size_of(self, slots: Sequence[SlotRange], key_share: float) -> int:
         """Estimate the bytes of these slots, which have this share of the primary's keys."""
@@ -92,6 +111,8 @@ def query_memory(shard: Shard) -> MemoryUsage:
         # Nodes of earlier releases lack this field.
         coordination=int(fields.get("used_memory_coordination", 0)),
         indexes=int(fields.get("search_used_memory_indexes", 0)),
+        compresses=fields.get("value_compression") == "yes",
+        saved=int(fields.get("value_compression_saved_bytes", 0)),
     )
 
 
@@ -104,15 +125,20 @@ def memory_excess(
     """Estimate by how many bytes each shard would exceed its memory limit."""
     totals = {shard.shard_id: max(key_count(shard.slots, keys), 1) for shard in shards}
     gained: Counter[ShardId] = Counter()
+    replicated: Counter[ShardId] = Counter()
     for transfer in transfers:
-        size = memory[transfer.source].size_of(
-            transfer.slots, key_count(transfer.slots, keys) / totals[transfer.source]
-        )
-        gained[transfer.target] += size
-        gained[transfer.source] -= size
+        source, share = memory[transfer.source], key_count(transfer.slots, keys) / totals[transfer.source]
+        moved = source.transfer_size(transfer.slots, share, memory[transfer.target])
+        gained[transfer.target] += moved.stored
+        gained[transfer.source] -= source.size_of(transfer.slots, share)
+        replicated[transfer.target] += moved.replicated
+        replicated[transfer.source] -= moved.replicated
     excess = {
         # Imported data is replicated, so it also fills the backlog.
-        shard_id: each.used + size + min(size, max(each.backlog_max - each.backlog, 0)) - each.limit
+        shard_id: each.used
+        + size
+        + min(max(replicated[shard_id], size), max(each.backlog_max - each.backlog, 0))
+        - each.limit
         for shard_id, size in gained.items()
         if size > 0 and (each := memory[shard_id]).limit
     }

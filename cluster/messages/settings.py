@@ -71,6 +71,7 @@ class SettingsReply:
         is_unreachable: The host did not respond.
         is_failure: The error is operational and not due to an invalid change, or nodes have rejected settings
             that were already committed.
+        losses: The harm that a valid change would do on the host, which the user must confirm.
     """
 
     wire_name = "SettingsAnswer"
@@ -78,6 +79,7 @@ class SettingsReply:
     problem: str = attrs.field(default="", validator=instance_of(str))
     is_unreachable: bool = attrs.field(default=False, metadata={LATER: True})
     is_failure: bool = attrs.field(default=False, metadata={LATER: True})
+    losses: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})
 
 
 SettingsRequest = ValidateSettings | AwaitSettings

@@ -26,6 +26,7 @@ nav:
       - zones.md
       - kubernetes.md
       - sizing.md
+      - compression.md
       - access.md
       - users.md
       - tls.md

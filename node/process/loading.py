@@ -163,3 +163,23 @@ class LoadTimer:
         )
         if progress["ignored"]:
             log.warning("skipped %d invalid function libraries", progress["ignored"])
+        warn_if_over_limit(engine)
+
+
+def warn_if_over_limit(engine: Engine) -> None:
+    """Log a warning if the data that has just been loaded without compression exceeds `maxmemory`.
+
+    With compression, the engine logs its own warning.
+    """
+    info = engine.info("memory", "stats")
+    limit_bytes = int(info["maxmemory"])
+    used_bytes = int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
+    # Eviction starts in the event-loop iteration that finishes the load.
+    is_over = 0 < limit_bytes < used_bytes or int(info["evicted_keys"]) > 0
+    if is_over and info["value_compression"] == "no":
+        log.warning(
+            "the loaded data exceeds maxmemory (%.1f MiB), so %s; raise maxmemory, or restart with "
+            "`value-compression yes` if that setting was on when the data was saved",
+            limit_bytes / 2**20,
+            "writes fail with OOM" if info["maxmemory_policy"] == "noeviction" else "keys are evicted",
+        )

@@ -13,6 +13,7 @@ from typing import Self
 
 from pycluster.node._engine import ControlRequest, Engine
 from pycluster.node.process.engine_log import flush_engine_log
+from pycluster.node.process.loading import warn_if_over_limit
 
 TURN_BUDGET_US = 1_000_000
 """A long budget, because the thread must reacquire the GIL after each iteration. An iteration also ends on an
@@ -65,9 +66,12 @@ class StartupLoop:
         poller = select.poll()
         poller.register(self._engine.fileno(), select.POLLIN)
         try:
+            was_loading = self._engine.is_loading
             while not self._is_stopped:
                 if not self.is_loaded and not self._engine.is_loading:
                     self.is_loaded = True
+                    if was_loading:
+                        warn_if_over_limit(self._engine)
                     self._on_loaded()
                 poller.poll()
                 self.pending_requests += self._engine.turn(budget_us=TURN_BUDGET_US)

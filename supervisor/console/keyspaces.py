@@ -22,6 +22,8 @@ class Keyspace:
     maxmemory_policy: str = ""
     evicted_keys: int | None = None
     evictions_per_s: float | None = None
+    compressed_raw_bytes: int = 0
+    compressed_stored_bytes: int = 0
 
 
 def keyspaces(rows: Sequence[NodeRow], memcached_ports: Collection[int]) -> list[Keyspace]:
@@ -55,4 +57,6 @@ def _keyspace_totals(name: str, primaries: Sequence[NodeRow]) -> Keyspace:
         maxmemory_policy=", ".join(sorted({row.maxmemory_policy for row in primaries})),
         evicted_keys=sum(row.evicted_keys or 0 for row in primaries),
         evictions_per_s=sum(each.evictions_per_s for each in rates),
+        compressed_raw_bytes=sum(row.compressed_raw_bytes for row in primaries),
+        compressed_stored_bytes=sum(row.compressed_stored_bytes for row in primaries),
     )

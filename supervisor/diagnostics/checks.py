@@ -21,6 +21,7 @@ from pycluster.supervisor.diagnostics.cluster_checks import (
     check_users,
 )
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
+from pycluster.supervisor.diagnostics.compression_checks import check_compression
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files
@@ -173,6 +174,7 @@ def _check_running_cluster(
     cluster = inspect_cluster(host, cluster)
     cluster = attrs.evolve(cluster, recovery_remedies=recovery_remedies(host, cluster, supervisor))
     yield from check_resources(cluster)
+    yield from check_compression(host.directory, cluster)
     yield from check_replication(cluster)
     yield from check_indexes(cluster)
     yield from check_replies(cluster)

@@ -23,7 +23,7 @@ BUCKET_BOUNDS_US = tuple(((1 << bits) + (1 << (bits - 7)) - 1) // 1_000 for bits
 queries need a stable set.
 """
 
-_STATUS_VALUES = {"ok": "1", "true": "1", "err": "0", "fail": "0", "false": "0"}
+_STATUS_VALUES = {"ok": "1", "true": "1", "err": "0", "fail": "0", "false": "0", "yes": "1", "no": "0"}
 _METRIC_BY_INFO_FIELD = {
     **{field: (f"redis_{name}", "gauge", f"The INFO field {field}") for field, name in GAUGES.items()},
     **{field: (f"redis_{name}", "counter", f"The INFO field {field}") for field, name in COUNTERS.items()},
@@ -33,6 +33,18 @@ _METRIC_BY_INFO_FIELD = {
         "Memory of the locks, rate limits and write-behind changes that are never evicted",
     ),
     "maxmemory_coordination": ("pycluster_coordination_max_bytes", "gauge", "The limit of that memory, or 0"),
+    **{
+        f"value_compression_{field}": (f"pycluster_value_compression_{field}", "gauge", description)
+        for field, description in (
+            ("ratio", "Original size of the compressed values divided by their stored size, or 1"),
+            ("values", "Number of compressed values"),
+            ("raw_bytes", "Original size of the compressed values"),
+            ("stored_bytes", "Stored size of the compressed values"),
+            ("saved_bytes", "Additional memory that the node would use without compression"),
+            ("allowance_bytes", "Memory by which compressed data may temporarily exceed maxmemory"),
+        )
+    },
+    "value_compression": ("pycluster_value_compression_enabled", "gauge", "Whether value-compression is on"),
 }
 _LIMIT_SETTINGS = ("io-threads", "maxclients", "maxmemory", "repl-backlog-size")
 _IDENTITY_FIELDS = (

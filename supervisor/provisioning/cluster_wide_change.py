@@ -1,5 +1,6 @@
 """Changes cluster-wide settings in two phases: every host validates the change, then it is committed."""
 
+import re
 import time
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
@@ -33,6 +34,10 @@ ATTEMPT_INTERVAL_S = 0.1
 """Retry limits for a change that loses the race against a concurrent change and has to be recomputed."""
 REPLY_TIMEOUT_S = 10.0
 """Timeout for this host's bus, which uses a shorter timeout for other hosts."""
+
+# The requester has checked the names, so a host that does not know one runs an older release.
+_UNKNOWN_SETTING_PATTERN = re.compile(r"unknown option --(?!port )([\w-]+)(?:; did you mean --[\w-]+\?)?")
+_OLDER_HOST_ERROR = r"runs an older version that does not support \1; upgrade it first"
 
 
 class PartiallyAppliedError(SupervisorError):
@@ -77,12 +82,20 @@ def change_cluster_settings(
 
 def validate_cluster_settings(
     directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
-) -> None:
+) -> list[str]:
     """Run the checks of `change_cluster_settings` on every host without changing anything; raises the same
     errors.
+
+    Returns the hosts' `SettingsReply.losses`. `change_cluster_settings` assumes that they are confirmed.
     """
     _check_utf8(change)
-    trio.run(_validate, directory, cluster_map, change)
+    validations = trio.run(_validate, directory, cluster_map, change)
+    return [
+        loss if len(cluster_map.hosts) == 1 else f"host {host_display_name(host)}: {loss}"
+        for host in cluster_map.hosts
+        if host.host_id in validations
+        for loss in validations[host.host_id].losses
+    ]
 
 
 async def unapplied_problems(directory: ClusterDirectory, since: int) -> list[str]:
@@ -109,13 +122,16 @@ def _check_utf8(change: ChangeSettings) -> None:
             raise InputError(f"{name}: the name or value is not valid UTF-8") from None
 
 
-async def _validate(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> None:
+async def _validate(
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+) -> dict[HostId, SettingsReply]:
     hosts = [host for host in cluster_map.hosts if not host.is_fenced]
     validations = await _query_hosts(
         directory, hosts, lambda host: ValidateSettings(host_id=host.host_id, change=change)
     )
     if (error := validation_error(cluster_map, validations)) is not None:
         raise error
+    return validations
 
 
 async def _commit_change(
@@ -167,6 +183,7 @@ def validation_error(
     }:
         is_failure = all(each.is_failure for each in refusals.values())
         text = "; ".join(_problem_lines(cluster_map, refusals))
+        text = _UNKNOWN_SETTING_PATTERN.sub(_OLDER_HOST_ERROR, text)
         text = text if text.endswith("...") else text.removesuffix(".")
         return (SupervisorError if is_failure else InputError)(f"{text}{NOTHING_CHANGED}")
     unresponsive = [

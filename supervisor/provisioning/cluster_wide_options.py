@@ -2,7 +2,7 @@
 
 Settings that name files or addresses stay local, as do settings that the bus also uses. A setting also stays
 local if it already differs between hosts (for example because one host has more memory), as the difference is
-presumably intended.
+presumably intended. The exception is `value-compression`: a replica needs it to hold its primary's data.
 """
 
 from collections import Counter
@@ -28,7 +28,8 @@ from pycluster.supervisor.provisioning.cluster_wide_change import (
 )
 from pycluster.supervisor.provisioning.settings_validation import check_nodes, cluster_wide_restriction
 from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.port_entries import PortEntry, port_entries
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.settings.port_entries import PortEntry, entries_for_settings, port_entries
 from pycluster.supervisor.settings.settings import merge_partial_settings
 from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.settings.users import default_user_rules, login_rule
@@ -71,6 +72,8 @@ def apply_to_all_hosts(
         # revoked credentials indefinitely.
         if config.common.keys() & {*settings, *users} or (users and isinstance(exc, UnresponsiveHostsError)):
             raise
+        if COMPRESSION_SETTING in settings:
+            raise
         try:
             check_nodes(directory, config.with_cluster_wide_change(settings), list(settings))
         except InputError:
@@ -108,6 +111,9 @@ def reset_port_entries(
             return up_options.port_settings[port][name] != config.port_settings.get(port, {}).get(name)
         if name == "maxmemory" and up_options.cache not in (None, config.cache):
             return True
+        if name == COMPRESSION_SETTING and is_compression_on({name: config.common[entry.name].value}):
+            # A reset would decompress the values at once. The new setting replaces the entry atomically.
+            return False
         return name in up_options.settings and up_options.settings[name] != config.settings.get(name)
 
     obsolete = {each.name: each for each in port_entries(config.common) if is_obsolete(each)}
@@ -167,6 +173,10 @@ def cluster_wide_setting_names(
     """Return the names of the changed settings that should be applied cluster-wide."""
     changed = {name for name, value in given.items() if config.settings.get(name) != value}
     common = changed & config.common.keys()
+    if COMPRESSION_SETTING in changed and (
+        len(cluster_map.hosts) > 1 or entries_for_settings(config.common, [COMPRESSION_SETTING])
+    ):
+        common.add(COMPRESSION_SETTING)
     if len(cluster_map.hosts) == 1:
         return common
     others = {name for name in changed - common if not cluster_wide_restriction(name)}

@@ -172,10 +172,13 @@ def _measure_memory(directory: ClusterDirectory, config: ClusterConfig, node: _N
         [reply] = execute(node.target, [command], timeout_s=QUERY_TIMEOUT_S)
         info = parse_info_fields(str(reply))
         databases = (value for name, value in info.items() if re.fullmatch(r"db[0-9]+", name))
+        # Values that are still compressed after the setting was switched off are about to grow.
+        is_growing = info.get("value_compression") == "no"
+        growth_bytes = int(info["value_compression_saved_bytes"]) if is_growing else 0
         usage = _MemoryUsage(
             is_primary=info["role"] == "master",
-            used_bytes=int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]),
-            data_bytes=int(info["used_memory_dataset"]),
+            used_bytes=int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) + growth_bytes,
+            data_bytes=int(info["used_memory_dataset"]) + growth_bytes,
             keys=sum(int(value.partition(",")[0].removeprefix("keys=")) for value in databases),
             evicts=info["maxmemory_policy"] != NOEVICTION,
         )

@@ -15,6 +15,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.settings.port_entries import names_at_port
 from pycluster.supervisor.settings.settings import setting_default
 from pycluster.supervisor.settings.user_rules import apply_user_rules
@@ -229,13 +230,18 @@ def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) ->
 
 def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
     """Apply settings to a node with one CONFIG SET each, and return the errors by name. Raises `OSError`."""
-    groups = [[name] for name in changes if not name.startswith("tls-")]
+    groups = [[name] for name in changes if not name.startswith("tls-") and name != COMPRESSION_SETTING]
     # TLS settings go in one command, because a certificate and its key must change together.
     if tls := [name for name in changes if name.startswith("tls-")]:
         groups.append(tls)
     commands = [
         ("CONFIG", "SET", *(arg for name in names for arg in (name, changes[name]))) for names in groups
     ]
+    if COMPRESSION_SETTING in changes:
+        # Last, so that a higher limit is in effect before values grow. The user has confirmed any loss.
+        force = () if is_compression_on(changes) else ("FORCE",)
+        groups.append([COMPRESSION_SETTING])
+        commands.append(("CONFIG", "SET", COMPRESSION_SETTING, changes[COMPRESSION_SETTING], *force))
     return {
         name: str(reply)
         for names, reply in zip(groups, execute(target, commands), strict=True)

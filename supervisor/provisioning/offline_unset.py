@@ -10,10 +10,11 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.settings.port_entries import entries_for_settings, names_of_settings
 from pycluster.supervisor.wording import join_with_and
 
-_NEED_RUNNING_NODES = frozenset({"appendonly", "maxmemory", "save"})
+_NEED_RUNNING_NODES = frozenset({"appendonly", "maxmemory", "save", COMPRESSION_SETTING})
 """Settings whose change can lose data unless running nodes check it or write their files."""
 
 

@@ -10,6 +10,7 @@ from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS, PER_HOST_SETTINGS, SECRET_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, users_in_setting_names
 from pycluster.supervisor.connections.probe import CONCURRENT_PROBES_MAX, Target, execute, reply_to_dict
+from pycluster.supervisor.diagnostics.decompression import nodes_switching_off, predict_decompression
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -22,8 +23,10 @@ from pycluster.supervisor.directory.node_settings import (
     shard_settings,
 )
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.provisioning.machine import memory_warnings
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING, check_node_limit
 from pycluster.supervisor.settings.port_entries import (
     is_port_entry,
@@ -57,10 +60,11 @@ _CLUSTER_MANAGED_SETTINGS = {
 
 def check_change(
     directory: ClusterDirectory, config: ClusterConfig, given: Mapping[str, str], unset: Sequence[str]
-) -> None:
+) -> list[str]:
     """Raise `InputError` if these settings cannot be applied cluster-wide. Queries the running local nodes.
 
-    Raises `SupervisorError` if this host would be unable to store them.
+    Returns the harm that the change would do on this host by switching compression off. Raises
+    `SupervisorError` if this host would be unable to store the settings.
     """
     settings = {name: value for name, value in given.items() if _is_setting(name)}
     check_names(settings.keys())
@@ -94,6 +98,12 @@ def check_change(
     # Skip the check for user changes: a full disk must not prevent revoking access.
     if names:
         directory.check_writable(after)
+    losses = predict_decompression(directory, config, after, nodes_switching_off(after, [*given, *unset]))
+    if losses and port_entries(given):
+        # A client of a port cannot confirm.
+        command = format_command(f"config set {COMPRESSION_SETTING} no", directory.path)
+        raise InputError(f"{'; '.join(losses)}; raise maxmemory, or confirm with `{command}`")
+    return losses
 
 
 def _is_setting(name: str) -> bool:

@@ -86,6 +86,8 @@ class NodeReport:
         trouble: The process's `trouble`, or a message about replicated commands that failed.
         used_bytes: The memory that counts towards `maxmemory_bytes`.
         maxmemory_bytes: The memory limit; 0 for none.
+        compressed_raw_bytes: The original size of the compressed values.
+        compressed_stored_bytes: Their size in memory.
     """
 
     name: str
@@ -123,6 +125,8 @@ class NodeReport:
     used_bytes: int = 0
     maxmemory_bytes: int = 0
     maxmemory_policy: str = ""
+    compressed_raw_bytes: int = 0
+    compressed_stored_bytes: int = 0
 
     @property
     def slot_count(self) -> int:

@@ -9,6 +9,7 @@ import attrs
 
 from pycluster.runtime import clock
 from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.settings.compression import format_ratio
 
 Row = TypeVar("Row")
 
@@ -100,6 +101,13 @@ REPLICATION_COLUMNS: NodeColumns = (
 LIMIT_COLUMNS: NodeColumns = (
     Column("maxmemory", _format_maxmemory, 4),
     Column("policy", lambda node: node.maxmemory_policy or "-", 6),
+)
+COMPRESSION_COLUMNS: NodeColumns = (
+    Column(
+        "compression",
+        lambda node: format_ratio(node.compressed_raw_bytes, node.compressed_stored_bytes) or "-",
+        6,
+    ),
 )
 FAILOVER_COLUMNS: NodeColumns = (Column("primary since", _format_primary_since, 3),)
 USAGE_COLUMNS: NodeColumns = (

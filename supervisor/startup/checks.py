@@ -21,6 +21,7 @@ from pycluster.supervisor.provisioning.ports import (
 )
 from pycluster.supervisor.provisioning.proxy_ports import CLUSTER_DATABASES
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.wording import join_with_and
 
 
@@ -122,11 +123,14 @@ def confirm_data_loss(
     *,
     assume_yes: bool,
 ) -> None:
-    """Report the data that `up` would evict or delete; raises click.Abort if the user declines."""
+    """Report the data that `up` would evict or delete. Raises the errors of `confirm_impact`."""
     maxmemory = up_options.settings.get("maxmemory")
     is_running = adoption.running_supervisor(directory) is not None
     # A stopped cluster refuses to close a plain or Redis port.
-    if (after == before and maxmemory is None) or (up_options.closed_shard_ports and not is_running):
+    switches_off = COMPRESSION_SETTING in up_options.settings and not is_compression_on(up_options.settings)
+    if (after == before and maxmemory is None and not switches_off) or (
+        up_options.closed_shard_ports and not is_running
+    ):
         return
     # Imported late, because a start without changes does not need these modules.
     from pycluster.supervisor.provisioning.cluster_wide_options import cluster_wide_setting_names
@@ -139,7 +143,49 @@ def confirm_data_loss(
             all_hosts = cluster_map
             after = after.with_cluster_wide_change({"maxmemory": maxmemory})
     impact = predict_impact(directory, before, after, all_hosts=all_hosts, warns_of_oom=True)
+    if switches_off:
+        losses = _predict_switching_off(directory, before, after, up_options, is_running=is_running)
+        impact = impact.with_decompression(losses)
     confirm_impact(impact, assume_yes=assume_yes)
+
+
+def _predict_switching_off(
+    directory: ClusterDirectory,
+    before: ClusterConfig,
+    after: ClusterConfig,
+    up_options: UpOptions,
+    *,
+    is_running: bool,
+) -> list[str]:
+    """Describe the harm of `up --value-compression no`, on all hosts to which it applies."""
+    from pycluster.cluster.map.setting_changes import ChangeSettings
+    from pycluster.supervisor.diagnostics.decompression import (
+        nodes_switching_off,
+        predict_decompression,
+        starts_with_compression,
+    )
+    from pycluster.supervisor.provisioning.cluster_wide_change import validate_cluster_settings
+    from pycluster.supervisor.provisioning.cluster_wide_options import cluster_wide_setting_names
+
+    if is_running and (before.common or has_other_hosts(directory)):
+        cluster_map = load_cluster_map(directory)
+        relevant = up_options.settings.keys() & {COMPRESSION_SETTING, "maxmemory", "maxmemory-policy"}
+        given = {name: up_options.settings[name] for name in relevant}
+        names = cluster_wide_setting_names(before, cluster_map, given)
+        if COMPRESSION_SETTING in names:
+            shared = {name: given[name] for name in names}
+            change = ChangeSettings(since=cluster_map.settings.version, given=shared)
+            # The cluster-wide change precedes this host's own options, such as a new limit, so both must fit.
+            if losses := validate_cluster_settings(directory, cluster_map, change):
+                return losses
+            after = after.with_cluster_wide_change(shared)
+    is_changed = before.settings.get(COMPRESSION_SETTING) != after.settings.get(COMPRESSION_SETTING)
+    plans = [
+        plan
+        for plan in nodes_switching_off(after, [COMPRESSION_SETTING])
+        if plan in before.nodes and (is_changed or starts_with_compression(directory, before, plan))
+    ]
+    return predict_decompression(directory, before, after, plans)
 
 
 def _check_staged_tls_rollout(config: ClusterConfig) -> None:

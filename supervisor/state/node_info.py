@@ -85,6 +85,16 @@ class NodeInfo:
         return int(text) if text.isdecimal() and len(text) <= 20 else 0
 
     @property
+    def counted_bytes(self) -> int:
+        """The memory that counts towards `maxmemory`."""
+        return max(self.number("used_memory") - self.number("mem_not_counted_for_evict"), 0)
+
+    @property
+    def compresses(self) -> bool:
+        """Whether `value-compression` is on."""
+        return self.info.get("value_compression") == "yes"
+
+    @property
     def myself(self) -> str:
         """The node's own id; empty if `roles` does not list the node."""
         return next((role.node_id for role in self.roles.values() if "myself" in role.flags), "")

@@ -58,7 +58,8 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
         is_stuck = int(fields.get("current_eviction_exceeded_time", "0")) >= OVER_LIMIT_MS_MAX
         is_full, reason = is_stuck and "errorstat_OOM" in fields, "no evictable keys remain"
     else:
-        left_bytes = limit_bytes - int(fields.get("used_memory", "0"))
+        used_bytes = int(fields.get("used_memory", "0")) - int(fields.get("mem_not_counted_for_evict", "0"))
+        left_bytes = limit_bytes - used_bytes
         is_full = left_bytes <= min(FULL_MARGIN_BYTES, FULL_MARGIN_RATIO * limit_bytes)
         reason = (
             "the policy is noeviction"

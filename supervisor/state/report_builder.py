@@ -108,9 +108,11 @@ def _with_reply(
         memory_advice=reply.problems.advice,
         link_problem=reply.problems.link,
         maxclients=reply.number("maxclients"),
-        used_bytes=reply.number("used_memory"),
+        used_bytes=reply.counted_bytes,
         maxmemory_bytes=reply.number("maxmemory"),
         maxmemory_policy=reply.info.get("maxmemory_policy", ""),
+        compressed_raw_bytes=reply.number("value_compression_raw_bytes"),
+        compressed_stored_bytes=reply.number("value_compression_stored_bytes"),
     )
 
 

@@ -12,6 +12,7 @@ from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.diagnostics.outage import Outage
 from pycluster.supervisor.report.report import unavailable_shards
 from pycluster.supervisor.report.table import Column, table_lines
+from pycluster.supervisor.settings.compression import format_ratio
 from pycluster.supervisor.state.backfills import backfills_of
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.sample import NodeState, Sample
@@ -27,6 +28,7 @@ class NodeRow:
     """One node's row. Unknown values are None, as is `lag_bytes` for a primary.
 
     `maxmemory_bytes` is 0 without a limit. `evicted_keys` counts from the start of the node's process.
+    `compressed_raw_bytes` and `compressed_stored_bytes` are the two sizes of the compressed values.
     """
 
     name: str
@@ -44,6 +46,8 @@ class NodeRow:
     maxmemory_policy: str = ""
     keys: int | None = None
     evicted_keys: int | None = None
+    compressed_raw_bytes: int = 0
+    compressed_stored_bytes: int = 0
 
 
 def _format_slots(row: NodeRow) -> str:
@@ -147,12 +151,18 @@ class Overview:
         # Count only primaries, as replicas re-execute the same commands.
         rates = [row.rates for row in self.rows if row.rates is not None and row.role == "primary"]
         hit_share = total_hit_share(rates)
-        memory = sum(row.memory_bytes or 0 for row in self.rows if row.role == "primary")
+        primaries = [row for row in self.rows if row.role == "primary"]
+        memory = sum(row.memory_bytes or 0 for row in primaries)
+        ratio = format_ratio(
+            sum(row.compressed_raw_bytes for row in primaries),
+            sum(row.compressed_stored_bytes for row in primaries),
+        )
         parts = [
             f"cluster {self.cluster_id:.8} is {self.state}",
             f"{format_number(sum(each.ops_per_s for each in rates))} ops/s",
             *([] if hit_share is None else [f"{100 * hit_share:.0f}% hits"]),
             f"{format_number(memory, 1024)} memory",
+            *([f"{ratio} compression"] if ratio else []),
             f"{sum(row.clients or 0 for row in self.rows)} clients",
         ]
         return "  ".join(parts)
@@ -254,6 +264,8 @@ def _build_node_row(
         maxmemory_policy=stats.info.get("maxmemory_policy", ""),
         keys=stats.keys_count,
         evicted_keys=stats.number("evicted_keys"),
+        compressed_raw_bytes=stats.number("value_compression_raw_bytes"),
+        compressed_stored_bytes=stats.number("value_compression_stored_bytes"),
     )
 
 

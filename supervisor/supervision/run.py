@@ -343,8 +343,8 @@ class SupervisorRun:
                 return reply
             case "TrySettings":
                 given, unset = request["given"], request["taken_back"]
-                await trio.to_thread.run_sync(check_change, self._directory, self._config, given, unset)
-                return {"t": "Done"}
+                check = partial(check_change, self._directory, self._config, given, unset)
+                return {"t": "Done", "losses": await trio.to_thread.run_sync(check)}
             case "AwaitSettings":
                 problem, settings_rejected = await self._settings_sync.wait_applied(request["since"])
                 return {"t": "Done", "problem": problem, "is_refused": settings_rejected}

@@ -86,7 +86,10 @@ def apply_remedy(cli: CommandLine, problem: str) -> str:
 
 
 def wait_healthy(cli: CommandLine) -> None:
-    wait_until(lambda: not findings(cli), "a clean doctor report")
+    # A healthy cluster with compressible values gets a note on the possible saving.
+    wait_until(
+        lambda: {each.kind for each in findings(cli)} <= {"compression-saving"}, "a clean doctor report"
+    )
 
 
 def test_doctor_remedies_work_without_a_supervisor(up: Callable[..., int], command_line: CommandLine) -> None:

@@ -94,6 +94,7 @@ class Snapshot:
             open_slots=format_slot_bitmap(open_slots),
             keys=keys,
             memory_bytes=self.part.memory_bytes * keys // max(self.keys_total, keys, 1),
+            saved_bytes=self.part.saved_bytes * keys // max(self.keys_total, keys, 1),
         )
 
 

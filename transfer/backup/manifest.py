@@ -40,6 +40,7 @@ class Part:
         keys: the key count, approximate because clients kept writing.
         databases: the non-empty databases.
         memory_bytes: the data's memory usage on the server, or 0 if unknown.
+        saved_bytes: the memory that `value-compression` saved on the server, in addition to `memory_bytes`.
         size_bytes: the file size.
         unix_ms: the time of the snapshot.
     """
@@ -51,6 +52,7 @@ class Part:
     keys: int = 0
     databases: tuple[int, ...] = ()
     memory_bytes: int = 0
+    saved_bytes: int = 0
     size_bytes: int = 0
     unix_ms: int = 0
 

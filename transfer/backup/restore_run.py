@@ -14,6 +14,7 @@ from pycluster.runtime.polling import retry_on
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.wording import join_truncated, join_with_and, pluralize
 from pycluster.transfer.backup.cluster_changes import (
     apply_settings,
@@ -42,6 +43,7 @@ from pycluster.transfer.backup.target_state import (
     TargetState,
     check_capacity,
     check_databases,
+    compression_hint,
     fetch_target_state,
 )
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint, endpoints_by_port
@@ -159,7 +161,9 @@ class RestoreRun:
             if plan.path is not None and (settings.names or users):
                 check_settings_change(plan.path, settings)
             watched = self._check_no_new_eviction(settings)
-            restored = self._restore_all(targets)
+            if COMPRESSION_SETTING in settings.shared:
+                settings = self._switch_compression_on(settings)
+            restored = self._restore_all(self._targets)
             if not plan.dry_run:
                 before = self._fetch_target_states(watched)
                 self._apply_users_and_settings(targets[0].client, users, settings)
@@ -219,6 +223,17 @@ class RestoreRun:
             return False
         return True
 
+    def _switch_compression_on(self, settings: Settings) -> Settings:
+        """Apply `value-compression` first, as the keys may not fit without it. Return the other settings."""
+        shared = dict(settings.shared)
+        early = Settings(shared={COMPRESSION_SETTING: shared.pop(COMPRESSION_SETTING)})
+        if self._plan.path is not None and not self._plan.dry_run:
+            apply_settings(self._plan.path, early)
+        self._targets = [
+            attrs.evolve(each, state=attrs.evolve(each.state, compresses=True)) for each in self._targets
+        ]
+        return attrs.evolve(settings, shared=shared)
+
     def _restore_all(self, targets: Sequence[RestoreTarget]) -> list[RestoreTarget]:
         """Restore and return the data sets that fit. Raises `TargetFullError` if none fits."""
         plan, restored, failures = self._plan, [], []
@@ -228,14 +243,14 @@ class RestoreRun:
                     alive = partial(unexpired_fraction, self._backup, target.data)
                     # A real run reports the actual number of evictions instead.
                     if (warning := check_capacity(target.data, target.state, alive)) and plan.dry_run:
-                        self.warnings.append(self._with_data_set_prefix(target, warning))
+                        self.warnings.append(self._describe_shortage(target, warning))
                 if plan.dry_run:
                     run_blocking(target.client, without_changes(target.indexes.copy(target.definitions)))
                     self._restorer.restore(target.data, target.endpoint)
                 else:
                     self._restore(target)
             except TargetFullError as exc:
-                failures.append(self._with_data_set_prefix(target, str(exc)))
+                failures.append(self._describe_shortage(target, str(exc)))
             else:
                 restored.append(target)
         if not restored:
@@ -245,8 +260,9 @@ class RestoreRun:
         self._failures += failures
         return restored
 
-    def _with_data_set_prefix(self, target: RestoreTarget, message: str) -> str:
-        """Prefix `message` with the name of the data set, if there are several."""
+    def _describe_shortage(self, target: RestoreTarget, message: str) -> str:
+        """Complete a message about a full target with a hint, and with the data set if there are several."""
+        message += compression_hint(target.data, target.state)
         if len(self._targets) == 1:
             return message
         return f"{'port ' if target.data.plain_port else ''}{target.data.name}: {message}"
@@ -405,7 +421,7 @@ class RestoreRun:
             self._evicted += evicted
         elif evicted:
             warning = f"the target reached its maxmemory and evicted {pluralize(evicted, 'key')}"
-            self.warnings.append(self._with_data_set_prefix(target, warning))
+            self.warnings.append(self._describe_shortage(target, warning))
 
 
 def _wait_for_state(endpoint: Endpoint) -> TargetState:

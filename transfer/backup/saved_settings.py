@@ -8,6 +8,7 @@ from pycluster.node.settings.layers import Source
 from pycluster.runtime.setting_scopes import PER_HOST_SETTINGS, PER_NODE_SETTINGS, SECRET_SETTINGS
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
 from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
 from pycluster.transfer.backup.manifest import DataSet, Manifest
@@ -74,6 +75,9 @@ def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable
         if each.plain_port
     }
     shared = _diff_settings(manifest.settings, config.settings)
+    if not is_compression_on(shared):
+        # A restore never switches compression off, because the target's own keys might no longer fit.
+        shared.pop(COMPRESSION_SETTING, None)
     # A backup has both `maxmemory` and a `--cache` size if `config set maxmemory` overrode `--cache`.
     restores_cache = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
     side_effects = {STOP_WRITES_SETTING: "save" in shared, POLICY_SETTING: restores_cache}

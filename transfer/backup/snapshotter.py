@@ -292,7 +292,8 @@ class Snapshotter:
         fields = info(origin.client, link.address, "memory", "keyspace")
         databases = keys_by_database(fields)
         memory_bytes = int(fields.get("used_memory_dataset", 0))
-        self._expected_bytes += memory_bytes
+        saved_bytes = int(fields.get("value_compression_saved_bytes", 0))
+        self._expected_bytes += memory_bytes + saved_bytes
         stem = origin.file_stem(slots) + suffix
         while stem in self._names:
             # An earlier round wrote a file with this name, but did not cover all of its slots.
@@ -320,6 +321,7 @@ class Snapshotter:
             keys=0 if origin.has_slots else sum(databases.values()),
             databases=tuple(databases),
             memory_bytes=memory_bytes,
+            saved_bytes=saved_bytes,
             size_bytes=file.bytes_count,
             unix_ms=unix_ms,
         )

@@ -23,6 +23,9 @@ ESTIMATE_TOLERANCE = 1.05
 a target of the same size.
 """
 
+DICTIONARY_TOLERANCE = 7 / 8
+"""With the target's own dictionary, compressed data may shrink to this fraction of its size."""
+
 COMMAND_BYTES_PER_KEY = 64
 """The approximate replication backlog overhead of one RESTORE, in addition to the key and value."""
 
@@ -50,6 +53,7 @@ class TargetState:
         backlog_bytes: how much its replication backlogs can still grow with writes.
         datasets: its primaries by run ID and replication ID. This dict key changes on restart or promotion.
         policies: the eviction policies of its primaries.
+        compresses: whether `value-compression` is on at any of its primaries.
     """
 
     keys: int
@@ -57,6 +61,7 @@ class TargetState:
     backlog_bytes: int = 0
     datasets: Mapping[str, PrimaryDataset] = attrs.field(factory=dict)
     policies: frozenset[str] = frozenset()
+    compresses: bool = False
 
     def lost_slots(self, before: "TargetState") -> int:
         """Return a bitmap of the slots whose primary restarted or changed since `before`, and so may have
@@ -87,6 +92,7 @@ def fetch_target_state(client: Cluster[bytes]) -> TargetState:
         free_bytes=sum(free_bytes) if is_limited else None,
         backlog_bytes=sum(map(_backlog_headroom_bytes, fields.values())),
         policies=frozenset(each.get("maxmemory_policy", "") for each in fields.values()),
+        compresses=any(each.get("value_compression") == "yes" for each in fields.values()),
         datasets={
             _history_id(each): PrimaryDataset(owners[node], int(each.get("evicted_keys", 0)))
             for node, each in fields.items()
@@ -136,6 +142,9 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
         return ""
     if not (shortage := _describe_memory_shortage(data, state, unexpired_fraction(clock.unix_ms()))):
         return ""
+    if state.compresses and not any(part.saved_bytes for part in data.parts):
+        # Only the restore itself can show how well the values compress.
+        return f"the data fits only if it compresses well: without compression, {shortage}"
     can_evict = bool(state.policies) and all(
         policy.startswith(("allkeys", "volatile")) for policy in state.policies
     )
@@ -147,12 +156,24 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
     return f"the target will evict keys: {shortage}"
 
 
+def compression_hint(data: DataSet, state: TargetState) -> str:
+    """Return a suffix for a message about a full target that, unlike the source, does not compress."""
+    if state.compresses or not any(part.saved_bytes for part in data.parts):
+        return ""
+    return "; the source had value-compression on, so run `pycluster config set value-compression yes` first"
+
+
 def _describe_memory_shortage(data: DataSet, state: TargetState, fraction: float) -> str:
     """Describe the memory shortage for the fraction `fraction` of the data, or return "" if it may fit."""
     missing = max(round(data.keys * fraction) - state.keys, 0)
     if state.free_bytes is None or not missing:
         return ""
-    data_bytes = sum(part.memory_bytes for part in data.parts) * missing // data.keys
+    stored_bytes = sum(part.memory_bytes for part in data.parts)
+    if saved_bytes := sum(part.saved_bytes for part in data.parts):
+        stored_bytes = (
+            int(stored_bytes * DICTIONARY_TOLERANCE) if state.compresses else stored_bytes + saved_bytes
+        )
+    data_bytes = stored_bytes * missing // data.keys
     data_bytes += missing * TABLE_BYTES_PER_KEY
     # Each value is replicated in its RDB encoding, inside a RESTORE command.
     sent_bytes = sum(part.size_bytes for part in data.parts) * missing // data.keys

@@ -101,13 +101,14 @@ def test_keyspaces_aggregate_their_primaries() -> None:
     rates = Rates(ops_per_s=0, reads_per_s=0, hit_share=None, p50_us=None, p99_us=None, evictions_per_s=2)
     row = NodeRow(name="", role="primary", shard="", rates=rates, keys=5, memory_bytes=10, evicted_keys=3)
     row = attrs.evolve(row, maxmemory_bytes=20, maxmemory_policy="allkeys-lru")
+    row = attrs.evolve(row, compressed_raw_bytes=9, compressed_stored_bytes=4)
     rows = [
         attrs.evolve(row, plain_port=11211, maxmemory_bytes=0),
         *(row, row, attrs.evolve(row, role="replica")),
         NodeRow(name="", role="primary", shard="", plain_port=6379, state="down"),
     ]
     cluster, plain, memcached = keyspaces(rows, [11211])
-    assert attrs.astuple(cluster) == ("cluster", 10, 20, 40, "allkeys-lru", 6, 4)
+    assert attrs.astuple(cluster) == ("cluster", 10, 20, 40, "allkeys-lru", 6, 4, 18, 8)
     assert plain == Keyspace(name="port 6379")
     assert (memcached.name, memcached.keys, memcached.maxmemory_bytes) == ("memcached port 11211", 5, 0)
 

@@ -82,3 +82,17 @@ def test_slots_are_marked_lost_when_their_primarys_dataset_is_replaced():
 def test_evictions_are_counted_since_restore_start_or_server_restart():
     before = state(a=PrimaryDataset(1, evicted=5), b=PrimaryDataset(2, evicted=7))
     assert state(a=PrimaryDataset(1, evicted=6), c=PrimaryDataset(2, evicted=3)).evicted_since(before) == 4
+
+
+def test_compressed_source_fits_only_a_target_that_compresses():
+    data = DataSet(parts=(attrs.evolve(DATA.parts[0], saved_bytes=36 * MIB),))
+    assert check_capacity(data, attrs.evolve(state(free=12), compresses=True), all_alive) == ""
+    with pytest.raises(TargetError, match=r"needs about 48\.1 MiB"):
+        check_capacity(data, state(free=12), all_alive)
+    with pytest.raises(TargetError, match="too small"):
+        check_capacity(data, attrs.evolve(state(free=6), compresses=True), all_alive)
+
+
+def test_uncompressed_source_is_not_rejected_by_a_target_that_compresses():
+    target = attrs.evolve(state(free=4), compresses=True)
+    assert "only if it compresses well" in check_capacity(DATA, target, all_alive)

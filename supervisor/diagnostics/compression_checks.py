@@ -1,0 +1,99 @@
+"""The checks of `doctor` for `value-compression`: its possible saving, and nodes that lack the setting."""
+
+import time
+from collections.abc import Iterator, Sequence
+
+from pycluster.cluster.view import NodeId, NodeRecord, Role
+from pycluster.supervisor.connections.exchange import Query
+from pycluster.supervisor.connections.probe import reply_to_dict
+from pycluster.supervisor.diagnostics.context import CheckContext
+from pycluster.supervisor.diagnostics.decompression import starts_with_compression
+from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.remedies import Remedy
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
+from pycluster.supervisor.state.collector import query_nodes
+from pycluster.supervisor.state.sample import locate_node
+from pycluster.supervisor.wording import join_truncated
+
+SAVING_BYTES_MIN = 16 << 20
+SAVING_SHARE_MIN = 0.2
+"""A saving is reported only if it reaches both this size and this share of the primaries' memory."""
+POLLS_MAX = 40
+POLL_INTERVAL_S = 0.05
+
+_ESTIMATE_COMMAND = ("MEMORY", "COMPRESSION-ESTIMATE")
+_ESTIMATE_QUERY = Query([_ESTIMATE_COMMAND], lambda replies: _parse_estimate(replies[_ESTIMATE_COMMAND]))
+
+
+def check_compression(directory: ClusterDirectory, cluster: CheckContext) -> Iterator[Finding]:
+    """Check the nodes that have replied to `doctor`. Blocks while they estimate their saving."""
+    remedy = Remedy(
+        "switch it on for all nodes",
+        cluster.format_cmd(f"config set {COMPRESSION_SETTING} yes"),
+        needs_supervisor=True,
+    )
+    nodes = [node for node in cluster.view.nodes if node.node_id in cluster.replies]
+    compressing = {node.node_id for node in nodes if cluster.replies[node.node_id].compresses}
+    shards = {node.shard_id for node in nodes if node.node_id in compressing and node.role is Role.PRIMARY}
+    if lacking := [node for node in nodes if node.shard_id in shards and node.node_id not in compressing]:
+        yield Finding(
+            kind="compression",
+            where=join_truncated([*map(cluster.node_name, lacking)]),
+            problem=f"{COMPRESSION_SETTING} is on at the primary but not at this replica, so the data may "
+            "not fit after a failover",
+            remedy=remedy,
+        )
+    if temporary := _compressing_until_restart(directory, cluster, compressing):
+        yield Finding(
+            kind="compression-override",
+            where=join_truncated(temporary),
+            problem=f"{COMPRESSION_SETTING} is on only until the node restarts, so the data may not fit then",
+            remedy=remedy,
+            is_note=True,
+        )
+    primaries = [node for node in nodes if node.role is Role.PRIMARY and node.node_id not in compressing]
+    used_bytes = sum(cluster.replies[node.node_id].number("used_memory") for node in primaries)
+    if used_bytes < SAVING_BYTES_MIN:
+        return
+    saved_bytes = _estimate_saving(cluster, primaries)
+    if saved_bytes >= max(SAVING_BYTES_MIN, SAVING_SHARE_MIN * used_bytes):
+        yield Finding(
+            kind="compression-saving",
+            where="memory",
+            problem=f"{COMPRESSION_SETTING} would save about {saved_bytes / 2**20:.0f} MiB of the "
+            f"{used_bytes / 2**20:.0f} MiB that the primaries use",
+            remedy=remedy,
+            is_note=True,
+        )
+
+
+def _compressing_until_restart(
+    directory: ClusterDirectory, cluster: CheckContext, compressing: set[NodeId]
+) -> list[str]:
+    """Return the names of the local nodes that compress only because of a CONFIG SET at their own port."""
+    plans = [plan for plan in cluster.config.active_nodes if plan.node_id in compressing]
+    try:
+        return [plan.name for plan in plans if not starts_with_compression(directory, cluster.config, plan)]
+    except SupervisorError:
+        # Such a node does not start at all, and then reports its unreadable file.
+        return []
+
+
+def _estimate_saving(cluster: CheckContext, primaries: Sequence[NodeRecord]) -> int:
+    """Return the bytes that these nodes could save. A node without a timely estimate counts as zero."""
+    pending = tuple(locate_node(cluster.config, node, node.plain_port) for node in primaries)
+    saved_bytes = 0
+    for _poll in range(POLLS_MAX):
+        answers = query_nodes(pending, _ESTIMATE_QUERY)
+        saved_bytes += sum(each.reply or 0 for each in answers)
+        if not (pending := tuple(each for each in answers if each.reply is None and not each.problem)):
+            break
+        time.sleep(POLL_INTERVAL_S)
+    return saved_bytes
+
+
+def _parse_estimate(reply: object) -> int | None:
+    """Return the saving, None while it is being estimated, or 0 for the error reply of an older node."""
+    return None if reply is None else int(str(reply_to_dict(reply).get("saved-bytes", 0)))

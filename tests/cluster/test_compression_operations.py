@@ -1,0 +1,260 @@
+"""Operating a cluster whose data fits only with `value-compression`."""
+
+import json
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+import redis
+from support.command_line import CommandLine
+from support.ports import free_port
+from support.processes import running
+from support.server_program import COMMAND
+from support.waiting import wait_until
+
+from pycluster.supervisor.provisioning.ports import find_free_port_range
+
+SETTING = "value-compression"
+LIMIT = "16mb"
+KEYS = 6_000
+"""About 24 MiB of values, which exceed `LIMIT` unless they are compressed."""
+_TEXT = " ".join(f"field-{index * 7919 % 1009}" for index in range(400))
+
+
+class Running(NamedTuple):
+    cli: CommandLine
+    port: int
+    redis_port: int
+    plain_port: int
+    cache_port: int
+    metrics_port: int
+
+
+def value_of(index: int) -> bytes:
+    return f'{{"id": {index}, "text": "{_TEXT}"}}'.encode()
+
+
+def fill(port: int) -> None:
+    with redis.Redis(port=port) as client:
+        for start in range(0, KEYS, 100):
+            pipeline = client.pipeline(transaction=False)
+            for index in range(start, start + 100):
+                pipeline.set(f"key:{index}", value_of(index))
+            pipeline.execute()
+
+
+def memory(port: int) -> Any:
+    with redis.Redis(port=port) as client:
+        return client.info("memory")
+
+
+def assert_intact(port: int) -> None:
+    with redis.Redis(port=port) as client:
+        assert (client.dbsize(), client.get("key:77")) == (KEYS, value_of(77))
+        assert client.config_get(SETTING) == {SETTING: "yes"}
+
+
+def assert_refused(cli: CommandLine, *args: str, because: str) -> None:
+    result = cli.run(*args)
+    assert (result.returncode, because in result.stderr) == (2, True), result.stderr + result.stdout
+    assert "--yes" in result.stderr
+
+
+def start(cli: CommandLine, *options: str) -> int:
+    port = find_free_port_range(6)
+    cli.succeed("up", "-d", "--nodes", "1", "--replicas", "0", "--port", str(port), *options)
+    return port
+
+
+@pytest.fixture(scope="module")
+def full(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+    """A cluster in which each keyspace fits only when compressed. Tests must leave it unchanged."""
+    cli = CommandLine(tmp_path_factory.mktemp("full") / "data")
+    redis_port, plain_port, cache_port, metrics_port = (free_port() for _ in range(4))
+    port = start(
+        cli,
+        *("--maxmemory", LIMIT, "--redis-port", str(redis_port), "--plain-port", str(plain_port)),
+        *("--cache-port", str(cache_port), "--metrics-port", str(metrics_port)),
+    )
+    try:
+        cli.succeed("config", "set", SETTING, "yes")
+        for each in (port, redis_port, plain_port):
+            fill(each)
+        yield Running(cli, port, redis_port, plain_port, cache_port, metrics_port)
+    finally:
+        cli.run("down")
+
+
+@pytest.fixture(scope="module")
+def backup(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A backup of a cluster that fits only when compressed."""
+    folder = tmp_path_factory.mktemp("backup")
+    cli = CommandLine(folder / "data")
+    try:
+        fill(start(cli, "--maxmemory", LIMIT, f"--{SETTING}", "yes"))
+        cli.succeed("backup", str(folder / "full"))
+    finally:
+        cli.run("down")
+    return folder / "full"
+
+
+@pytest.mark.parametrize(
+    "args",
+    [("config", "set", SETTING, "no"), ("config", "unset", SETTING), ("up", f"--{SETTING}", "no")],
+    ids=["set", "unset", "up"],
+)
+def test_commands_refuse_to_switch_off_without_confirmation(full: Running, args: tuple[str, ...]) -> None:
+    assert_refused(full.cli, *args, because="maxmemory is 16.0 MiB, so writes will fail with OOM")
+    assert_intact(full.port)
+
+
+@pytest.mark.parametrize("kind", ["redis_port", "plain_port", "cache_port"])
+@pytest.mark.parametrize("force", [(), ("FORCE",)], ids=["plain", "forced"])
+def test_ports_refuse_to_switch_off_and_name_the_command_that_confirms(
+    full: Running, kind: str, force: tuple[str, ...]
+) -> None:
+    port = getattr(full, kind)
+    with redis.Redis(port=port) as client, pytest.raises(redis.ResponseError, match="config set"):
+        client.execute_command("CONFIG", "SET", SETTING, "no", *force)
+    assert_intact(port)
+
+
+def test_status_top_and_metrics_show_the_ratio(full: Running) -> None:
+    wait_until(lambda: not memory(full.port)["value_compression_in_progress"], "the background pass")
+    info = memory(full.port)
+    ratio = f"{info['value_compression_raw_bytes'] / info['value_compression_stored_bytes']:.1f}x"
+    assert info["value_compression_ratio"] > 3
+    assert ratio in full.cli.succeed("status")
+    assert "x compression" in full.cli.succeed("top", "--once")
+    with urllib.request.urlopen(f"http://127.0.0.1:{full.metrics_port}/metrics") as response:
+        lines = response.read().decode().splitlines()
+    samples = {line.partition("{")[0]: line.split()[-1] for line in lines if f':{full.port}"' in line}
+    assert float(samples["pycluster_value_compression_ratio"]) == info["value_compression_ratio"]
+    assert samples["pycluster_value_compression_enabled"] == "1"
+
+
+def test_restore_needs_compression_and_applies_it_before_the_keys(
+    backup: Path, command_line: CommandLine
+) -> None:
+    port = start(command_line, "--maxmemory", LIMIT)
+    refused = command_line.run("restore", str(backup))
+    assert (refused.returncode, f"config set {SETTING} yes" in refused.stderr) == (1, True), refused.stderr
+    with redis.Redis(port=port) as client:
+        assert client.dbsize() == 0
+    command_line.succeed("restore", str(backup), "--settings")
+    assert_intact(port)
+
+
+def test_bare_dump_file_is_restored_although_its_values_exceed_the_limit(
+    backup: Path, command_line: CommandLine
+) -> None:
+    [part] = json.loads((backup / "backup.json").read_text())["data"][0]["parts"]
+    port = start(command_line, "--maxmemory", LIMIT, f"--{SETTING}", "yes")
+    command_line.succeed("restore", str(backup / part["file"]))
+    assert_intact(port)
+
+
+def test_stopped_cluster_loads_compressed_and_switches_off_only_when_confirmed(
+    command_line: CommandLine, tmp_path: Path
+) -> None:
+    port = start(
+        command_line, "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru", f"--{SETTING}", "yes"
+    )
+    fill(port)
+    command_line.succeed("down")
+    (tmp_path / "up.conf").write_text(f"{SETTING} no\n")
+    assert_refused(command_line, "up", "-d", "--config", str(tmp_path / "up.conf"), because="may not fit")
+    command_line.succeed("up", "-d")
+    assert_intact(port)
+
+    assert_refused(command_line, "up", f"--{SETTING}", "no", because="keys will be evicted")
+    confirmed = command_line.run("config", "set", SETTING, "no", "--yes")
+    assert (confirmed.returncode, "keys will be evicted" in confirmed.stderr) == (0, True), confirmed.stderr
+    wait_until(lambda: not memory(port)["value_compression_values"], "decompression")
+    with redis.Redis(port=port) as client:
+        wait_until(lambda: client.dbsize() < KEYS, "eviction")
+
+
+def test_setting_from_a_port_survives_up_and_is_checked_on_every_shard(command_line: CommandLine) -> None:
+    cache_port = free_port()
+    port = start(command_line, "--maxmemory", LIMIT, "--cache-port", str(cache_port))
+    with redis.Redis(port=cache_port) as client:
+        client.config_set(SETTING, "yes")
+        fill(cache_port)
+        assert_refused(command_line, "up", f"--{SETTING}", "no", because="writes will fail with OOM")
+        command_line.succeed("up", f"--{SETTING}", "yes")
+        assert_intact(port)
+
+        # The new shard's node has no data, so only the supervisor can refuse.
+        command_line.succeed("add-node")
+        with pytest.raises(redis.ResponseError, match="config set"):
+            client.config_set(SETTING, "no")
+        assert [memory(each)["value_compression"] for each in (port, port + 1)] == ["yes", "yes"]
+        command_line.succeed("move-slots", "0-16383", "--to", str(port + 1))
+        assert_intact(port + 1)
+
+    command_line.succeed("config", "set", SETTING, "no", "maxmemory", "64mb")
+    wait_until(lambda: not memory(port + 1)["value_compression_values"], "decompression")
+    with redis.Redis(port=port + 1) as client:
+        assert client.dbsize() == KEYS
+
+
+def test_doctor_estimates_the_saving_and_restart_protects_a_temporary_setting(
+    command_line: CommandLine,
+) -> None:
+    port = start(command_line)
+    fill(port)
+    used_bytes = memory(port)["used_memory"]
+    [note] = json.loads(command_line.succeed("doctor", "--json"))["notes"]
+    assert (note["kind"], f"config set {SETTING} yes" in note["command"]) == ("compression-saving", True)
+    with redis.Redis(port=port) as client:
+        client.config_set(SETTING, "yes")
+    wait_until(lambda: memory(port)["value_compression_values"] == KEYS, "compression")
+    saved_mib = (used_bytes - memory(port)["used_memory"]) / 2**20
+    assert int(note["problem"].split("about ")[1].split()[0]) == pytest.approx(saved_mib, rel=0.25)
+
+    command_line.succeed("config", "set", "maxmemory", LIMIT)
+    refused = command_line.run("restart", str(port))
+    assert (refused.returncode, f"config set {SETTING} yes" in refused.stderr) == (2, True), refused.stderr
+    assert_intact(port)
+
+
+def test_every_host_checks_its_own_nodes_before_switching_off(
+    command_line: CommandLine, tmp_path: Path
+) -> None:
+    bus_port = free_port()
+    port = start(command_line, "--maxmemory", "64mb", "--bus-port", str(bus_port))
+    other, other_port = CommandLine(tmp_path / "other"), find_free_port_range(2)
+    try:
+        other.succeed(
+            *("up", "-d", "--nodes", "1", "--port", str(other_port), "--bus-port", str(free_port())),
+            *("--join", f"127.0.0.1:{bus_port}", "--secret-file", str(command_line.path / "secret")),
+            *("--maxmemory", LIMIT),
+        )
+        command_line.succeed("up", f"--{SETTING}", "yes")
+        fill(port)
+        with redis.Redis(port=other_port) as replica:
+            wait_until(lambda: replica.dbsize() == KEYS, "replication")
+        for args in (("config", "unset", SETTING), ("up", f"--{SETTING}", "no")):
+            assert_refused(command_line, *args, because=f"port {other_port}: without {SETTING}")
+        assert memory(other_port)["value_compression"] == "yes"
+
+        with redis.Redis(port=other_port) as replica:
+            replica.execute_command("CONFIG", "SET", SETTING, "no", "FORCE")
+        assert "on at the primary but not at this replica" in command_line.run("doctor").stdout
+    finally:
+        other.run("down")
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
+def test_standalone_node_warns_if_its_file_fits_only_when_compressed(
+    backup: Path, tmp_path: Path, policy: str
+) -> None:
+    [part] = json.loads((backup / "backup.json").read_text())["data"][0]["parts"]
+    (tmp_path / "dump.rdb").write_bytes((backup / part["file"]).read_bytes())
+    log = tmp_path / "warnings.log"
+    options = ("--dir", str(tmp_path), "--port", str(free_port()), "--logfile", str(log), "--save", "")
+    with running([*COMMAND, *options, "--maxmemory", LIMIT, "--maxmemory-policy", policy]):
+        wait_until(lambda: log.exists() and f"`{SETTING} yes`" in log.read_text(), "the warning")
