@@ -1,0 +1,114 @@
+"""A node that is full of compressed values loses no key when it loads or compresses them again."""
+
+import itertools
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import attrs
+import pytest
+from replication import servers
+from replication.servers import Peer, StartPeer
+from support.compression import Compression, Records
+from support.waiting import wait_until
+
+MAXMEMORY_BYTES = 4 << 20
+BATCH = 100
+OPTIONS = {
+    "value_compression": "yes",
+    "maxmemory": str(MAXMEMORY_BYTES),
+    "maxmemory_policy": "allkeys-lru",
+    # The backlog counts towards the limit, so a large one would leave spare memory in a node that has none.
+    "repl_backlog_size": "16kb",
+}
+# Without a rewrite, the AOF has the values in the order in which they were written.
+AOF_OPTIONS = {"appendonly": "yes", "auto_aof_rewrite_percentage": "0"}
+
+
+@attrs.frozen
+class FullNode:
+    """A primary that has started to evict, a replica that has received all its writes, and their data."""
+
+    primary: Peer
+    replica: Peer
+    key_count: int
+    evicted_count: int
+    digest: str
+
+    def assert_fits(self, peer: Peer) -> None:
+        """Assert that a primary has all the data, and has evicted nothing since the fill."""
+        evicted_count = self.evicted_count if peer is self.primary else 0
+        with peer.process.connect() as wire:
+            info = Compression(wire).info()
+        assert (peer.client.dbsize(), info["evicted_keys"]) == (self.key_count, evicted_count)
+        assert peer.command("DEBUG", "DIGEST") == self.digest
+        assert info["value_compression_raw_bytes"] > 1.5 * MAXMEMORY_BYTES
+
+
+@pytest.fixture(scope="module", params=[["users"], ["users", "orders"]], ids=["one kind", "two kinds"])
+def full(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[FullNode]:
+    with ExitStack() as stack:
+
+        def start(**options: str) -> Peer:
+            peer = servers.start("ours", tmp_path_factory.mktemp("node"), **OPTIONS, **options)
+            stack.callback(peer.process.stop)
+            stack.enter_context(closing(peer.client))
+            return peer
+
+        primary, replica = start(**AOF_OPTIONS), start()
+        replica.replicate_from(primary.port)
+        fill(primary, request.param)
+        primary.command("WAITAOF", 1, 0, 0)
+        wait_until(
+            lambda: replica.info["master_repl_offset"] == primary.info["master_repl_offset"], "the replica"
+        )
+        key_count, evicted_count = primary.client.dbsize(), primary.client.info("stats")["evicted_keys"]
+        yield FullNode(primary, replica, key_count, evicted_count, primary.command("DEBUG", "DIGEST"))
+
+
+def fill(peer: Peer, kinds: list[str]) -> None:
+    """Give each kind of value an equal share of the memory, one after the other, until the node evicts."""
+    keys = (b"key:%d" % number for number in itertools.count())
+    with peer.process.connect() as wire:
+        compression = Compression(wire)
+        for number, kind in enumerate(kinds, 1):
+            records = Records(kind)
+            while not (info := compression.info())["evicted_keys"]:
+                used_bytes = info["used_memory"] - info["mem_not_counted_for_evict"]
+                if number < len(kinds) and used_bytes > MAXMEMORY_BYTES * number / len(kinds):
+                    break
+                wire.exchange([(b"SET", key, records.record()) for key in itertools.islice(keys, BATCH)])
+
+
+def test_restart_from_rdb_keeps_every_key(full: FullNode, tmp_path: Path, start: StartPeer) -> None:
+    full.primary.command("SAVE")
+    full.assert_fits(full.primary)
+    shutil.copy(full.primary.folder / "dump.rdb", tmp_path)
+    full.assert_fits(start(**OPTIONS, dir=str(tmp_path)))
+
+
+def test_restart_from_aof_keeps_every_key(full: FullNode, tmp_path: Path, start: StartPeer) -> None:
+    shutil.copytree(full.primary.folder / "appendonlydir", tmp_path / "appendonlydir")
+    full.assert_fits(start(**OPTIONS, **AOF_OPTIONS, dir=str(tmp_path)))
+
+
+def test_promotion_after_a_full_sync_keeps_every_key(full: FullNode, start: StartPeer) -> None:
+    replica = start(**OPTIONS)
+    replica.replicate_from(full.primary.port)
+    replica.promote()
+    full.assert_fits(full.primary)
+    full.assert_fits(replica)
+
+
+def test_promotion_of_a_replica_that_received_every_write_keeps_every_key(full: FullNode) -> None:
+    full.replica.promote()
+    full.assert_fits(full.replica)
+
+
+def test_rotations_keep_every_key(full: FullNode) -> None:
+    with full.primary.process.connect() as wire:
+        compression = Compression(wire)
+        for _ in range(3):
+            compression.rotate()
+            full.assert_fits(full.primary)
