@@ -33,7 +33,7 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.processes.lifeline import last_error_line
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
-DISK_MB = 64
+COMPRESSED_MAXMEMORY_BYTES = 4 << 20
 COMMAND_TIMEOUT_S = 180
 PLAN_TIMEOUT_S = 180
 PROTECTED_PREFIX = "kept:"
@@ -59,6 +59,7 @@ class Profile:
     Attributes:
         zones: The zone of each host. A cluster with zones uses automatic placement.
         replicas: The replicas of each shard under automatic placement.
+        disk_mb: The size of each host's file system.
     """
 
     options: tuple[str, ...]
@@ -66,6 +67,17 @@ class Profile:
     hosts: int = 3
     zones: tuple[str, ...] = ()
     replicas: int = 0
+    disk_mb: int = 64
+
+    def compressed(self) -> "Profile":
+        """Return this profile as a small cache with value compression. Its files hold uncompressed values."""
+        cache = ("--maxmemory", str(COMPRESSED_MAXMEMORY_BYTES), "--maxmemory-policy", "allkeys-lru")
+        return attrs.evolve(
+            self,
+            options=(*_DURABLE, *cache, "--value-compression", "yes"),
+            plain_port_settings=",maxmemory-policy=allkeys-lru",
+            disk_mb=256,
+        )
 
 
 # With STORE and CACHE, no failure may lose an acknowledged write.
@@ -303,7 +315,7 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
     """Run a temporary cluster during the block. Raises `SupervisorError` if it fails to start."""
 
     def disk(path: Path) -> AbstractContextManager[None]:
-        return nullcontext() if capabilities.no_disks else private_tmpfs(path, DISK_MB)
+        return nullcontext() if capabilities.no_disks else private_tmpfs(path, profile.disk_mb)
 
     if profile.zones:
         options = _up_options(profile, PORT)

@@ -3,12 +3,14 @@
 import re
 import subprocess
 
+import attrs
 import pytest
 from support.command_line import pycluster
 
-from pycluster.chaos.matrix.cells import Status
+from pycluster.chaos.matrix.cells import Result, Status
 from pycluster.chaos.matrix.database import postgres_problem
 from pycluster.chaos.matrix.deployments import Capabilities
+from pycluster.chaos.matrix.events import EVENTS
 from pycluster.chaos.matrix.runner import run_matrix
 from pycluster.chaos.matrix.selection import Selection
 from pycluster.chaos.matrix.workloads import WORKLOADS
@@ -28,6 +30,14 @@ def _run_matrix(*args: str) -> int:
     return int(counts[1])
 
 
+def _run_cell(cell: str) -> Result:
+    """Run one cell on a single host, with this process as the runner."""
+    capabilities = Capabilities(no_hosts="unused", no_disks="unused")
+    [(_event, results)] = run_matrix(Selection.parse_cell(cell), capabilities, seed=0)
+    [result] = results.values()
+    return result
+
+
 @pytest.mark.timeout(600)
 def test_seeded_sample_of_events_violates_no_invariant() -> None:
     assert _run_matrix("--sample", "3", "--seed", "66") >= len(WORKLOADS)
@@ -36,6 +46,23 @@ def test_seeded_sample_of_events_violates_no_invariant() -> None:
 @pytest.mark.extended("test_seeded_sample_of_events_violates_no_invariant")
 def test_single_host_survives_a_crash_and_a_full_cache() -> None:
     assert _run_matrix("--single-host", "--events", "crash-primary+supervisor,full-cache") > 100
+
+
+@pytest.mark.timeout(600)
+def test_cache_that_fits_only_when_compressed_keeps_every_key() -> None:
+    events = "compressed-crash-primary+replica,compressed-backup"
+    assert _run_matrix("--single-host", "--ports", "node", "--events", events) == 2
+
+
+def test_same_cache_loses_keys_without_compression(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The control: the records must exceed `maxmemory` unless they are compressed."""
+    name = "compressed-restart-primary"
+    event = EVENTS[name]
+    profile = attrs.evolve(event.profile, options=(*event.profile.options, "--value-compression", "no"))
+    monkeypatch.setitem(EVENTS, name, attrs.evolve(event, act=lambda _stage: None, profile=profile))
+    result = _run_cell(f"compressed/node/{name}")
+    assert result.status is Status.VIOLATED
+    assert "is missing" in result.reason
 
 
 @needs_postgres
@@ -49,8 +76,6 @@ def test_followed_rows_stay_fresh_through_faults_of_the_follower_and_the_databas
 def test_followed_rows_are_stale_if_leases_do_not_expire(monkeypatch: pytest.MonkeyPatch) -> None:
     """The control: readers accept a lease of any age, so a suspended follower must cause a violation."""
     monkeypatch.setattr(FollowedRows, "client_max_lag_s", 86_400)
-    selection = Selection.parse_cell("postgres/node/suspend-follower")
-    [(_event, results)] = run_matrix(selection, Capabilities(no_hosts="unused", no_disks="unused"), seed=0)
-    [result] = results.values()
+    result = _run_cell("postgres/node/suspend-follower")
     assert result.status is Status.VIOLATED
     assert "after max_lag had passed since the commit" in result.reason

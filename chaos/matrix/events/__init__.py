@@ -11,6 +11,7 @@ from pycluster.chaos.matrix.events import data, following, network, placement, p
 from pycluster.chaos.matrix.events.base import Event
 from pycluster.chaos.matrix.ports import KEYSPACES, SHARDED_PORTS, Port, keyspace_of
 from pycluster.chaos.matrix.processes import PROCESSES, primary_ids, replica_ids
+from pycluster.chaos.matrix.workloads.compression import COMPRESSED_EVENTS
 
 
 def _crash(*kinds: str) -> Event:
@@ -31,6 +32,10 @@ def _while_suspended(kind: str, event: Event) -> Event:
 
 def _lag_then_crash(*kinds: str) -> Event:
     return Event(partial(network.lag_then_crash, kinds=kinds), profile=EVENTUAL, needs_hosts=True)
+
+
+def _compressed(event: Event) -> Event:
+    return attrs.evolve(event, profile=event.profile.compressed(), workloads=frozenset({"compressed"}))
 
 
 def _backup_from(port: Port) -> Event:
@@ -68,7 +73,7 @@ _FOLLOWING = {
 }
 """The events for the workload `postgres` alone, which must also be correct if the cluster loses writes."""
 
-EVENTS: Mapping[str, Event] = {
+_UNCOMPRESSED = {
     **{f"crash-{kind}": _crash(kind) for kind in PROCESSES},
     **{f"crash-{one}+{other}": _crash(one, other) for one, other in combinations(PROCESSES, 2)},
     "crash-host": Event(network.crash_host, needs_hosts=True),
@@ -108,5 +113,10 @@ EVENTS: Mapping[str, Event] = {
     "lose-host": Event(placement.lose_host, profile=PLACED, needs_hosts=True),
     "crash-zone": Event(placement.crash_zone, profile=REPLICA_PER_ZONE, needs_hosts=True),
     "partition-zone": Event(placement.partition_zone, profile=REPLICA_PER_ZONE, needs_hosts=True),
+}
+
+EVENTS: Mapping[str, Event] = {
+    **_UNCOMPRESSED,
+    **{f"compressed-{name}": _compressed(_UNCOMPRESSED[name]) for name in COMPRESSED_EVENTS},
 }
 """Events with the same profile are adjacent, so that they share a cluster."""

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from pycluster.chaos.matrix.workloads.base import Workload
 from pycluster.chaos.matrix.workloads.caches import Guards, TaggedCaches
+from pycluster.chaos.matrix.workloads.compression import CompressedCache
 from pycluster.chaos.matrix.workloads.coordination import Counters, Limiters, Locks
 from pycluster.chaos.matrix.workloads.data_types import Filters, Search
 from pycluster.chaos.matrix.workloads.interpreters import Interpreters
@@ -25,6 +26,7 @@ WORKLOADS: Mapping[str, type[Workload]] = {
     "scripts": Scripts,
     "caches": TaggedCaches,
     "guards": Guards,
+    "compressed": CompressedCache,
     "postgres": FollowedRows,
     "tracking": Tracking,
     "pubsub": Subscriptions,
