@@ -269,7 +269,8 @@ pub fn import_free_bytes(keyspace: &Keyspace, server: &Server, client: ClientKey
 
 /// Returns the bytes in use that count towards the limit.
 pub(super) fn counted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
-    keyspace.used_bytes().saturating_sub(uncounted_bytes(keyspace, server))
+    let uncounted_bytes = uncounted_bytes(keyspace, server);
+    keyspace.used_bytes().saturating_sub(uncounted_bytes)
 }
 
 /// Returns the bytes in use that do not count towards the limit.
@@ -322,8 +323,10 @@ pub fn enforce_limit(
     let transient_bytes = transient_bytes(server);
     let (mut steps, start_bytes) = (0, keyspace.used_bytes());
     let result = loop {
+        // Other threads free output at any time. Reading it first errs on the side of not evicting.
+        let outgoing_bytes = outgoing_bytes(keyspace, server);
         let used_bytes = keyspace.used_bytes().saturating_sub(transient_bytes);
-        let counted_bytes = used_bytes.saturating_sub(outgoing_bytes(keyspace, server));
+        let counted_bytes = used_bytes.saturating_sub(outgoing_bytes);
         if counted_bytes <= if steps == 0 { limit_bytes } else { target_bytes } {
             break Ok(EvictionOutcome::WithinLimit);
         }

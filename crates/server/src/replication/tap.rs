@@ -18,6 +18,16 @@ pub enum Chunk {
     Shared(Arc<Vec<u8>>),
 }
 
+impl Chunk {
+    /// Returns the chunk's memory, including spare capacity. A shared value is counted even if a key also holds it.
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        match self {
+            Self::Bytes(bytes) => bytes.capacity() as u64,
+            Self::Shared(bytes) => bytes.len() as u64,
+        }
+    }
+}
+
 impl AsRef<[u8]> for Chunk {
     fn as_ref(&self) -> &[u8] {
         match self {
@@ -46,6 +56,8 @@ pub struct Tap {
     finished_bytes: u64,
     /// The size of the chunks that are still in `chunks`.
     chunks_bytes: u64,
+    /// The memory of those chunks, including spare capacity.
+    chunks_allocated_bytes: u64,
     /// Whether a FLUSHALL or FLUSHDB was seen, which affects more than these slots.
     pub is_flushed: bool,
 }
@@ -61,6 +73,7 @@ impl Tap {
             current: Vec::new(),
             finished_bytes: 0,
             chunks_bytes: 0,
+            chunks_allocated_bytes: 0,
             is_flushed: false,
         }
     }
@@ -73,6 +86,11 @@ impl Tap {
     /// Returns the number of bytes that [`Tap::take`] would return.
     pub(crate) fn pending_bytes(&self) -> u64 {
         self.chunks_bytes + self.current.len() as u64
+    }
+
+    /// Returns the memory of the pending output, including spare capacity.
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        self.chunks_allocated_bytes + self.current.capacity() as u64
     }
 
     /// Appends a command.
@@ -105,13 +123,14 @@ impl Tap {
         let bytes = chunk.as_ref().len() as u64;
         self.finished_bytes += bytes;
         self.chunks_bytes += bytes;
+        self.chunks_allocated_bytes += chunk.allocated_bytes();
         self.chunks.push(chunk);
     }
 
     /// Takes the output produced since the last call.
     pub fn take(&mut self) -> Vec<Chunk> {
         self.finish_chunk();
-        self.chunks_bytes = 0;
+        (self.chunks_bytes, self.chunks_allocated_bytes) = (0, 0);
         std::mem::take(&mut self.chunks)
     }
 

@@ -76,10 +76,9 @@ impl Server {
         self.ownership.export.as_deref().map(|export| export.state(tapped_bytes, is_paused))
     }
 
-    /// Returns the number of exported bytes that have not been written to the socket yet.
+    /// Returns the memory of the exported output that has not been sent and freed yet.
     pub(crate) fn pending_export_bytes(&self) -> u64 {
-        self.ownership.export.as_deref().map_or(0, Export::unsent_bytes)
-            + self.stream.tap().map_or(0, Tap::pending_bytes)
+        crate::cluster::export::queued_memory_bytes() + self.stream.tap().map_or(0, Tap::allocated_bytes)
     }
 
     /// Pauses writes to the exported slots, and sends their idempotency tokens.

@@ -22,6 +22,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags};
 
+use super::queued_chunk::QueuedChunk;
 use crate::replication::{Chunk, ZERO_COPY_BYTES_MIN};
 
 /// Maximum number of pieces per `sendmsg` call.
@@ -53,7 +54,7 @@ struct SharedLinkState {
 /// The data thread's handle to the connection. Dropping it closes the connection.
 #[derive(Debug)]
 pub struct Link {
-    pieces: Option<Sender<Chunk>>,
+    pieces: Option<Sender<QueuedChunk>>,
     shared: Arc<SharedLinkState>,
     queued_bytes: u64,
     /// The length and end offset of each large piece that is not completely sent yet.
@@ -110,7 +111,7 @@ impl Link {
             self.large_pieces.push_back((length as u64, self.queued_bytes));
         }
         // If the thread has exited, it has already recorded the error.
-        let _ = self.pieces.as_ref().map(|pieces| pieces.send(piece));
+        let _ = self.pieces.as_ref().map(|pieces| pieces.send(QueuedChunk::new(piece)));
         if self.shared.is_sleeping.swap(false, Ordering::SeqCst) {
             self.shared.waker.wake();
         }
@@ -163,8 +164,8 @@ impl Drop for Link {
 struct LinkThread {
     socket: OwnedFd,
     tls: Option<TlsStream>,
-    pieces: Receiver<Chunk>,
-    queue: VecDeque<Chunk>,
+    pieces: Receiver<QueuedChunk>,
+    queue: VecDeque<QueuedChunk>,
     /// The number of bytes of the first piece that have been sent, and the total unsent bytes of all pieces.
     front_sent_bytes: usize,
     unsent_bytes: u64,

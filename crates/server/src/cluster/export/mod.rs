@@ -13,10 +13,12 @@
 
 mod access_stats;
 mod link;
+mod queued_chunk;
 mod sending;
 mod walk;
 
 pub use link::Link;
+pub(crate) use queued_chunk::queued_memory_bytes;
 pub(crate) use walk::{ExportWalk, WalkProgress};
 
 use pycluster_resp::slot::{SlotIndex, SlotSet};
@@ -126,11 +128,6 @@ impl Export {
                 && tapped_bytes.is_none_or(|tapped_bytes| tapped_bytes == self.executed_bytes),
             error: self.error.clone(),
         }
-    }
-
-    /// Returns the number of bytes queued for the socket.
-    pub fn unsent_bytes(&self) -> u64 {
-        self.link.as_ref().map_or(0, Link::unsent_bytes)
     }
 
     /// Records that writes to the slots are now paused.
