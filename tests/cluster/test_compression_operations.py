@@ -258,3 +258,16 @@ def test_standalone_node_warns_if_its_file_fits_only_when_compressed(
     options = ("--dir", str(tmp_path), "--port", str(free_port()), "--logfile", str(log), "--save", "")
     with running([*COMMAND, *options, "--maxmemory", LIMIT, "--maxmemory-policy", policy]):
         wait_until(lambda: log.exists() and f"`{SETTING} yes`" in log.read_text(), "the warning")
+
+
+def test_source_of_a_migration_evicts_nothing_for_its_uncompressed_output(command_line: CommandLine) -> None:
+    port = find_free_port_range(6)
+    options = ("--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru", "--repl-backlog-size", "64kb")
+    command_line.succeed("up", "-d", "--nodes", "2", "--replicas", "0", "--port", str(port), *options)
+    command_line.succeed("config", "set", SETTING, "yes")
+    with redis.Redis(port=port) as source, redis.Redis(port=port + 1) as target:
+        for first in range(0, KEYS, 100):
+            source.mset({f"{{b}}:{index}": value_of(index) for index in range(first, first + 100)})
+        assert source.dbsize() == KEYS
+        command_line.succeed("move-slots", "3300", "--to", str(port + 1))
+        assert target.dbsize() == KEYS

@@ -1,6 +1,7 @@
 """A node that is full of compressed values loses no key when it loads or compresses them again."""
 
 import itertools
+import random
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
@@ -93,6 +94,19 @@ def test_restart_from_aof_keeps_every_key(full: FullNode, tmp_path: Path, start:
     full.assert_fits(start(**OPTIONS, **AOF_OPTIONS, dir=str(tmp_path)))
 
 
+def test_restore_into_a_node_of_the_same_size_keeps_every_key(full: FullNode, start: StartPeer) -> None:
+    target = start(**OPTIONS)
+    with full.primary.process.connect() as source, target.process.connect() as wire:
+        keys = [key.encode() for key in full.primary.command("KEYS", "*")]
+        for offset in range(0, len(keys), BATCH):
+            batch = keys[offset : offset + BATCH]
+            payloads = source.exchange([(b"DUMP", key) for key in batch])
+            wire.exchange(
+                [(b"RESTORE", key, b"0", one.text) for key, one in zip(batch, payloads, strict=True)]
+            )
+    full.assert_fits(target)
+
+
 def test_promotion_after_a_full_sync_keeps_every_key(full: FullNode, start: StartPeer) -> None:
     replica = start(**OPTIONS)
     replica.replicate_from(full.primary.port)
@@ -112,3 +126,27 @@ def test_rotations_keep_every_key(full: FullNode) -> None:
         for _ in range(3):
             compression.rotate()
             full.assert_fits(full.primary)
+
+
+def test_restart_keeps_every_key_even_if_the_data_has_grown_by_a_quarter(
+    full: FullNode, tmp_path: Path, start: StartPeer
+) -> None:
+    """A lower limit stands for a dictionary that misses a rare kind of value, which happens by chance."""
+    full.primary.command("SAVE")
+    shutil.copy(full.primary.folder / "dump.rdb", tmp_path)
+    node = start(**OPTIONS | {"maxmemory": str(MAXMEMORY_BYTES * 4 // 5)}, dir=str(tmp_path))
+    full.assert_fits(node)
+
+    node.command("CONFIG", "SET", "maxmemory", MAXMEMORY_BYTES * 3 // 4)
+    wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
+
+
+def test_editing_values_that_fit_only_compressed_evicts_nothing(start: StartPeer) -> None:
+    node = start(**OPTIONS)
+    bitmap = random.Random(1).randbytes(200) + bytes(100_000)
+    for number in range(100):
+        node.client.set(f"bitmap:{number}", bitmap)
+    with node.process.connect() as wire:
+        assert Compression(wire).compressed_count() == 100
+        wire.exchange([(b"SETBIT", b"bitmap:%d" % number, b"500000", b"1") for number in range(100)])
+    assert (node.client.dbsize(), node.client.info("stats")["evicted_keys"]) == (100, 0)

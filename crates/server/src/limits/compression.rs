@@ -1,8 +1,9 @@
 //! Runs the background work of value compression, and keeps that work from causing evictions.
 //!
 //! Each process trains its own dictionaries, so the same keys take slightly more or less memory after a load,
-//! a promotion or a rotation. Keys that fitted before must not be evicted for that. The node therefore grants
-//! itself an *allowance* above `maxmemory`, which shrinks again as later writes evict keys.
+//! a restore, a promotion or a rotation. Keys that fitted before must not be evicted for that. The node therefore grants
+//! itself an *allowance* above `maxmemory`, which shrinks again as later writes evict keys. The difference
+//! is usually a few percent, but has no small bound if a dictionary misses a rare kind of value.
 
 use pycluster_config::{Config, format_memory};
 use pycluster_store::evict::Policy;
@@ -17,8 +18,10 @@ use crate::server::Server;
 /// The length of a slice in microseconds, under load and when idle.
 const SLICE_US: u64 = 250;
 const SLICE_IDLE_US: u64 = 500;
-/// The allowance is at most 1/8 of `maxmemory`, once all values have been re-encoded.
-const ALLOWANCE_SHIFT: u32 = 3;
+/// An allowance of more than 1/8 of `maxmemory` is logged.
+const WARNING_SHIFT: u32 = 3;
+/// RESTORE may exceed `maxmemory` by 1/16.
+const RESTORE_ALLOWANCE_SHIFT: u32 = 4;
 /// An allowance includes 1/256 of `maxmemory` as free space, so that existing keys can still be overwritten.
 const SLACK_SHIFT: u32 = 8;
 /// Each evicted byte repays 1/8 of a byte.
@@ -32,6 +35,12 @@ pub(crate) struct Allowance {
     working_bytes: u64,
     /// Whether the limit of another process has admitted the keys, because this node is or was a replica.
     is_inherited: bool,
+    /// The `maxmemory` for which the allowance was granted.
+    limit_bytes: u64,
+    /// Whether the current allowance has been logged as large.
+    has_warned: bool,
+    /// Whether RESTORE has run since the last update.
+    has_restored: bool,
     /// Whether background work was pending at the last update.
     was_working: bool,
     /// The start of the batch of requests in which a slice last ran instead of an eviction.
@@ -53,7 +62,17 @@ impl Allowance {
 /// Applies `value-compression` to the keyspace.
 pub(crate) fn apply_setting(keyspace: &mut Keyspace, server: &mut Server) {
     keyspace.set_compression(server.config.value_compression);
-    server.memory.allowance.working_bytes = keyspace.compression_status().working_bytes;
+    let allowance = &mut server.memory.allowance;
+    allowance.working_bytes = keyspace.compression_status().working_bytes;
+    if std::mem::replace(&mut allowance.limit_bytes, server.config.maxmemory) > server.config.maxmemory {
+        // A limit that is lowered at runtime applies in full.
+        allowance.bytes = 0;
+    }
+}
+
+/// Records that a key comes from a backup or another server, where the same keys may have fitted.
+pub fn record_restore(server: &mut Server) {
+    server.memory.allowance.has_restored = true;
 }
 
 /// Works for one time slice. Returns true if more remains.
@@ -61,10 +80,10 @@ pub(crate) fn run_slice(keyspace: &mut Keyspace, server: &mut Server, is_idle: b
     // The keyspace of a full sync has missed the changes of the setting during the transfer.
     keyspace.set_compression(server.config.value_compression);
     if !keyspace.is_compression_active() {
-        server.memory.allowance = Allowance::default();
+        server.memory.allowance = Allowance { limit_bytes: server.config.maxmemory, ..Allowance::default() };
         return false;
     }
-    if server.ownership.imports.is_active() {
+    if server.ownership.imports.is_active() || server.memory.allowance.has_restored {
         keyspace.expect_bulk_writes();
     }
     update_allowance(keyspace, server);
@@ -105,35 +124,41 @@ fn work(keyspace: &mut Keyspace, server: &mut Server, limit_us: u64) {
     server.record_latency(LatencyEvent::CompressionCycle, elapsed_us);
 }
 
-/// Grants the allowance after a load or a promotion, and reduces it to the need when background work ends.
+/// Grants the allowance after a load, a restore or a promotion, and reduces it to the need when background work ends.
 fn update_allowance(keyspace: &mut Keyspace, server: &mut Server) {
     let has_loaded = keyspace.update_compression(server.now.monotonic_us);
     let (status, limit_bytes) = (keyspace.compression_status(), server.config.maxmemory);
     let mut allowance = Allowance { working_bytes: status.working_bytes, ..server.memory.allowance };
+    let has_restored = std::mem::take(&mut allowance.has_restored);
     server.memory.allowance = Allowance { bytes: 0, ..allowance };
+    let used_bytes = counted_bytes(keyspace, server);
+    keyspace.keep_edits_compressed(limit_bytes > 0 && used_bytes + status.totals.saved_bytes > limit_bytes);
     if limit_bytes == 0 || !server.config.value_compression {
         return;
     }
-    let excess_bytes = counted_bytes(keyspace, server).saturating_sub(limit_bytes);
+    let excess_bytes = used_bytes.saturating_sub(limit_bytes);
     let needed_bytes = if excess_bytes == 0 { 0 } else { excess_bytes + (limit_bytes >> SLACK_SHIFT) };
     let is_replica = server.ownership.topology.is_replica() || server.replication.is_replica();
     if std::mem::replace(&mut allowance.is_inherited, is_replica) || is_replica || has_loaded {
         allowance.bytes = needed_bytes;
     }
+    if has_restored {
+        allowance.bytes = allowance.bytes.max(needed_bytes.min(limit_bytes >> RESTORE_ALLOWANCE_SHIFT));
+    }
     let is_working = keyspace.has_compression_work();
     if std::mem::replace(&mut allowance.was_working, is_working) && !is_working {
         allowance.bytes = allowance.bytes.min(needed_bytes);
     }
-    let bytes_max = (limit_bytes >> ALLOWANCE_SHIFT).min(status.totals.saved_bytes);
-    if !status.is_catching_up && allowance.bytes > bytes_max {
-        if excess_bytes > limit_bytes >> ALLOWANCE_SHIFT && !is_replica {
+    if !status.is_catching_up && !is_replica {
+        let is_large = allowance.bytes > limit_bytes >> WARNING_SHIFT;
+        if !std::mem::replace(&mut allowance.has_warned, is_large) && is_large {
             log_lines::add(&format!(
-                "the compressed data exceeds 'maxmemory' by {}, so the node {}; raise 'maxmemory'",
-                format_memory(excess_bytes),
-                describe_consequence(server.config.maxmemory_policy)
+                "the compressed data exceeds 'maxmemory' by {}; raise 'maxmemory', or lower it to free that memory now",
+                format_memory(excess_bytes)
             ));
         }
-        allowance.bytes = bytes_max;
+        // Data that compression hardly shrinks cannot have fitted because of a better dictionary.
+        allowance.bytes = allowance.bytes.min(status.totals.saved_bytes);
     }
     server.memory.allowance = allowance;
 }
@@ -143,7 +168,8 @@ pub fn describe_decompression_risk(keyspace: &Keyspace, server: &Server, changed
     let saved_bytes = keyspace.compression_status().totals.saved_bytes;
     let needed_bytes = counted_bytes(keyspace, server) + server.memory.allowance.bytes + saved_bytes;
     let (needed, machine_bytes) = (format_memory(needed_bytes), process::system_memory_bytes());
-    if saved_bytes == 0 {
+    // Flushed keys are freed, not decompressed.
+    if saved_bytes == 0 || keyspace.total_len() == 0 {
         None
     } else if changed.maxmemory > 0 && needed_bytes > changed.maxmemory {
         Some(format!(

@@ -9,6 +9,7 @@ use super::access_log::AccessKind;
 use super::database::Database;
 use super::deadlines::NEVER_MS;
 use super::effects::Effects;
+use super::encoding::EMBSTR_BLOCK_BYTES_MAX;
 use super::entry::EntryRef;
 use super::entry_builder::{EMBEDDED_VALUE_BYTES_MAX, EntryBuilder};
 use super::entry_mut::{EntryBox, EntryMut};
@@ -305,6 +306,8 @@ impl DatabaseMut<'_> {
         edit: impl FnOnce(&mut [u8]) -> R,
     ) -> R {
         let mut text;
+        // The metadata of a compressed value.
+        let mut compressed_item = None;
         if let Some(mut entry) = self.find_mut(key) {
             let length = length_min.max(value_bytes(entry.get().value()));
             if let Some(value) = entry.large_value_mut() {
@@ -323,7 +326,10 @@ impl DatabaseMut<'_> {
                 Value::Int(value) => text.extend_from_slice(itoa::Buffer::new().format(value).as_bytes()),
                 Value::Bytes { bytes, .. } => text.extend_from_slice(bytes),
                 Value::Large(bytes) => text.extend_from_slice(bytes),
-                Value::Compressed(frame) => frame.with_value(|bytes| text.extend_from_slice(bytes)),
+                Value::Compressed(frame) => {
+                    frame.with_value(|bytes| text.extend_from_slice(bytes));
+                    compressed_item = Some(entry.get().memcached_item().flags_only());
+                }
             }
             text.resize(length, 0);
         } else {
@@ -331,7 +337,11 @@ impl DatabaseMut<'_> {
             text = vec![0; length_min];
         }
         let edited = edit(&mut text);
-        if text.len() > EMBEDDED_VALUE_BYTES_MAX {
+        // OBJECT ENCODING needs the raw flag only for a string that is short enough for `embstr`.
+        let is_recompressed = self.store.codec.keeps_edits_compressed && text.len() > EMBSTR_BLOCK_BYTES_MAX;
+        if let Some(item) = compressed_item.filter(|_| is_recompressed) {
+            self.set_with_item(key, NewValue::Large(Arc::new(text)), NewExpiry::Keep, item);
+        } else if text.len() > EMBEDDED_VALUE_BYTES_MAX {
             self.set_modified_value(key, NewValue::Large(Arc::new(text)), NewExpiry::Keep);
         } else {
             self.set_modified_value(key, NewValue::Raw(&text), NewExpiry::Keep);

@@ -9,7 +9,7 @@ use super::value::{Collection, Value, ValueType};
 use crate::collections::packed_encoding_name;
 
 /// Maximum size of the combined key and value allocation for which Valkey reports `embstr`.
-const EMBSTR_BLOCK_BYTES_MAX: usize = 128;
+pub(super) const EMBSTR_BLOCK_BYTES_MAX: usize = 128;
 /// Overhead of that allocation in Valkey, excluding the key's length header.
 const EMBSTR_OVERHEAD_BYTES: usize = 14;
 

@@ -2,7 +2,7 @@
 
 use pycluster_config::EventClass;
 use pycluster_protocol::{Category, CommandError, Flags, Group, KeyFlags, KeySpec};
-use pycluster_server::limits::memory as memory_limit;
+use pycluster_server::limits::{compression, memory as memory_limit};
 use pycluster_store::keyspace::NewExpiry;
 use pycluster_store::rdb::read::{BuiltValue, PayloadError, read_payload};
 
@@ -105,6 +105,7 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
         PayloadError::Format => BAD_FORMAT_ERROR,
     })??;
     if stored {
+        compression::record_restore(call.server);
         call.record_change(EventClass::GENERIC, "restore", &key);
         // Set the access data last: some eviction policies count the change above as an access.
         call.keys.database_mut().set_access(&key, options.idle_s, options.frequency);

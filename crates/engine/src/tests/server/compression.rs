@@ -85,6 +85,7 @@ fn replies_and_replication_stream_are_the_same_with_compression() {
             0 => keyspace.set_compression(false),
             1..6 => keyspace.set_compression(true),
             6..10 => keyspace.request_dictionary_rotation(),
+            20..24 => keyspace.keep_edits_compressed(rng.next_below(2) == 0),
             10..20 => [&mut plain, &mut compressing].into_iter().for_each(|node| node.advance_ms(1_000)),
             _ => (0..8).for_each(|_| _ = keyspace.compression_step(|| false)),
         }

@@ -36,6 +36,8 @@ pub(in crate::keyspace) struct Codec {
     /// Oldest first. While compression is on, the last dictionary is the current one.
     generations: Vec<Generation>,
     backoff: Backoff,
+    /// Whether a compressed value is compressed again after an edit in place.
+    pub keeps_edits_compressed: bool,
     /// The length of the eligible values that were written since the last training began.
     pub(super) written_bytes: u64,
     pub(super) totals: CompressionTotals,

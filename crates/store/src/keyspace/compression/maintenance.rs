@@ -92,6 +92,12 @@ impl Keyspace {
         has_loaded
     }
 
+    /// Sets whether APPEND, SETRANGE and SETBIT compress a compressed value again. That is slow for a value that is
+    /// edited often, but necessary if the uncompressed values would cause evictions.
+    pub fn keep_edits_compressed(&mut self, is_necessary: bool) {
+        self.store.codec.keeps_edits_compressed = is_necessary;
+    }
+
     /// Trains more often, because data of an unknown kind is arriving in bulk.
     pub fn expect_bulk_writes(&mut self) {
         self.compression.schedule.expect_bulk(self.slab_bytes());

@@ -1,6 +1,7 @@
 //! Collects the sample for a training: every Nth key in table order, including hidden keys.
 
 use pycluster_compression::select_content;
+use pycluster_hashing::Rng;
 use pycluster_memory::chunk_bytes;
 use pycluster_resp::slot::SlotIndex;
 
@@ -11,7 +12,7 @@ use crate::keyspace::value::{Value, ValueType};
 
 /// The size of a complete sample.
 const TARGET_BYTES: u64 = 512 << 10;
-/// A longer value is truncated, because its later bytes can refer to its earlier ones.
+/// A longer value contributes one part of this size, so that a dictionary covers many values.
 const SAMPLE_BYTES_MAX: usize = 4 << 10;
 /// The range of the number of keys to visit. The minimum suits values of `SAMPLE_BYTES_MAX`.
 const VISITS_MIN: u64 = TARGET_BYTES / SAMPLE_BYTES_MAX as u64;
@@ -35,8 +36,8 @@ pub(super) struct Sample {
 }
 
 pub(super) struct SampledValue {
-    /// At most `SAMPLE_BYTES_MAX` from the start of the value.
-    pub start: Box<[u8]>,
+    /// The value, or `SAMPLE_BYTES_MAX` of it.
+    pub bytes: Box<[u8]>,
     pub full_len: usize,
 }
 
@@ -45,7 +46,7 @@ impl Sample {
     pub(super) fn dictionary_content(&self) -> Vec<u8> {
         let groups = self.values.chunks(HELD_OUT_INTERVAL);
         let candidates = groups.flat_map(|group| group.iter().take(HELD_OUT_INTERVAL - 1));
-        select_content(&candidates.map(|value| &*value.start).collect::<Vec<_>>())
+        select_content(&candidates.map(|value| &*value.bytes).collect::<Vec<_>>())
     }
 
     /// Returns one of the values that no dictionary from this sample contains.
@@ -74,10 +75,13 @@ impl Sample {
     fn add_bytes(&mut self, value: &[u8]) {
         // The size of the sample is planned from an earlier round, which may have missed the long values.
         if is_eligible(value) && self.len_bytes < 2 * TARGET_BYTES {
-            let start = &value[..value.len().min(SAMPLE_BYTES_MAX)];
-            self.len_bytes += start.len() as u64;
-            self.heap_bytes += chunk_bytes(start.len());
-            self.values.push(SampledValue { start: start.into(), full_len: value.len() });
+            let part_count = value.len().div_ceil(SAMPLE_BYTES_MAX) as u64;
+            let part_index = Rng::from_seed(self.values.len() as u64).next_below(part_count) as usize;
+            let end = ((part_index + 1) * SAMPLE_BYTES_MAX).min(value.len());
+            let part = &value[end.saturating_sub(SAMPLE_BYTES_MAX)..end];
+            self.len_bytes += part.len() as u64;
+            self.heap_bytes += chunk_bytes(part.len());
+            self.values.push(SampledValue { bytes: part.into(), full_len: value.len() });
         }
     }
 }

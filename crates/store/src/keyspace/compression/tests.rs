@@ -182,3 +182,14 @@ fn estimate_is_close_to_the_saving_even_if_few_keys_are_eligible() {
     let saved_bytes = keyspace.compression_status().totals.saved_bytes;
     assert!(estimate.saved_bytes.abs_diff(saved_bytes) < saved_bytes / 5, "{estimate:?} for {saved_bytes}");
 }
+
+#[test]
+fn estimate_covers_all_parts_of_long_values() {
+    let mut keyspace = Keyspace::new([1, 2, 3, 4], 2);
+    let value = |index: usize| [noise(1, 4_096), noise(!(index as u64), 4_096)].concat();
+    (0..300).for_each(|index| set(&mut keyspace, 0, index, &value(index)));
+    keyspace.poll_compression_estimate(1);
+    finish(&mut keyspace);
+    let saved_share = keyspace.poll_compression_estimate(2).unwrap().saved_bytes as f64 / (300.0 * 8_192.0);
+    assert!((0.2..0.75).contains(&saved_share), "{saved_share}");
+}

@@ -109,7 +109,7 @@ impl Evaluation {
 
     /// Evaluates one value. Returns true if none was left.
     fn step(&mut self, current: Option<&Dictionary>) -> bool {
-        let Some(SampledValue { start: value, full_len }) = self.sample.held_out(self.next_index) else {
+        let Some(SampledValue { bytes: value, full_len }) = self.sample.held_out(self.next_index) else {
             return true;
         };
         let mut stored_bytes = |dictionary| {
