@@ -277,6 +277,7 @@ EXTRA_COMMANDS = {
     b"client|unixsocket",
     b"cluster|importlink",
     b"getorlock",
+    b"memory|compression-estimate",
     b"once",
     *(b"hotkeys", b"hotkeys|get", b"hotkeys|help", b"hotkeys|reset", b"hotkeys|start"),
     *(b"hotkeys|stop", b"hotkeys|top"),
