@@ -16,15 +16,16 @@ KEYSPACE_LAYERS = (
     "prefetch value hasher item header entry entry_builder cell encoding",
     # State that is independent of the tables.
     "access_log deadlines defragment_state expiry_lag protection_state scheduled_flushes effects",
+    "codec",
     # Hash tables, and the ownership of their entries.
     "segment table store entry_mut entry_table snapshot",
     # Databases.
-    "database databases database_mut space",
+    "database databases database_mut compression_state space",
     # The view that commands use.
     "keys edit extension",
     # Operations on the entire keyspace.
     "expire_fields expire expire_local snapshot_walk defragment protection memcached_state indexing",
-    "coordination_meter state_fields",
+    "coordination_meter state_fields compression",
 )
 KEYSPACE_ORDER = " ".join(KEYSPACE_LAYERS).split()
 # Copy-on-write is mutually recursive: the store passes removed entries and tables to the snapshot, which

@@ -11,12 +11,12 @@ use super::deadlines::NEVER_MS;
 use super::effects::Effects;
 use super::encoding::EMBSTR_BLOCK_BYTES_MAX;
 use super::entry::EntryRef;
-use super::entry_builder::{EMBEDDED_VALUE_BYTES_MAX, EntryBuilder};
+use super::entry_builder::EntryBuilder;
 use super::entry_mut::{EntryBox, EntryMut};
 use super::hasher::KeyHasher;
 use super::item::Item;
 use super::store::Store;
-use super::value::{HashedKey, NewExpiry, NewValue, Splice, Value};
+use super::value::{EMBEDDED_VALUE_BYTES_MAX, HashedKey, NewExpiry, NewValue, Splice, Value};
 use crate::collections::{HashObject, Object};
 use crate::evict::{AccessClock, is_lock_marker_key};
 

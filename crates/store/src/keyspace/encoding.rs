@@ -4,8 +4,7 @@ use pycluster_memory::SlabAllocator;
 
 use super::cell::Cell;
 use super::entry::{EntryRef, Layout, POINTER_BYTES};
-use super::entry_builder::EMBEDDED_VALUE_BYTES_MAX;
-use super::value::{Collection, Value, ValueType};
+use super::value::{Collection, EMBEDDED_VALUE_BYTES_MAX, Value, ValueType};
 use crate::collections::packed_encoding_name;
 
 /// Maximum size of the combined key and value allocation for which Valkey reports `embstr`.

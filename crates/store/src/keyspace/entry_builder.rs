@@ -6,12 +6,8 @@ use std::sync::Arc;
 use super::entry::{EntryRef, INT_BYTES, Layout, POINTER_BYTES, item_offset};
 use super::header::{Encoding, Epoch, HEADER_BYTES, Header, LONG_KEY_LENGTH_BYTES};
 use super::item::Item;
-use super::value::{NewValue, Value, ValueType};
+use super::value::{EMBEDDED_VALUE_BYTES_MAX, NewValue, Value, ValueType};
 use crate::collections::Object;
-
-/// Maximum size of a value stored inline in its entry. Longer values get a separate allocation, which replies
-/// share without copying.
-pub(crate) const EMBEDDED_VALUE_BYTES_MAX: usize = 16 << 10;
 
 /// A value in the representation that the entry will use.
 pub(super) enum Payload<'a> {

@@ -6,7 +6,9 @@
 
 mod access_log;
 mod cell;
+mod codec;
 mod compression;
+mod compression_state;
 mod coordination_meter;
 mod database;
 mod database_mut;
@@ -48,13 +50,14 @@ mod value;
 pub(crate) use access_log::{AccessEvent, AccessKind, KEYS_PER_SAMPLE};
 pub use cell::Cell;
 pub(crate) use cell::ORDER_BITS;
-pub use compression::{CompressionEstimate, CompressionStatus, CompressionTotals};
+pub use codec::CompressionTotals;
+pub use compression::CompressionStatus;
+pub use compression_state::CompressionEstimate;
 pub use database::{Database, KeyPosition};
 pub use databases::describe_database_limit;
 pub use edit::{CollectionEdit, PackedCollection, Representation};
 pub use effects::Effect;
 pub use entry::EntryRef;
-pub(crate) use entry_builder::EMBEDDED_VALUE_BYTES_MAX;
 pub use extension::ExtensionRef;
 pub use hasher::KeyHasher;
 pub(crate) use item::ITEM_AUX_FIELD;
@@ -65,6 +68,7 @@ pub use prefetch::{CACHE_LINE_BYTES, prefetch};
 #[cfg(test)]
 pub(crate) use space::KeyspaceStats;
 pub use space::{ExpiryMode, Keyspace};
+pub(crate) use value::EMBEDDED_VALUE_BYTES_MAX;
 pub use value::{
     Collection, HashedKey, NewExpiry, NewValue, Splice, Value, ValueType, WrongType, type_names,
 };

@@ -3,7 +3,7 @@
 use pycluster_resp::slot::{SlotIndex, SlotSet};
 
 use super::access_log::AccessKind;
-use super::compression::Maintenance;
+use super::compression_state::Maintenance;
 use super::database::Database;
 use super::database_mut::{DatabaseMut, copy_entry};
 use super::databases::Databases;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use pycluster_memory::SlabAllocator;
 
-use super::compression::Codec;
+use super::codec::Codec;
 use super::header::Epoch;
 use super::snapshot::Snapshot;
 use crate::collections::Object;

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use pycluster_compression::Frame;
 use pycluster_resp::slot::SlotIndex;
 
-use super::entry_builder::EMBEDDED_VALUE_BYTES_MAX;
 use crate::collections::Object;
 use crate::collections::extension::ExtensionType;
+
+/// Maximum size of a value stored inline in its entry. Longer values get a separate allocation, which replies
+/// share without copying.
+pub(crate) const EMBEDDED_VALUE_BYTES_MAX: usize = 16 << 10;
 
 /// A key with its slot and table hash, computed once per command.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@
 
 use pycluster_compression::{Dictionary, DictionaryId};
 
-use super::codec::is_eligible;
+use crate::keyspace::codec::is_eligible;
 use crate::keyspace::databases::Databases;
 use crate::keyspace::entry::EntryRef;
 use crate::keyspace::entry_mut::EntryBox;
@@ -18,7 +18,7 @@ const BATCH_ENTRIES: usize = 16;
 
 /// A pass in progress.
 #[derive(Default)]
-pub(super) struct Pass {
+pub(in crate::keyspace) struct Pass {
     db: usize,
     cursor: u64,
     /// Whether `db` has been scanned to its end.
@@ -29,7 +29,7 @@ pub(super) struct Pass {
 
 impl Pass {
     /// Re-encodes one value or scans one batch. Returns the growth in bytes, or `None` at the end.
-    pub(super) fn step(
+    pub(in crate::keyspace) fn step(
         &mut self,
         databases: &mut Databases,
         store: &mut Store,

@@ -1,13 +1,19 @@
-//! The keyspace's interface to compression, and the background work: trainings, and the passes that follow them.
+//! Transparent compression of string values with a dictionary that is trained on the keyspace.
+//!
+//! A write compresses its value with the current dictionary. In the background, a training builds a
+//! candidate from a sample of all keys. If the candidate is adopted, a pass re-encodes every value, and
+//! the old dictionary is dropped once no entry refers to it. The size of the data therefore depends on the
+//! data and not on its history, so another process needs about the same memory for the same keys.
+
+#[cfg(test)]
+mod tests;
 
 use pycluster_compression::Dictionary;
 use pycluster_system::clock::monotonic_us;
 
 use super::codec::CompressionTotals;
-use super::pass::Pass;
-use super::schedule::Schedule;
-use super::training::{Candidate, CompressionEstimate, Training};
-use crate::keyspace::space::Keyspace;
+use super::compression_state::{Candidate, CompressionEstimate, Maintenance, Pass, Training};
+use super::space::Keyspace;
 
 /// No training begins while entries refer to this many previous dictionaries.
 const STALE_DICTIONARIES_MAX: usize = 3;
@@ -28,26 +34,6 @@ pub struct CompressionStatus {
     pub working_bytes: u64,
     /// Whether the pending work is expected to free memory.
     pub is_catching_up: bool,
-}
-
-/// The state of the background work.
-#[derive(Default)]
-pub(in crate::keyspace) struct Maintenance {
-    schedule: Schedule,
-    training: Option<Box<Training>>,
-    /// Whether `training` is a rotation.
-    is_rotating: bool,
-    pass: Option<Pass>,
-    /// Whether uncompressed values may exist that have not been tried with the current dictionary.
-    needs_pass: bool,
-    is_catching_up: bool,
-    /// Whether data was loaded since the last call of `update_compression`.
-    has_loaded: bool,
-    rotations: u64,
-    is_estimate_requested: bool,
-    /// The last requested estimate, and the time of that request.
-    estimate: Option<CompressionEstimate>,
-    estimate_requested_us: u64,
 }
 
 impl Keyspace {
@@ -174,7 +160,7 @@ impl Keyspace {
     }
 
     /// Drops the dictionary and the samples if a flush has left no keys. Lazily freed keys keep their dictionary.
-    pub(in crate::keyspace) fn forget_flushed_values(&mut self) {
+    pub(super) fn forget_flushed_values(&mut self) {
         if self.is_compression_active() && self.databases.stored_len() == 0 {
             self.restart_compression(self.store.codec.is_enabled());
         }

@@ -19,7 +19,7 @@ pub struct CompressionEstimate {
 }
 
 /// The result of a training.
-pub(super) struct Candidate {
+pub(in crate::keyspace) struct Candidate {
     pub dictionary: Dictionary,
     /// Whether the dictionary is clearly better than the current one.
     pub is_better: bool,
@@ -27,7 +27,7 @@ pub(super) struct Candidate {
 }
 
 /// A training in progress.
-pub(super) enum Training {
+pub(in crate::keyspace) enum Training {
     Sampling(Sampler),
     Evaluating(Evaluation),
     /// No dictionary ID was free.
@@ -35,12 +35,12 @@ pub(super) enum Training {
 }
 
 impl Training {
-    pub(super) fn new(databases: &Databases) -> Self {
+    pub(in crate::keyspace) fn new(databases: &Databases) -> Self {
         Self::Sampling(Sampler::new(databases))
     }
 
     /// Works for some tens of microseconds. Returns true once the training has ended.
-    pub(super) fn step(&mut self, databases: &Databases, current: Option<&Dictionary>) -> bool {
+    pub(in crate::keyspace) fn step(&mut self, databases: &Databases, current: Option<&Dictionary>) -> bool {
         match self {
             Self::Sampling(sampler) => {
                 if sampler.step(databases) {
@@ -58,7 +58,7 @@ impl Training {
     }
 
     /// Returns the result of a training that has ended.
-    pub(super) fn finish(self) -> Option<Candidate> {
+    pub(in crate::keyspace) fn finish(self) -> Option<Candidate> {
         let Self::Evaluating(evaluation) = self else { return None };
         let Evaluation { dictionary, sample, current_bytes, candidate_bytes, saved_bytes, .. } = evaluation;
         let estimate = CompressionEstimate {
@@ -70,7 +70,7 @@ impl Training {
     }
 
     /// Returns the heap memory that the training uses.
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(in crate::keyspace) fn memory_bytes(&self) -> usize {
         match self {
             Self::Sampling(sampler) => sampler.sample.memory_bytes(),
             Self::Evaluating(Evaluation { dictionary, sample, .. }) => {
@@ -82,7 +82,7 @@ impl Training {
 }
 
 /// Compresses the held-out values with both dictionaries.
-pub(super) struct Evaluation {
+pub(in crate::keyspace) struct Evaluation {
     dictionary: Dictionary,
     sample: Sample,
     compressor: Compressor,

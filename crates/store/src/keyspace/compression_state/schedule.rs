@@ -15,10 +15,10 @@ const INTERVAL_US: u64 = 5_000_000;
 const ROTATION_US: u64 = 3_600_000_000;
 
 /// Differs after any change to the data: the number of changes by commands, and the number of keys.
-pub(super) type DataVersion = (u64, u64);
+pub(in crate::keyspace) type DataVersion = (u64, u64);
 
 /// The conditions for the next training. Times are on the monotonic clock.
-pub(super) struct Schedule {
+pub(in crate::keyspace) struct Schedule {
     interval_bytes: u64,
     /// The time of the last call of `advance`.
     now_us: u64,
@@ -49,16 +49,21 @@ impl Default for Schedule {
 impl Schedule {
     /// Whether a training should begin, after `written_bytes` since the last one.
     #[inline]
-    pub(super) fn is_due(&self, written_bytes: u64) -> bool {
+    pub(in crate::keyspace) fn is_due(&self, written_bytes: u64) -> bool {
         self.is_requested || self.is_rotation_due || written_bytes >= self.interval_bytes
     }
 
-    pub(super) fn request_training(&mut self) {
+    pub(in crate::keyspace) fn request_training(&mut self) {
         self.is_requested = true;
     }
 
     /// Applies the conditions that depend on time.
-    pub(super) fn advance(&mut self, now_us: u64, written_bytes: u64, version: impl FnOnce() -> DataVersion) {
+    pub(in crate::keyspace) fn advance(
+        &mut self,
+        now_us: u64,
+        written_bytes: u64,
+        version: impl FnOnce() -> DataVersion,
+    ) {
         if self.now_us == 0 {
             // A dictionary from a load was trained before the first tick.
             self.origin = self.origin.map(|(_, version)| (now_us, version));
@@ -70,13 +75,13 @@ impl Schedule {
     }
 
     /// Shortens the interval while data arrives in bulk at a keyspace of `stored_bytes`.
-    pub(super) fn expect_bulk(&mut self, stored_bytes: u64) {
+    pub(in crate::keyspace) fn expect_bulk(&mut self, stored_bytes: u64) {
         let bytes_max = (stored_bytes / 4).clamp(4 * INTERVAL_BYTES_MIN, BULK_INTERVAL_BYTES_MAX);
         self.interval_bytes = self.interval_bytes.min(bytes_max);
     }
 
     /// Records that a training begins. Returns whether it is a rotation.
-    pub(super) fn begin_training(&mut self, written_bytes: u64, version: DataVersion) -> bool {
+    pub(in crate::keyspace) fn begin_training(&mut self, written_bytes: u64, version: DataVersion) -> bool {
         if written_bytes >= self.interval_bytes {
             self.interval_bytes = (2 * self.interval_bytes).min(INTERVAL_BYTES_MAX);
         }
@@ -89,12 +94,12 @@ impl Schedule {
     }
 
     /// Records that the last training found nothing to compress, which is unlikely to change soon.
-    pub(super) fn record_no_saving(&mut self) {
+    pub(in crate::keyspace) fn record_no_saving(&mut self) {
         self.interval_bytes = (FUTILE_INTERVAL_FACTOR * self.interval_bytes).min(INTERVAL_BYTES_MAX);
     }
 
     /// Records that the result of the last training was adopted.
-    pub(super) fn record_adoption(&mut self, is_empty: bool) {
+    pub(in crate::keyspace) fn record_adoption(&mut self, is_empty: bool) {
         self.origin = (!is_empty).then_some((self.trained_us, self.trained_version));
     }
 }

@@ -5,7 +5,7 @@ use pycluster_hashing::Rng;
 use pycluster_memory::chunk_bytes;
 use pycluster_resp::slot::SlotIndex;
 
-use super::codec::is_eligible;
+use crate::keyspace::codec::is_eligible;
 use crate::keyspace::databases::Databases;
 use crate::keyspace::entry::EntryRef;
 use crate::keyspace::value::{Value, ValueType};
@@ -20,13 +20,13 @@ const VISITS_MAX: u64 = 64 << 10;
 /// A later round visits at most this many times as many keys as the round before it.
 const VISITS_GROWTH_MAX: u64 = 32;
 /// One value in this many is held out, to evaluate the dictionary that is built from the others.
-pub(super) const HELD_OUT_INTERVAL: usize = 4;
+pub(in crate::keyspace) const HELD_OUT_INTERVAL: usize = 4;
 /// Slots that one step may skip.
 const STEP_SLOTS: usize = 1_024;
 
 /// A sample of the eligible values.
 #[derive(Default)]
-pub(super) struct Sample {
+pub(in crate::keyspace) struct Sample {
     values: Vec<SampledValue>,
     /// The total length of the sampled bytes, and their memory.
     len_bytes: u64,
@@ -35,7 +35,7 @@ pub(super) struct Sample {
     pub stride: u64,
 }
 
-pub(super) struct SampledValue {
+pub(in crate::keyspace) struct SampledValue {
     /// The value, or `SAMPLE_BYTES_MAX` of it.
     pub bytes: Box<[u8]>,
     pub full_len: usize,
@@ -43,22 +43,22 @@ pub(super) struct SampledValue {
 
 impl Sample {
     /// Returns the content for a dictionary.
-    pub(super) fn dictionary_content(&self) -> Vec<u8> {
+    pub(in crate::keyspace) fn dictionary_content(&self) -> Vec<u8> {
         let groups = self.values.chunks(HELD_OUT_INTERVAL);
         let candidates = groups.flat_map(|group| group.iter().take(HELD_OUT_INTERVAL - 1));
         select_content(&candidates.map(|value| &*value.bytes).collect::<Vec<_>>())
     }
 
     /// Returns one of the values that no dictionary from this sample contains.
-    pub(super) fn held_out(&self, index: usize) -> Option<&SampledValue> {
+    pub(in crate::keyspace) fn held_out(&self, index: usize) -> Option<&SampledValue> {
         self.values.get(HELD_OUT_INTERVAL * (index + 1) - 1)
     }
 
-    pub(super) fn values(&self) -> &[SampledValue] {
+    pub(in crate::keyspace) fn values(&self) -> &[SampledValue] {
         &self.values
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(in crate::keyspace) fn memory_bytes(&self) -> usize {
         self.heap_bytes + self.values.capacity() * size_of::<SampledValue>()
     }
 
@@ -87,7 +87,7 @@ impl Sample {
 }
 
 /// A sampling in progress. It starts with few keys, and repeats with more until the sample is large enough.
-pub(super) struct Sampler {
+pub(in crate::keyspace) struct Sampler {
     pub sample: Sample,
     visits: u64,
     db: usize,
@@ -97,7 +97,7 @@ pub(super) struct Sampler {
 }
 
 impl Sampler {
-    pub(super) fn new(databases: &Databases) -> Self {
+    pub(in crate::keyspace) fn new(databases: &Databases) -> Self {
         Self::with_visits(databases, VISITS_MIN)
     }
 
@@ -107,7 +107,7 @@ impl Sampler {
     }
 
     /// Visits at most one key. Returns true once the sample is complete.
-    pub(super) fn step(&mut self, databases: &Databases) -> bool {
+    pub(in crate::keyspace) fn step(&mut self, databases: &Databases) -> bool {
         let database = &databases[self.db];
         for _ in 0..STEP_SLOTS {
             let Some(slot) = SlotIndex::new(self.slot).filter(|_| !database.has_no_tables()) else {

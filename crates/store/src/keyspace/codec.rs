@@ -1,11 +1,13 @@
 //! The dictionaries of a keyspace, and the accounting of the entries that refer to them.
 
+mod backoff;
+
 use pycluster_compression::{Compressor, Dictionary, Frame, VALUE_BYTES_MAX, VALUE_BYTES_MIN};
 
-use super::backoff::Backoff;
+use self::backoff::Backoff;
+use super::entry::EntryRef;
+use super::value::Value;
 use crate::evict::is_coordination_value;
-use crate::keyspace::entry::EntryRef;
-use crate::keyspace::value::Value;
 
 /// The first bytes of a HyperLogLog, which even PFCOUNT modifies in place.
 const HYPERLOGLOG_MAGIC: &[u8] = b"HYLL";
@@ -30,7 +32,7 @@ struct Generation {
 
 /// The compression state that writes use.
 #[derive(Default)]
-pub(in crate::keyspace) struct Codec {
+pub(super) struct Codec {
     /// `Some` while compression is on, except while a write borrows a frame from it.
     pub compressor: Option<Box<Compressor>>,
     /// Oldest first. While compression is on, the last dictionary is the current one.
@@ -53,13 +55,13 @@ pub(super) fn is_eligible(value: &[u8]) -> bool {
 
 impl Codec {
     #[inline]
-    pub(in crate::keyspace) fn is_enabled(&self) -> bool {
+    pub(super) fn is_enabled(&self) -> bool {
         self.compressor.is_some()
     }
 
     /// Counts a value that is being written, and returns whether to try compressing it.
     #[inline]
-    pub(in crate::keyspace) fn admit(&mut self, value: &[u8]) -> bool {
+    pub(super) fn admit(&mut self, value: &[u8]) -> bool {
         if !(VALUE_BYTES_MIN..=VALUE_BYTES_MAX).contains(&value.len()) {
             return false;
         }
@@ -68,11 +70,7 @@ impl Codec {
     }
 
     /// Compresses a value with the current dictionary. Returns `None` if it must be stored uncompressed.
-    pub(in crate::keyspace) fn compress<'c>(
-        &mut self,
-        compressor: &'c mut Compressor,
-        value: &[u8],
-    ) -> Option<Frame<'c>> {
+    pub(super) fn compress<'c>(&mut self, compressor: &'c mut Compressor, value: &[u8]) -> Option<Frame<'c>> {
         let current = self.generations.last().filter(|_| is_eligible(value))?;
         let frame = compressor.compress(&current.dictionary, value)?;
         self.backoff.record_success(value.len());
@@ -81,13 +79,13 @@ impl Codec {
 
     /// Records a new compressed entry.
     #[inline(never)]
-    pub(in crate::keyspace) fn add(&mut self, entry: EntryRef<'_>) {
+    pub(super) fn add(&mut self, entry: EntryRef<'_>) {
         self.account(entry, u64::wrapping_add);
     }
 
     /// Records that a compressed entry is being freed or overwritten.
     #[inline(never)]
-    pub(in crate::keyspace) fn remove(&mut self, entry: EntryRef<'_>) {
+    pub(super) fn remove(&mut self, entry: EntryRef<'_>) {
         self.account(entry, u64::wrapping_sub);
     }
 
