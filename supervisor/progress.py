@@ -4,6 +4,8 @@ Progress goes to standard error, as standard output is reserved for the result.
 """
 
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Self
 
 import click
@@ -33,6 +35,13 @@ class Progress:
 
     def __exit__(self, *exc_info: object) -> None:
         """Restore the terminal."""
+
+    @contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Release the terminal for the duration of the block, for example for a prompt."""
+        self.__exit__()
+        yield
+        self.__enter__()
 
 
 class BarProgress(Progress):

@@ -10,6 +10,7 @@ import click
 from pycluster.cli.options.common import directory_option
 from pycluster.cli.options.endpoints import SingleEndpointCommand, reject_url
 from pycluster.runtime.secret_settings import client_password
+from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.wording import pluralize
@@ -67,6 +68,7 @@ if TYPE_CHECKING:
 @click.option("--missing", is_flag=True, help="Restore only what is missing from the target.")
 @click.option("--settings", is_flag=True, help="Also apply the backup's settings to the cluster.")
 @click.option("--dry-run", "is_dry", is_flag=True, help="Show what would change, without changing anything.")
+@yes_option
 def restore(
     *,
     place: str,
@@ -80,6 +82,7 @@ def restore(
     missing: bool,
     settings: bool,
     is_dry: bool,
+    yes: bool,
 ) -> None:
     """Restore all or part of a backup.
 
@@ -132,7 +135,7 @@ def restore(
                 settings=settings,
                 dry_run=is_dry,
             )
-            _restore(backup, plan)
+            _restore(backup, plan, assume_yes=yes)
     except BackupError as exc:
         raise SupervisorError(f"{where} cannot be restored: {exc}") from exc
     except (UsageError, ValueError) as exc:
@@ -150,7 +153,7 @@ def _verify_backup(backup: "Backup") -> None:
         backup.check(lambda done_bytes: progress.show(done_bytes >> 20, total_bytes >> 20, "MiB"))
 
 
-def _restore(backup: "Backup", plan: "RestorePlan") -> None:
+def _restore(backup: "Backup", plan: "RestorePlan", *, assume_yes: bool) -> None:
     """Run the restore and print the result. If it fails partway, the error reports how many keys were
     restored.
     """
@@ -160,7 +163,14 @@ def _restore(backup: "Backup", plan: "RestorePlan") -> None:
 
     lines: list[str] = []
     with create_progress("restoring") as progress:
-        run = RestoreRun(backup, plan, lines.append, lambda done, total: progress.show(done, total, "keys"))
+
+        def confirm(impact: Impact) -> None:
+            with progress.suspended():
+                confirm_impact(impact, assume_yes=assume_yes)
+
+        run = RestoreRun(
+            backup, plan, lines.append, lambda done, total: progress.show(done, total, "keys"), confirm
+        )
         try:
             run.run()
         except (TransferError, ClusterError, SupervisorError, KeyboardInterrupt) as exc:

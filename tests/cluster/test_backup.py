@@ -264,7 +264,11 @@ def test_keys_lost_in_a_node_crash_during_restore_are_restored_again(tmp_path: P
             targets = [(backup.manifest.data[0], cluster_endpoint(cluster.directory))]
             lines: list[str] = []
             run = RestoreRun(
-                killing_backup, RestorePlan(targets=targets), lines.append, lambda _done, _total: None
+                killing_backup,
+                RestorePlan(targets=targets),
+                lines.append,
+                lambda _done, _total: None,
+                lambda impact: pytest.fail(impact.refusal),
             )
             run.run()
         assert any("keys were restored again" in line for line in lines)

@@ -147,6 +147,24 @@ def test_restore_needs_compression_and_applies_it_before_the_keys(
     assert_intact(port)
 
 
+def test_restore_that_would_evict_for_lack_of_compression_needs_a_confirmation(
+    backup: Path, command_line: CommandLine
+) -> None:
+    port = start(command_line, "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru")
+    restore = ("restore", str(backup))
+    remedy = f"pass --settings, or run `pycluster config set {SETTING} yes` first"
+    assert "--yes will be needed" in command_line.succeed(*restore, "--dry-run")
+    for options in ((), ("--replace",), ("--match", "key:*")):
+        assert_refused(command_line, *restore, *options, because=remedy)
+    with redis.Redis(port=port) as client:
+        assert client.dbsize() == 0
+        command_line.succeed(*restore, "--match", "key:7?")
+        assert client.dbsize() == 10
+        client.flushall()
+        assert "evicted" in command_line.run(*restore, "--yes").stderr
+        assert 10 < client.dbsize() < KEYS
+
+
 def test_bare_dump_file_is_restored_although_its_values_exceed_the_limit(
     backup: Path, command_line: CommandLine
 ) -> None:

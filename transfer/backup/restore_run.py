@@ -12,9 +12,11 @@ from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.polling import retry_on
 from pycluster.runtime.user_lines import user_name
+from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.settings.memory import NOEVICTION
 from pycluster.supervisor.wording import join_truncated, join_with_and, pluralize
 from pycluster.transfer.backup.cluster_changes import (
     apply_settings,
@@ -43,8 +45,9 @@ from pycluster.transfer.backup.target_state import (
     TargetState,
     check_capacity,
     check_databases,
-    compression_hint,
+    describe_uncompressed_shortage,
     fetch_target_state,
+    lacks_compression,
 )
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint, endpoints_by_port
 from pycluster.transfer.errors import TargetError, TargetFullError, TransferError
@@ -109,6 +112,7 @@ class RestoreRun:
         plan: the restore options.
         report: called with each line of the report.
         on_progress: called with the number of keys processed and the estimated total.
+        confirm: called before any change if the restore needs a confirmation. It raises to cancel.
 
     Attributes:
         warnings: Messages that do not make the restore fail.
@@ -120,7 +124,9 @@ class RestoreRun:
         plan: RestorePlan,
         report: Callable[[str], None],
         on_progress: Callable[[int, int], None],
+        confirm: Callable[[Impact], None],
     ) -> None:
+        self._confirm = confirm
         self._plan = plan
         self._report = report
         self._backup = backup
@@ -129,8 +135,9 @@ class RestoreRun:
         self._failures: list[str] = []
         self.warnings: list[str] = []
         patterns = [each.encode("utf-8", "surrogateescape") for each in plan.patterns]
+        self._matches = compile_matcher(*patterns) if patterns else None
         options = RestoreOptions(
-            matches=compile_matcher(*patterns) if patterns else None,
+            matches=self._matches,
             existing="replaced" if plan.replace else "kept",
             dry_run=plan.dry_run,
         )
@@ -146,8 +153,8 @@ class RestoreRun:
         """Execute the plan.
 
         Raises:
-            InputError: the target has data and neither `replace` nor `missing` is set, or the settings are
-                invalid or would expose existing keys to eviction.
+            InputError: the target has data and neither `replace` nor `missing` is set, the settings are
+                invalid or would expose existing keys to eviction, or a confirmation is missing.
             TransferError, ClusterError: the restore failed, possibly partway. ``counts`` has the progress.
         """
         plan = self._plan
@@ -163,6 +170,7 @@ class RestoreRun:
             watched = self._check_no_new_eviction(settings)
             if COMPRESSION_SETTING in settings.shared:
                 settings = self._switch_compression_on(settings)
+            self._confirm_uncompressed_restore()
             restored = self._restore_all(self._targets)
             if not plan.dry_run:
                 before = self._fetch_target_states(watched)
@@ -234,12 +242,43 @@ class RestoreRun:
         ]
         return attrs.evolve(settings, shared=shared)
 
+    def _confirm_uncompressed_restore(self) -> None:
+        """Require a confirmation if data that the source compressed does not fit without compression."""
+        losses = []
+        for target in self._targets:
+            if self._checks_capacity and NOEVICTION in target.state.policies:
+                # `check_capacity` rejects such a target, which no confirmation can override.
+                continue
+            selected = partial(unexpired_fraction, self._backup, target.data, matches=self._matches)
+            if shortage := describe_uncompressed_shortage(target.data, target.state, selected):
+                losses.append(self._name_data_set(target, f"without {COMPRESSION_SETTING} {shortage}"))
+        if not losses:
+            return
+        problem = f"the backup does not fit without {COMPRESSION_SETTING}"
+        if self._plan.dry_run:
+            self._report(f"{problem}: {self._compression_remedy}, or --yes will be needed")
+        else:
+            refusal = f"{problem}: {self._compression_remedy}, or accept the loss of keys with --yes"
+            notes = [f"the source had {COMPRESSION_SETTING} on, but the target does not"]
+            self._confirm(Impact(notes=notes, losses=losses, refusal=refusal))
+
+    @property
+    def _checks_capacity(self) -> bool:
+        """Whether `check_capacity` applies, which assumes that all keys are restored and none is replaced."""
+        return not (self._plan.patterns or self._plan.replace)
+
+    @property
+    def _compression_remedy(self) -> str:
+        command = f"run `pycluster config set {COMPRESSION_SETTING} yes` first"
+        has_setting = self._plan.path is not None and is_compression_on(self._backup.manifest.settings)
+        return f"pass --settings, or {command}" if has_setting and not self._plan.settings else command
+
     def _restore_all(self, targets: Sequence[RestoreTarget]) -> list[RestoreTarget]:
         """Restore and return the data sets that fit. Raises `TargetFullError` if none fits."""
         plan, restored, failures = self._plan, [], []
         for target in targets:
             try:
-                if not plan.patterns and not plan.replace:
+                if self._checks_capacity:
                     alive = partial(unexpired_fraction, self._backup, target.data)
                     # A real run reports the actual number of evictions instead.
                     if (warning := check_capacity(target.data, target.state, alive)) and plan.dry_run:
@@ -262,7 +301,11 @@ class RestoreRun:
 
     def _describe_shortage(self, target: RestoreTarget, message: str) -> str:
         """Complete a message about a full target with a hint, and with the data set if there are several."""
-        message += compression_hint(target.data, target.state)
+        if lacks_compression(target.data, target.state):
+            message += f"; the source had {COMPRESSION_SETTING} on, so {self._compression_remedy}"
+        return self._name_data_set(target, message)
+
+    def _name_data_set(self, target: RestoreTarget, message: str) -> str:
         if len(self._targets) == 1:
             return message
         return f"{'port ' if target.data.plain_port else ''}{target.data.name}: {message}"

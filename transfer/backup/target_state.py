@@ -50,14 +50,16 @@ class TargetState:
     Attributes:
         keys: the key count across all databases.
         free_bytes: the memory left below `maxmemory`, or None if there is no limit.
+        data_bytes: the memory of its keys.
         backlog_bytes: how much its replication backlogs can still grow with writes.
         datasets: its primaries by run ID and replication ID. This dict key changes on restart or promotion.
         policies: the eviction policies of its primaries.
-        compresses: whether `value-compression` is on at any of its primaries.
+        compresses: whether `value-compression` is on at all of its primaries.
     """
 
     keys: int
     free_bytes: int | None
+    data_bytes: int = 0
     backlog_bytes: int = 0
     datasets: Mapping[str, PrimaryDataset] = attrs.field(factory=dict)
     policies: frozenset[str] = frozenset()
@@ -90,9 +92,10 @@ def fetch_target_state(client: Cluster[bytes]) -> TargetState:
     return TargetState(
         keys=sum(sum(keys_by_database(each).values()) for each in fields.values()),
         free_bytes=sum(free_bytes) if is_limited else None,
+        data_bytes=sum(int(each.get("used_memory_dataset", 0)) for each in fields.values()),
         backlog_bytes=sum(map(_backlog_headroom_bytes, fields.values())),
         policies=frozenset(each.get("maxmemory_policy", "") for each in fields.values()),
-        compresses=any(each.get("value_compression") == "yes" for each in fields.values()),
+        compresses=all(each.get("value_compression") == "yes" for each in fields.values()),
         datasets={
             _history_id(each): PrimaryDataset(owners[node], int(each.get("evicted_keys", 0)))
             for node, each in fields.items()
@@ -156,11 +159,29 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
     return f"the target will evict keys: {shortage}"
 
 
-def compression_hint(data: DataSet, state: TargetState) -> str:
-    """Return a suffix for a message about a full target that, unlike the source, does not compress."""
-    if state.compresses or not any(part.saved_bytes for part in data.parts):
+def lacks_compression(data: DataSet, state: TargetState) -> bool:
+    """Return whether the source compressed values of `data`, but the target would not."""
+    return not state.compresses and any(part.saved_bytes for part in data.parts)
+
+
+def describe_uncompressed_shortage(
+    data: DataSet, state: TargetState, unexpired_fraction: Callable[[float], float]
+) -> str:
+    """Describe the memory shortage of a target that `lacks_compression`, or return "" if there is none.
+
+    The arguments are those of `check_capacity`.
+    """
+    if state.free_bytes is None or not lacks_compression(data, state):
         return ""
-    return "; the source had value-compression on, so run `pycluster config set value-compression yes` first"
+    # Existing keys may be unrelated to the data, or much smaller. The data must fit at least without them.
+    emptied = attrs.evolve(state, keys=0, free_bytes=state.free_bytes + state.data_bytes)
+
+    def describe(fraction: float) -> str:
+        return _describe_memory_shortage(data, state, fraction) or _describe_memory_shortage(
+            data, emptied, fraction
+        )
+
+    return describe(1.0) and describe(unexpired_fraction(clock.unix_ms()))
 
 
 def _describe_memory_shortage(data: DataSet, state: TargetState, fraction: float) -> str:

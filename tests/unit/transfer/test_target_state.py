@@ -6,7 +6,12 @@ import attrs
 import pytest
 
 from pycluster.transfer.backup.manifest import DataSet, Part
-from pycluster.transfer.backup.target_state import PrimaryDataset, TargetState, check_capacity
+from pycluster.transfer.backup.target_state import (
+    PrimaryDataset,
+    TargetState,
+    check_capacity,
+    describe_uncompressed_shortage,
+)
 from pycluster.transfer.errors import TargetError
 
 MIB = 1 << 20
@@ -91,6 +96,17 @@ def test_compressed_source_fits_only_a_target_that_compresses():
         check_capacity(data, state(free=12), all_alive)
     with pytest.raises(TargetError, match="too small"):
         check_capacity(data, attrs.evolve(state(free=6), compresses=True), all_alive)
+
+
+def test_small_keys_in_the_target_do_not_hide_the_shortage_without_compression():
+    data = DataSet(parts=(attrs.evolve(DATA.parts[0], saved_bytes=36 * MIB),))
+    target = attrs.evolve(state(free=12, keys=12_000), data_bytes=MIB)
+    assert "needs about 48.1 MiB" in describe_uncompressed_shortage(data, target, all_alive)
+    assert not describe_uncompressed_shortage(data, attrs.evolve(target, data_bytes=48 * MIB), all_alive)
+
+
+def test_backup_without_compressed_values_never_lacks_compression():
+    assert not describe_uncompressed_shortage(DATA, state(free=4), all_alive)
 
 
 def test_uncompressed_source_is_not_rejected_by_a_target_that_compresses():
