@@ -165,6 +165,15 @@ def test_restore_that_would_evict_for_lack_of_compression_needs_a_confirmation(
         assert 10 < client.dbsize() < KEYS
 
 
+@pytest.mark.parametrize("kind", ["port", "redis_port"])
+def test_backup_from_a_url_records_the_setting(full: Running, tmp_path: Path, kind: str) -> None:
+    url = f"redis://127.0.0.1:{getattr(full, kind)}"
+    full.cli.succeed("backup", str(tmp_path / "backup"), "--from", url)
+    manifest = json.loads((tmp_path / "backup" / "backup.json").read_text())
+    assert manifest["settings"][SETTING] == "yes"
+    assert manifest["data"][0]["parts"][0]["saved_bytes"] > 0
+
+
 def test_bare_dump_file_is_restored_although_its_values_exceed_the_limit(
     backup: Path, command_line: CommandLine
 ) -> None:

@@ -14,6 +14,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.runtime.polling import poll
 from pycluster.runtime.setting_scopes import BACKED_UP_SETTINGS
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.databases import database_client
 from pycluster.transfer.errors import SourceError
@@ -220,4 +221,7 @@ def fetch_settings(client: Cluster[bytes]) -> dict[str, str]:
             # Managed services may disable CONFIG GET.
             continue
         settings |= {decode(key): decode(value) for key, value in reply_to_dict(reply).items()}
+    if not is_compression_on(settings):
+        # A restore never switches it off, and releases before 0.5.0 would reject the unknown setting.
+        settings.pop(COMPRESSION_SETTING, None)
     return settings
