@@ -24,6 +24,10 @@ smaller.
 CHUNK_BYTES = 256 * 1024
 """The number of bytes encrypted at a time."""
 NO_TLS = "the peer does not use TLS; set --tls-cluster no until all hosts have certificates"
+HANDSHAKE_CLOSED = (
+    "the peer closed the connection during the TLS handshake; its bus.log reports whether the handshake "
+    "timed out or that host has no certificate"
+)
 ONLY_TLS = "TLS is required: the connecting host needs --tls-cert-file and --tls-cluster yes"
 UNEXPECTED_TLS = "the peer uses TLS, but this host has no --tls-cert-file and --tls-ca-cert-file"
 
@@ -52,7 +56,7 @@ class HostTls:
         try:
             return await self._wrap(stream, server_side=False)
         except trio.BrokenResourceError as exc:
-            raise PeerError(NO_TLS) from exc
+            raise PeerError(HANDSHAKE_CLOSED) from exc
 
     async def secure_answer(self, stream: trio.SocketStream) -> TlsStream | trio.SocketStream:
         """Start TLS on an incoming connection if its first byte begins a TLS handshake."""

@@ -44,6 +44,10 @@ class TlsRequiredError(InputError):
     """The other hosts only accept TLS connections."""
 
 
+class TlsRejectedError(InputError):
+    """One side rejected the other side's certificate or TLS parameters."""
+
+
 class UnreachableError(InputError):
     """The connection failed, so no request was sent."""
 
@@ -121,7 +125,8 @@ class JoiningHost:
             target = attrs.evolve(target, makes_certificate=True)
             try:
                 cluster, secrets, local_host = query(target)
-            except InputError:
+            except TlsRejectedError:
+                # The cluster has its own certificate authority. Any other failure reports its own cause.
                 raise refusal from None
         if secrets is not None:
             cluster = attrs.evolve(cluster, secret=secrets.secret, settings=secrets.settings)
@@ -335,6 +340,8 @@ def query_remote_bus(
     Raises:
         InputError: the peer does not respond, or is not a cluster bus.
     """
+    import ssl
+
     import trio
 
     from pycluster.bus.peers.handshake import PeerError
@@ -369,6 +376,8 @@ def query_remote_bus(
             return trio.run(query)
     except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
         error_type = TlsRequiredError if str(exc) == ONLY_TLS else InputError
+        if isinstance(exc, PeerError) and isinstance(exc.__cause__, ssl.SSLError):
+            error_type = TlsRejectedError
         raise error_type(f"the request to the cluster at {peer} failed: {exc}") from exc
     except (OSError, trio.TooSlowError) as exc:
         reason = "timed out" if isinstance(exc, trio.TooSlowError) else reason_of(exc)

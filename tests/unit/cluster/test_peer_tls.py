@@ -1,8 +1,10 @@
 """TLS between hosts, and the errors reported when one side rejects the other."""
 
 import os
+import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -15,8 +17,17 @@ from support.waiting import WAIT_TIMEOUT_S
 from pycluster.bus.peers import stream as peer_stream
 from pycluster.bus.peers.handshake import WRONG_SECRET, PeerError, PeerIdentity
 from pycluster.bus.peers.stream import PeerStream, accept_peer, call
-from pycluster.bus.peers.tls import NO_TLS, ONLY_TLS, UNEXPECTED_TLS, HostTls, TlsStream
+from pycluster.bus.peers.tls import (
+    HANDSHAKE_CLOSED,
+    ONLY_TLS,
+    TLS_FIRST_BYTE,
+    UNEXPECTED_TLS,
+    HostTls,
+    TlsStream,
+)
 from pycluster.runtime.frames import encode_frame
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget
 
 SECRET = "of all hosts"
 CLIENT, SERVER = (PeerIdentity(host_id=digit * 40) for digit in "ab")
@@ -157,9 +168,55 @@ async def test_both_sides_report_a_mismatch_between_tls_and_plaintext(settings: 
             await connect(port, {})
         assert await until_refused(refused) == ONLY_TLS
     async with echo_server({}) as (port, refused):
-        with pytest.raises(PeerError, match=NO_TLS):
+        with pytest.raises(PeerError, match=HANDSHAKE_CLOSED):
             await connect(port, settings)
         assert await until_refused(refused) == UNEXPECTED_TLS
+
+
+async def contact(port: int) -> None:
+    """Contact a bus as `up --join` does without TLS options."""
+    target = JoinTarget(host="127.0.0.1", port=port, secret=SECRET)
+    await trio.to_thread.run_sync(
+        partial(JoiningHost.contact, target, bind_host="127.0.0.1", announce_host="", bus_port=1)
+    )
+
+
+@pytest.mark.parametrize(
+    ("is_closed", "cause"),
+    [(False, "handshake timed out: check"), (True, HANDSHAKE_CLOSED)],
+    ids=["here", "peer"],
+)
+async def test_join_reports_a_tls_handshake_timeout_and_does_not_fall_back_to_plaintext(
+    settings: dict[str, str], monkeypatch: pytest.MonkeyPatch, is_closed: bool, cause: str
+) -> None:
+    uses_tls: list[bool] = []
+
+    async def stall_tls(_tls: HostTls, stream: trio.SocketStream) -> trio.SocketStream:
+        uses_tls.append(await stream.socket.recv(1, socket.MSG_PEEK) == TLS_FIRST_BYTE)
+        if not uses_tls[-1]:
+            # The deadlines of the plaintext connection are already set.
+            monkeypatch.setattr(peer_stream, "HANDSHAKE_TIMEOUT_S", WAIT_TIMEOUT_S if is_closed else 0.05)
+            return stream
+        if not is_closed:
+            with trio.CancelScope(shield=True):
+                while await stream.receive_some():
+                    pass
+        raise trio.BrokenResourceError
+
+    monkeypatch.setattr(peer_stream, "HANDSHAKE_TIMEOUT_S", WAIT_TIMEOUT_S)
+    monkeypatch.setattr(HostTls, "secure_answer", stall_tls)
+    async with echo_server(settings) as (port, _refused):
+        with pytest.raises(InputError, match=cause):
+            await contact(port)
+    assert uses_tls.count(False) == 1
+
+
+async def test_join_asks_for_a_certificate_if_the_cluster_rejects_the_generated_one(
+    settings: dict[str, str],
+) -> None:
+    async with echo_server(settings) as (port, _refused):
+        with pytest.raises(InputError, match=ONLY_TLS):
+            await contact(port)
 
 
 async def test_hosts_stay_reachable_during_a_rolling_switch_to_tls(settings: dict[str, str]) -> None:
