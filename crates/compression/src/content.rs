@@ -4,7 +4,7 @@
 //! gains under 2 % with LZ4. Samples that repeat the content so far are skipped. Otherwise chance would decide
 //! which kinds of values a dictionary covers, and two processes would need different memory for the same keys.
 
-use crate::lz4::DICTIONARY_BYTES_MAX;
+use crate::window::DICTIONARY_BYTES_MAX;
 
 /// Samples are compared by their substrings of this length.
 const GRAM_BYTES: usize = 8;
@@ -32,7 +32,7 @@ pub fn select_content(samples: &[&[u8]]) -> Vec<u8> {
         }
         sample.windows(GRAM_BYTES).map(bit_of).for_each(|(word, mask)| known[word] |= mask);
     }
-    // Frequent kinds of values tend to be selected first, and LZ4's index favours the end of a dictionary.
+    // Frequent kinds of values tend to be selected first, and the index favours the end of a dictionary.
     selected.reverse();
     selected.concat()
 }

@@ -5,15 +5,12 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::frame::VALUE_BYTES_MAX;
-use crate::lz4::{self, Index, STREAM_BYTES};
+use crate::encoder::{Encoder, Index};
+use crate::window::Window;
 
-/// The capacity for a decompressed value. LZ4 uses its fast loop only while 64 bytes of capacity remain.
-const OUTPUT_BYTES: usize = VALUE_BYTES_MAX + 64;
-
-/// For each ID, the dictionary's content followed by `OUTPUT_BYTES`, or nothing if the ID is free. A dictionary is
-/// used by one thread, so the locks are not contended.
-static WINDOWS: [Mutex<Vec<u8>>; 256] = [const { Mutex::new(Vec::new()) }; 256];
+/// For each ID, the dictionary's window, or `None` if the ID is free. A dictionary is used by one thread, so the locks
+/// are not contended.
+static WINDOWS: [Mutex<Option<Window>>; 256] = [const { Mutex::new(None) }; 256];
 
 /// Identifies a dictionary among those that currently exist in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,13 +20,10 @@ impl DictionaryId {
     /// Calls `read` with the decompressed block, or with `None` if it is invalid.
     #[inline]
     pub(crate) fn decompress<R>(self, block: &[u8], read: impl FnOnce(Option<&[u8]>) -> R) -> R {
-        let mut window = self.window();
-        let start = window.len().saturating_sub(OUTPUT_BYTES);
-        let length = lz4::decompress(block, &mut window, start);
-        read(length.map(|length| &window[start..start + length]))
+        read(self.window().as_mut().and_then(|window| window.decompress(block)))
     }
 
-    fn window(self) -> MutexGuard<'static, Vec<u8>> {
+    fn window(self) -> MutexGuard<'static, Option<Window>> {
         WINDOWS[usize::from(self.0)].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -39,18 +33,21 @@ impl DictionaryId {
 pub struct Dictionary {
     id: DictionaryId,
     index: Index,
+    is_empty: bool,
 }
 
 impl Dictionary {
-    /// Returns a dictionary with this content, or `None` if all IDs are in use. With empty content, a value can
-    /// refer only to itself.
-    pub fn new(content: Vec<u8>) -> Option<Self> {
-        let (id, mut window) = (0..=u8::MAX)
+    /// The heap memory that a dictionary uses.
+    pub const MEMORY_BYTES: usize = Window::MEMORY_BYTES + Index::MEMORY_BYTES;
+
+    /// Returns a dictionary with a result of [`select_content`](crate::select_content), or `None` if all IDs are in use.
+    /// With empty content, a value can refer only to itself.
+    pub fn new(content: &[u8]) -> Option<Self> {
+        let (id, mut slot) = (0..=u8::MAX)
             .map(|id| (DictionaryId(id), DictionaryId(id).window()))
-            .find(|(_, window)| window.is_empty())?;
-        *window = vec![0; content.len() + OUTPUT_BYTES];
-        window[..content.len()].copy_from_slice(&content);
-        Some(Self { id, index: Index::new(content) })
+            .find(|(_, slot)| slot.is_none())?;
+        let index = Index::new(slot.insert(Window::new(content)), content.len());
+        Some(Self { id, index, is_empty: content.is_empty() })
     }
 
     pub fn id(&self) -> DictionaryId {
@@ -59,21 +56,19 @@ impl Dictionary {
 
     /// Whether the dictionary has no content.
     pub fn is_empty(&self) -> bool {
-        self.index.content_len() == 0
+        self.is_empty
     }
 
-    /// Returns the heap memory that the dictionary uses.
-    pub fn memory_bytes(&self) -> usize {
-        2 * self.index.content_len() + STREAM_BYTES + OUTPUT_BYTES
-    }
-
-    pub(crate) fn index(&self) -> &Index {
-        &self.index
+    /// Compresses `value` into one block and returns its length, or `None` if it does not fit into `target`.
+    pub(crate) fn compress(&self, encoder: &mut Encoder, value: &[u8], target: &mut [u8]) -> Option<usize> {
+        let mut slot = self.id.window();
+        let window = slot.as_mut().expect("a window exists for as long as its dictionary");
+        encoder.compress(window, &self.index, value, target)
     }
 }
 
 impl Drop for Dictionary {
     fn drop(&mut self) {
-        *self.id.window() = Vec::new();
+        *self.id.window() = None;
     }
 }

@@ -1,11 +1,11 @@
 //! Compressed values. A frame is a dictionary ID (1 byte), the value's length (3 bytes) and an LZ4 block.
 
 use crate::dictionary::{Dictionary, DictionaryId};
-use crate::lz4::{Encoder, STREAM_BYTES};
+use crate::encoder::Encoder;
 
 /// Shorter values cannot save enough to be worth a frame.
 pub const VALUE_BYTES_MIN: usize = 32;
-/// A value is compressed in one piece, and this size takes about 0.3 ms.
+/// A value is compressed in one piece, and this size takes up to about 1 ms.
 pub const VALUE_BYTES_MAX: usize = 128 << 10;
 
 const HEADER_BYTES: usize = 4;
@@ -44,7 +44,7 @@ impl<'a> Frame<'a> {
 
     /// Calls `read` with the decompressed value. The frame's dictionary must still exist.
     ///
-    /// `read` borrows the dictionary's only output buffer, so it must not decompress another frame or create a
+    /// `read` borrows the dictionary's only output buffer, so it must not compress or decompress another value, or create a
     /// dictionary. Use [`to_vec`](Self::to_vec) to hold several values.
     #[inline(never)]
     pub fn with_value<R>(self, read: impl FnOnce(&[u8]) -> R) -> R {
@@ -74,7 +74,7 @@ impl Default for Compressor {
 
 impl Compressor {
     /// The heap memory that a compressor uses.
-    pub const MEMORY_BYTES: usize = STREAM_BYTES + FRAME_BYTES_MAX;
+    pub const MEMORY_BYTES: usize = Encoder::MEMORY_BYTES + FRAME_BYTES_MAX;
 
     /// Compresses a value. Returns `None` if its length is out of range or it does not shrink enough.
     pub fn compress(&mut self, dictionary: &Dictionary, value: &[u8]) -> Option<Frame<'_>> {
@@ -83,7 +83,7 @@ impl Compressor {
         }
         let frame_bytes_max = (value.len() - value.len() / SAVING_DIVISOR).min(FRAME_BYTES_MAX);
         let (header, block) = self.buffer[..frame_bytes_max].split_at_mut(HEADER_BYTES);
-        let block_bytes = self.encoder.compress(dictionary.index(), value, block)?;
+        let block_bytes = dictionary.compress(&mut self.encoder, value, block)?;
         header[0] = dictionary.id().0;
         header[1..].copy_from_slice(&(value.len() as u32).to_le_bytes()[..3]);
         Some(Frame(&self.buffer[..HEADER_BYTES + block_bytes]))
@@ -118,8 +118,8 @@ mod tests {
             values in prop::collection::vec(text(500), 1..12),
         ) {
             let dictionaries = contents.map(|mut content| {
-                content.truncate(crate::lz4::DICTIONARY_BYTES_MAX);
-                Dictionary::new(content).unwrap()
+                content.truncate(crate::window::DICTIONARY_BYTES_MAX);
+                Dictionary::new(&content).unwrap()
             });
             let mut compressor = Compressor::default();
             for (value, dictionary) in values.iter().zip(dictionaries.iter().cycle()) {
@@ -135,8 +135,44 @@ mod tests {
     }
 
     #[test]
+    fn values_of_few_symbols_round_trip_at_every_scale() {
+        // Such values have overlapping matches, and matches beyond the reach of an offset.
+        let mut state = 1u64;
+        let mut random = move |limit: usize| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (state >> 33) as usize % limit
+        };
+        let (mut compressor, mut compressed_count) = (Compressor::default(), 0);
+        for (symbol_count, run_max) in [(2, 1), (2, 600), (3, 5), (40, 40)] {
+            let mut generate = |length: usize| -> Vec<u8> {
+                let runs = std::iter::repeat_with(|| vec![random(symbol_count) as u8; 1 + random(run_max)]);
+                runs.flatten().take(length).collect()
+            };
+            let dictionary = Dictionary::new(&generate(crate::window::DICTIONARY_BYTES_MAX)).unwrap();
+            for length in (VALUE_BYTES_MIN..300).chain([65_535, 65_536, 65_549, VALUE_BYTES_MAX]) {
+                let value = generate(length);
+                let Some(frame) = compressor.compress(&dictionary, &value) else { continue };
+                assert!(frame.to_vec() == value, "{symbol_count} symbols, {length} bytes");
+                compressed_count += 1;
+            }
+        }
+        assert!(compressed_count > 1_000, "{compressed_count}");
+    }
+
+    #[test]
+    fn record_that_differs_from_a_sample_in_one_byte_takes_two_sequences() {
+        let record =
+            |id: u8| [&b"the same beginning of each record, "[..], &[id], b" and the same end"].concat();
+        let dictionary = Dictionary::new(&(b'a'..=b'z').flat_map(record).collect::<Vec<_>>()).unwrap();
+        let frame_bytes =
+            Compressor::default().compress(&dictionary, &record(b'!')).unwrap().as_bytes().len();
+        // A match with a length byte, a literal and a match, and five literals.
+        assert_eq!(frame_bytes, HEADER_BYTES + 4 + 4 + 6);
+    }
+
+    #[test]
     fn only_values_within_the_size_range_are_compressed() {
-        let (mut compressor, dictionary) = (Compressor::default(), Dictionary::new(Vec::new()).unwrap());
+        let (mut compressor, dictionary) = (Compressor::default(), Dictionary::new(&[]).unwrap());
         for length in [VALUE_BYTES_MIN, 5_000, VALUE_BYTES_MAX] {
             let value = vec![7; length];
             assert_eq!(compressor.compress(&dictionary, &value).unwrap().to_vec(), value);
@@ -150,8 +186,8 @@ mod tests {
     fn value_without_repetition_shrinks_only_with_a_dictionary_that_contains_it() {
         let value: Vec<u8> = (0..=u8::MAX).collect();
         let mut compressor = Compressor::default();
-        assert!(compressor.compress(&Dictionary::new(Vec::new()).unwrap(), &value).is_none());
-        let dictionary = Dictionary::new(value.clone()).unwrap();
+        assert!(compressor.compress(&Dictionary::new(&[]).unwrap(), &value).is_none());
+        let dictionary = Dictionary::new(&value).unwrap();
         assert!(compressor.compress(&dictionary, &value).unwrap().as_bytes().len() < 20);
     }
 }

@@ -3,10 +3,12 @@
 //! A [`Frame`] names its [`Dictionary`] by an ID that is valid only in this process, so frames must never be
 //! written to a file or sent to a peer.
 
+mod block;
 mod content;
 mod dictionary;
+mod encoder;
 mod frame;
-mod lz4;
+mod window;
 
 pub use content::select_content;
 pub use dictionary::{Dictionary, DictionaryId};

@@ -111,7 +111,7 @@ impl Codec {
     pub(super) fn restart(&mut self, is_enabled: bool) {
         (self.compressor, self.written_bytes) = (None, 0);
         self.drop_unused();
-        if let Some(dictionary) = is_enabled.then(|| Dictionary::new(Vec::new())).flatten() {
+        if let Some(dictionary) = is_enabled.then(|| Dictionary::new(&[])).flatten() {
             self.compressor = Some(Box::default());
             self.adopt(dictionary);
         }
@@ -153,7 +153,7 @@ impl Codec {
 
     /// Returns the heap memory of the dictionaries and the compressor.
     pub(super) fn memory_bytes(&self) -> usize {
-        let dictionaries: usize = self.generations.iter().map(|one| one.dictionary.memory_bytes()).sum();
-        dictionaries + usize::from(self.is_enabled()) * Compressor::MEMORY_BYTES
+        self.generations.len() * Dictionary::MEMORY_BYTES
+            + usize::from(self.is_enabled()) * Compressor::MEMORY_BYTES
     }
 }

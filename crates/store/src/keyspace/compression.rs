@@ -222,7 +222,7 @@ impl Keyspace {
         }
         // A dictionary that no value uses would only be rotated forever.
         let is_useful = is_better || codec.totals.values > 0;
-        let dictionary = (!is_useful).then(|| Dictionary::new(Vec::new())).flatten().unwrap_or(dictionary);
+        let dictionary = (!is_useful).then(|| Dictionary::new(&[])).flatten().unwrap_or(dictionary);
         state.schedule.record_adoption(dictionary.is_empty());
         codec.adopt(dictionary);
         state.rotations += 1;

@@ -29,6 +29,10 @@ pub(in crate::keyspace) struct Candidate {
 /// A training in progress.
 pub(in crate::keyspace) enum Training {
     Sampling(Sampler),
+    Indexing {
+        content: Vec<u8>,
+        sample: Sample,
+    },
     Evaluating(Evaluation),
     /// No dictionary ID was free.
     Failed,
@@ -39,17 +43,21 @@ impl Training {
         Self::Sampling(Sampler::new(databases))
     }
 
-    /// Works for some tens of microseconds. Returns true once the training has ended.
+    /// Works for at most about half a millisecond. Returns true once the training has ended.
     pub(in crate::keyspace) fn step(&mut self, databases: &Databases, current: Option<&Dictionary>) -> bool {
         match self {
             Self::Sampling(sampler) => {
                 if sampler.step(databases) {
                     let sample = take(&mut sampler.sample);
-                    *self = match Dictionary::new(sample.dictionary_content()) {
-                        Some(dictionary) => Self::Evaluating(Evaluation::new(dictionary, sample)),
-                        None => Self::Failed,
-                    };
+                    *self = Self::Indexing { content: sample.dictionary_content(), sample };
                 }
+                false
+            }
+            Self::Indexing { content, sample } => {
+                *self = match Dictionary::new(content) {
+                    Some(dictionary) => Self::Evaluating(Evaluation::new(dictionary, take(sample))),
+                    None => Self::Failed,
+                };
                 false
             }
             Self::Evaluating(evaluation) => evaluation.step(current),
@@ -73,8 +81,9 @@ impl Training {
     pub(in crate::keyspace) fn memory_bytes(&self) -> usize {
         match self {
             Self::Sampling(sampler) => sampler.sample.memory_bytes(),
-            Self::Evaluating(Evaluation { dictionary, sample, .. }) => {
-                dictionary.memory_bytes() + sample.memory_bytes() + Compressor::MEMORY_BYTES
+            Self::Indexing { content, sample } => content.capacity() + sample.memory_bytes(),
+            Self::Evaluating(Evaluation { sample, .. }) => {
+                Dictionary::MEMORY_BYTES + sample.memory_bytes() + Compressor::MEMORY_BYTES
             }
             Self::Failed => 0,
         }
