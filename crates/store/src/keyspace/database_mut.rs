@@ -6,6 +6,7 @@ use std::sync::Arc;
 use pycluster_memory::SlabAllocator;
 
 use super::access_log::AccessKind;
+use super::codec::is_eligible;
 use super::database::Database;
 use super::deadlines::NEVER_MS;
 use super::effects::Effects;
@@ -73,6 +74,7 @@ impl DatabaseMut<'_> {
         let bytes: &[u8] = match &value {
             NewValue::Bytes(bytes) => bytes,
             NewValue::Large(bytes) => bytes,
+            NewValue::Raw(bytes) if bytes.len() > EMBSTR_BLOCK_BYTES_MAX && is_eligible(bytes) => bytes,
             _ => &[],
         };
         let mut compressor =
