@@ -5,7 +5,7 @@ use pycluster_resp::slot::SlotIndex;
 use pycluster_resp::{Args, Reply};
 use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags, WaitReason};
-use pycluster_server::limits::memory as memory_limit;
+use pycluster_server::limits::{compression, memory as memory_limit};
 use pycluster_store::keyspace::ExpiryMode;
 
 use super::eviction::evict_if_needed;
@@ -67,6 +67,7 @@ pub(super) fn run_from_source(
     let outcome = execute(keyspace, server, session, reply, args, entry, None, first_key);
     (keyspace.expiry_mode, keyspace.search.defers_vectors) = (server.expiry_mode(), false);
     keyspace.effects.track_creations = creations_wanted;
+    compression::keep_up_with_bulk_write(keyspace, server, args.wire_bytes() as usize);
     // Imported commands do not count as client load in the statistics.
     server.monitoring.stats.commands_processed = processed;
     if let (Some(count), Some(before)) =

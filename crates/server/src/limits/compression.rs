@@ -7,7 +7,7 @@
 
 use pycluster_config::{Config, format_memory};
 use pycluster_store::evict::Policy;
-use pycluster_store::keyspace::Keyspace;
+use pycluster_store::keyspace::{Keyspace, bulk_compression_us};
 use pycluster_system::clock::monotonic_us;
 use pycluster_system::log_lines;
 
@@ -71,8 +71,25 @@ pub(crate) fn apply_setting(keyspace: &mut Keyspace, server: &mut Server) {
 }
 
 /// Records that a key comes from a backup or another server, where the same keys may have fitted.
-pub fn record_restore(server: &mut Server) {
+pub fn record_restore(keyspace: &mut Keyspace, server: &mut Server, payload_bytes: usize) {
     server.memory.allowance.has_restored = true;
+    keep_up_with_bulk_write(keyspace, server, payload_bytes);
+}
+
+/// Does the share of the background work that belongs to `bytes` of a restore or an import. With only the regular
+/// slices, a new kind of value could fill the memory before a dictionary covers it.
+pub fn keep_up_with_bulk_write(keyspace: &mut Keyspace, server: &mut Server, bytes: usize) {
+    if !server.config.value_compression || server.persistence.loading.is_active() {
+        return;
+    }
+    let free_bytes = match server.config.maxmemory {
+        0 => u64::MAX,
+        limit_bytes => limit_bytes.saturating_sub(counted_bytes(keyspace, server)),
+    };
+    keyspace.expect_bulk_writes(free_bytes);
+    if keyspace.has_compression_work() {
+        work(keyspace, server, bulk_compression_us(bytes));
+    }
 }
 
 /// Works for one time slice. Returns true if more remains.
@@ -82,9 +99,6 @@ pub(crate) fn run_slice(keyspace: &mut Keyspace, server: &mut Server, is_idle: b
     if !keyspace.is_compression_active() {
         server.memory.allowance = Allowance { limit_bytes: server.config.maxmemory, ..Allowance::default() };
         return false;
-    }
-    if server.ownership.imports.is_active() || server.memory.allowance.has_restored {
-        keyspace.expect_bulk_writes();
     }
     update_allowance(keyspace, server);
     if keyspace.has_compression_work() {

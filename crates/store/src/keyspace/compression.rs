@@ -19,9 +19,15 @@ use super::space::Keyspace;
 const STALE_DICTIONARIES_MAX: usize = 3;
 /// An estimate is reported for this long.
 const ESTIMATE_LIFETIME_US: u64 = 5_000_000;
-/// A load works for one microsecond per this many loaded bytes, so that a pass advances faster than the load.
-const LOADED_BYTES_PER_US: u64 = 128;
-const LOAD_SLICE_US_MAX: u64 = 1_000;
+/// Data that arrives in bulk pays one microsecond of background work per this many bytes, so that it cannot outrun
+/// a training or a pass.
+const BULK_BYTES_PER_US: u64 = 64;
+const BULK_WORK_US_MAX: u64 = 1_000;
+
+/// Returns the time of background work that belongs to `bytes` of a load, a restore or an import.
+pub fn bulk_compression_us(bytes: usize) -> u64 {
+    (bytes as u64 / BULK_BYTES_PER_US).min(BULK_WORK_US_MAX)
+}
 
 /// The state of compression, for INFO and for the memory limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,17 +90,17 @@ impl Keyspace {
         self.store.codec.keeps_edits_compressed = is_necessary;
     }
 
-    /// Trains more often, because data of an unknown kind is arriving in bulk.
-    pub fn expect_bulk_writes(&mut self) {
-        self.compression.schedule.expect_bulk(self.slab_bytes());
+    /// Trains more often, because data of an unknown kind is arriving in bulk, and only `free_bytes` of memory remain.
+    pub fn expect_bulk_writes(&mut self, free_bytes: u64) {
+        self.compression.schedule.expect_bulk(self.slab_bytes(), free_bytes);
     }
 
     /// Does the share of the background work that belongs to `loaded_bytes` of a file or a full sync.
     pub fn compress_loaded(&mut self, loaded_bytes: usize) {
         if self.store.codec.is_enabled() {
             self.compression.has_loaded = true;
-            self.expect_bulk_writes();
-            let end_us = monotonic_us() + (loaded_bytes as u64 / LOADED_BYTES_PER_US).min(LOAD_SLICE_US_MAX);
+            self.expect_bulk_writes(u64::MAX);
+            let end_us = monotonic_us() + bulk_compression_us(loaded_bytes);
             self.compression_step(|| monotonic_us() < end_us);
         }
     }

@@ -51,7 +51,7 @@ pub(crate) use access_log::{AccessEvent, AccessKind, KEYS_PER_SAMPLE};
 pub use cell::Cell;
 pub(crate) use cell::ORDER_BITS;
 pub use codec::CompressionTotals;
-pub use compression::CompressionStatus;
+pub use compression::{CompressionStatus, bulk_compression_us};
 pub use compression_state::CompressionEstimate;
 pub use database::{Database, KeyPosition};
 pub use databases::describe_database_limit;

@@ -105,13 +105,13 @@ fn restore(call: &mut Call<'_>) -> CommandResult {
         PayloadError::Format => BAD_FORMAT_ERROR,
     })??;
     if stored {
-        compression::record_restore(call.server);
         call.record_change(EventClass::GENERIC, "restore", &key);
         // Set the access data last: some eviction policies count the change above as an access.
         call.keys.database_mut().set_access(&key, options.idle_s, options.frequency);
         if ttl_ms != 0 && !options.absolute {
             replicate_restore(call, deadline_ms);
         }
+        compression::record_restore(call.keys.keyspace, call.server, call.args.get(3).len());
     } else if exists && call.keys.remove(&key) {
         call.record_change(EventClass::GENERIC, "del", &key);
         call.replicate(&[call.server.server_delete_command(), key.bytes]);

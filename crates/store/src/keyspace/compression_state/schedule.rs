@@ -74,9 +74,11 @@ impl Schedule {
             self.origin.is_some_and(|(since_us, old)| now_us >= since_us + ROTATION_US && version() != old);
     }
 
-    /// Shortens the interval while data arrives in bulk at a keyspace of `stored_bytes`.
-    pub(in crate::keyspace) fn expect_bulk(&mut self, stored_bytes: u64) {
-        let bytes_max = (stored_bytes / 4).clamp(4 * INTERVAL_BYTES_MIN, BULK_INTERVAL_BYTES_MAX);
+    /// Shortens the interval while data arrives in bulk at a keyspace of `stored_bytes`. Values that the dictionary
+    /// does not suit then take only a part of `free_bytes`, unless the node is full anyway.
+    pub(in crate::keyspace) fn expect_bulk(&mut self, stored_bytes: u64, free_bytes: u64) {
+        let share_bytes = (free_bytes / 4).clamp(stored_bytes / 32, stored_bytes / 4);
+        let bytes_max = share_bytes.clamp(4 * INTERVAL_BYTES_MIN, BULK_INTERVAL_BYTES_MAX);
         self.interval_bytes = self.interval_bytes.min(bytes_max);
     }
 
