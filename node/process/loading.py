@@ -169,7 +169,7 @@ class LoadTimer:
 def warn_if_over_limit(engine: Engine) -> None:
     """Log a warning if the data that has just been loaded without compression exceeds `maxmemory`.
 
-    With compression, the engine logs its own warning.
+    With compression, the engine logs its own warning. A `CompressionMarker` stops the node before this point.
     """
     info = engine.info("memory", "stats")
     limit_bytes = int(info["maxmemory"])

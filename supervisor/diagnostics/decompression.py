@@ -110,7 +110,7 @@ def predict_decompression(
         reply = replies.get(plan.node_id)
         if reply is not None and reply.number("used_memory") and not reply.is_loading:
             nodes.append(_measure(before, after, plan, reply))
-        elif starts_with_compression(directory, before, plan):
+        elif starts_with_compression(directory, before, plan) or directory.compression_markers(plan):
             bound_bytes = FILE_EXPANSION_MAX * _stored_bytes(directory.node_directory(plan), before.settings)
             share_bytes = available_bytes // len(plans)
             limit_bytes = min(maxmemory_bytes(after, plan.plain_port) or share_bytes, share_bytes)

@@ -102,6 +102,8 @@ def apply_to_running_nodes(
     }
     alive = adoption.running_nodes(directory, before) if changes_by_node else {}
     for plan, changes in changes_by_node.items():
+        if COMPRESSION_SETTING in changes and not is_compression_on(changes):
+            problems += [(plan.name, text) for text in _remove_compression_markers(directory, plan)]
         if plan.node_id not in alive:
             continue
         lines = changes.pop(USERS, None)
@@ -132,6 +134,16 @@ def apply_to_running_nodes(
         problems += [(plan.name, text) for text in dict.fromkeys(rejected.values())]
     lines_by_problem = tuple(group_by_problem(problems, ": "))
     return ApplyResult(tuple(to_restart), lines_by_problem, unapplied_settings, sent_settings, rejections)
+
+
+def _remove_compression_markers(directory: ClusterDirectory, plan: NodePlan) -> list[str]:
+    """Let a node start without compression after a confirmed change, even if it is down. Return errors."""
+    try:
+        for path in directory.compression_markers(plan):
+            path.unlink(missing_ok=True)
+    except OSError as exc:
+        return [f"cannot remove {exc.filename}: {exc.strerror}"]
+    return []
 
 
 def changed_settings(

@@ -1,6 +1,9 @@
 """Operating a cluster whose data fits only with `value-compression`."""
 
 import json
+import os
+import signal
+import subprocess
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +14,7 @@ import redis
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.processes import running
-from support.server_program import COMMAND
+from support.server_program import COMMAND, EXIT_TIMEOUT_S, running_server
 from support.waiting import wait_until
 
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -276,7 +279,7 @@ def test_every_host_checks_its_own_nodes_before_switching_off(
 
 
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
-def test_standalone_node_warns_if_its_file_fits_only_when_compressed(
+def test_standalone_node_warns_if_a_copied_file_fits_only_when_compressed(
     backup: Path, tmp_path: Path, policy: str
 ) -> None:
     [part] = json.loads((backup / "backup.json").read_text())["data"][0]["parts"]
@@ -285,6 +288,94 @@ def test_standalone_node_warns_if_its_file_fits_only_when_compressed(
     options = ("--dir", str(tmp_path), "--port", str(free_port()), "--logfile", str(log), "--save", "")
     with running([*COMMAND, *options, "--maxmemory", LIMIT, "--maxmemory-policy", policy]):
         wait_until(lambda: log.exists() and f"`{SETTING} yes`" in log.read_text(), "the warning")
+
+
+def standalone_options(folder: Path, port: int, *, appendonly: str = "no") -> tuple[str, ...]:
+    limit = ("--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru")
+    return ("--dir", str(folder), "--port", str(port), "--appendonly", appendonly, *limit)
+
+
+def file_contents(folder: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_standalone_node_refuses_to_start_without_the_compression_that_its_files_need(
+    tmp_path: Path, appendonly: str
+) -> None:
+    port, marker = free_port(), tmp_path / f"dump.rdb.{SETTING}"
+    options = standalone_options(tmp_path, port, appendonly=appendonly)
+    with running_server(*options) as server, redis.Redis(port=port) as client:
+        client.config_set(SETTING, "yes")
+        fill(port)
+        server.terminate()
+        assert server.wait(EXIT_TIMEOUT_S) == 0
+    before = file_contents(tmp_path)
+
+    refused = subprocess.run(
+        [*COMMAND, *options, f"--{SETTING}", "no"], capture_output=True, text=True, timeout=EXIT_TIMEOUT_S
+    )
+    assert refused.returncode == 1
+    assert f"`--{SETTING} yes`, or raise maxmemory, or delete {marker} to" in refused.stdout
+    assert file_contents(tmp_path) == before
+
+    with running_server(*options, f"--{SETTING}", "yes"):
+        assert_intact(port)
+    marker.unlink()
+    with running_server(*options), redis.Redis(port=port) as client:
+        wait_until(lambda: client.dbsize() < KEYS, "eviction")
+
+
+@pytest.mark.parametrize("route", ["restart", "config-set"])
+def test_node_whose_data_fitted_uncompressed_applies_a_lower_limit(tmp_path: Path, route: str) -> None:
+    port = free_port()
+    options = standalone_options(tmp_path, port, appendonly="yes")
+    roomy = (*options, "--maxmemory", "64mb")
+    with running_server(*roomy, f"--{SETTING}", "yes") as server, redis.Redis(port=port) as client:
+        fill(port)
+        if route == "config-set":
+            client.config_set(SETTING, "no")
+        server.terminate()
+        assert server.wait(EXIT_TIMEOUT_S) == 0
+    if route == "restart":
+        with running_server(*roomy), redis.Redis(port=port) as client:
+            assert (client.dbsize(), client.delete("key:0")) == (KEYS, 1)
+    with running_server(*options), redis.Redis(port=port) as client:
+        wait_until(lambda: client.dbsize() < KEYS - 1, "eviction")
+
+
+@pytest.mark.parametrize("value", ["yes", "no"])
+def test_crashed_node_stays_down_until_a_temporary_setting_is_resolved(
+    command_line: CommandLine, value: str
+) -> None:
+    port = start(command_line, "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru", "--save", "900 1")
+    with redis.Redis(port=port) as client:
+        client.config_set(SETTING, "yes")
+        fill(port)
+        client.save()
+        os.kill(client.info("server")["process_id"], signal.SIGKILL)
+    remedy = f"up --{SETTING} yes"
+    wait_until(lambda: remedy in command_line.run("status").stdout, "the refusal")
+    if value == "no":
+        assert_refused(command_line, "up", f"--{SETTING}", "no", because="may not fit")
+    command_line.succeed("up", f"--{SETTING}", value, "--yes")
+    wait_until(lambda: command_line.run("status").returncode == 0, "the restart")
+    if value == "yes":
+        assert_intact(port)
+    else:
+        with redis.Redis(port=port) as client:
+            wait_until(lambda: client.dbsize() < KEYS, "eviction")
+
+
+def test_stopped_cluster_starts_without_compression_when_confirmed(command_line: CommandLine) -> None:
+    port = start(
+        command_line, "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru", f"--{SETTING}", "yes"
+    )
+    fill(port)
+    command_line.succeed("down")
+    command_line.succeed("up", "-d", f"--{SETTING}", "no", "--yes")
+    with redis.Redis(port=port) as client:
+        wait_until(lambda: 0 < client.dbsize() < KEYS, "eviction")
 
 
 def test_source_of_a_migration_evicts_nothing_for_its_uncompressed_output(command_line: CommandLine) -> None:

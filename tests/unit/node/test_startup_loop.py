@@ -8,6 +8,7 @@ import pytest
 from support.waiting import wait_until
 
 from pycluster.node._engine import Engine, EngineError
+from pycluster.node.process.compression_marker import CompressionMarker
 from pycluster.node.process.startup_loop import StartupLoop
 
 HOST = "127.0.0.1"
@@ -15,8 +16,9 @@ HOST = "127.0.0.1"
 
 def test_engine_commands_are_served_and_python_commands_are_deferred() -> None:
     engine, events = Engine(), []
+    marker = CompressionMarker(engine, is_member=False)
     with socket.create_connection((HOST, engine.listen(HOST, 0))) as client:
-        with StartupLoop(engine, lambda: events.append("loaded")) as startup_loop:
+        with StartupLoop(engine, marker, lambda: events.append("loaded")) as startup_loop:
             client.sendall(b"PING\r\nROLE\r\nCONFIG REWRITE\r\nPING\r\n")
             expected = b"+PONG\r\n*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"
             assert client.recv(len(expected), socket.MSG_WAITALL) == expected
@@ -31,8 +33,9 @@ def test_engine_error_is_raised_when_the_block_exits(tmp_path: Path) -> None:
     damaged = tmp_path / "dump.rdb"
     damaged.write_bytes(b"REDIS0010" + b"\xff" * 100)
     engine, events = Engine(), []
+    marker = CompressionMarker(engine, is_member=False)
     engine.load_rdb(damaged)
-    with pytest.raises(EngineError), StartupLoop(engine, lambda: events.append("loaded")):
+    with pytest.raises(EngineError), StartupLoop(engine, marker, lambda: events.append("loaded")):
         wait_until(
             lambda: "early turns" not in {each.name for each in threading.enumerate()},
             "the startup loop to fail",

@@ -1,0 +1,100 @@
+"""Stops a node from starting without `value-compression` if its files fit only with that setting.
+
+RDB and AOF files hold uncompressed values, and do not record the setting. A marker file exists while
+the node compresses. Deleting the marker confirms that the node may evict keys after its next start.
+"""
+
+import logging
+from pathlib import Path
+
+from pycluster.node._engine import Engine, EngineError
+from pycluster.node.file_names import COMPRESSION_MARKER_SUFFIX
+
+log = logging.getLogger(__name__)
+
+_CONTENTS = (
+    "value-compression was on, so the data files may not fit in maxmemory without it.\n"
+    "Delete this file to let the node start without the setting even if it then evicts keys.\n"
+)
+
+
+class CompressionMarker:
+    """Keeps the marker file in step with the setting, and checks the startup load against `maxmemory`.
+
+    Args:
+        engine: An engine that has not served a client or started to load yet.
+        is_member: Whether the node belongs to a cluster.
+    """
+
+    def __init__(self, engine: Engine, *, is_member: bool) -> None:
+        self._engine = engine
+        self._is_member = is_member
+        self._written: Path | None = None
+        settings = engine.config_get("*")
+        self._path = _marker_path(settings)
+        # A standalone node without persistence may share its directory with the node that writes the files.
+        self._owns_files = is_member or bool(settings["save"]) or settings["appendonly"] == "yes"
+        self._is_checking = settings["value-compression"] == "no" and self._path.is_file()
+        if self._is_checking:
+            # The iteration that finishes the load would already evict keys, and append that to the AOF.
+            engine.pause_writes("shutdown")
+        self.record_setting()
+
+    def check_load(self) -> None:
+        """Check the data loaded so far. Call this after each iteration until one has finished the load.
+
+        Raises:
+            EngineError: the data exceeds `maxmemory` without compression.
+        """
+        if not self._is_checking:
+            return
+        info = self._engine.info("memory")
+        is_off, limit_bytes = info["value_compression"] == "no", int(info["maxmemory"])
+        used_bytes = int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
+        # Failing before the end of the load keeps the process from outgrowing the machine's memory.
+        if is_off and 0 < limit_bytes < used_bytes:
+            raise EngineError(self._describe_refusal(limit_bytes, info["maxmemory_policy"]))
+        if not self._engine.is_loading:
+            self._is_checking = False
+            self._engine.resume_writes("shutdown")
+            if is_off and self._owns_files:
+                _remove(self._path)
+
+    def record_setting(self) -> None:
+        """Create or remove the marker if the setting or the location of the files has changed."""
+        settings = self._engine.config_get("*")
+        path = _marker_path(settings) if settings["value-compression"] == "yes" else None
+        if path == self._written:
+            return
+        if path is not None:
+            try:
+                # No fsync, which would block clients. The next save fsyncs the directory.
+                path.write_text(_CONTENTS)
+            except OSError as exc:
+                level = logging.WARNING if self._owns_files else logging.DEBUG
+                log.log(level, "a restart without value-compression may evict keys: %s", exc)
+        elif self._written is not None and not self._is_checking:
+            # CONFIG SET has checked that the data fits, or the user has confirmed the change.
+            _remove(self._written)
+        self._written = path
+
+    def _describe_refusal(self, limit_bytes: int, policy: str) -> str:
+        option = "--value-compression yes"
+        switch_on = f"run `pycluster up {option}`" if self._is_member else f"start with `{option}`"
+        consequence = "writes fail with OOM" if policy == "noeviction" else "keys are evicted"
+        return (
+            f"the data was saved with value-compression on, and exceeds maxmemory ({limit_bytes / 2**20:.1f} "
+            f"MiB) without it; {switch_on}, or raise maxmemory, or delete "
+            f"{self._path} to accept that {consequence}"
+        )
+
+
+def _marker_path(settings: dict[str, str]) -> Path:
+    return Path(settings["dir"], settings["dbfilename"] + COMPRESSION_MARKER_SUFFIX)
+
+
+def _remove(path: Path) -> None:
+    try:
+        path.unlink(missing_ok=True)
+    except OSError as exc:
+        log.warning("cannot remove %s: %s", path, exc.strerror)
