@@ -253,6 +253,7 @@ class Host:
         migration = controller.begin_migration(
             transfer.source, transfer.target, transfer.slots, now_ms=now_ms
         )
+        migration.bytes_max = transfer.bytes_max
         self.handle_time(now_ms=now_ms)
         return migration
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import attrs
 import trio
 
+from pycluster.cluster.controller.migration import OOM_PREFIX
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.requests import (
@@ -36,12 +37,16 @@ REQUEST_ID = 1
 
 @attrs.frozen
 class MigrationResult:
-    """The result of a migration. `problem` is empty if it completed or the user cancelled it."""
+    """The result of a migration. `problem` is empty if it completed or the user cancelled it.
+
+    `full_targets` are the shards that ran out of memory.
+    """
 
     moved_count: int
     total_count: int
     problem: str = ""
     is_cancelled: bool = False
+    full_targets: frozenset[ShardId] = frozenset()
 
 
 def split_into_batches(transfers: Sequence[Transfer]) -> tuple[Transfer, ...]:
@@ -97,13 +102,12 @@ class _MigrationRequest:
                 "lost the connection to the bus, so the remaining slots were not moved: "
                 f"{self._connection_error}"
             )
-        moved = sum(
-            transfer.slot_count
-            for transfer, state in zip(self._transfers, self._states, strict=False)
-            if state.has_moved
-        )
+        outcomes = list(zip(self._transfers, self._states, strict=False))
+        moved = sum(transfer.slot_count for transfer, state in outcomes if state.has_moved)
+        full = frozenset(transfer.target for transfer, state in outcomes if OOM_PREFIX in state.problem)
         total = sum(transfer.slot_count for transfer in self._transfers)
-        return MigrationResult(moved, total, "" if self._is_cancelled else self._problem, self._is_cancelled)
+        problem = "" if self._is_cancelled else self._problem
+        return MigrationResult(moved, total, problem, self._is_cancelled, full)
 
     async def _handle_signals(self, signals: AsyncIterator[int], work: trio.CancelScope) -> None:
         """Cancel the migration on the first signal. Abort on the second signal, or if the bus is not

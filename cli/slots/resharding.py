@@ -11,7 +11,13 @@ import click
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cli.main import STATUS_INTERRUPTED
 from pycluster.cli.slots.key_samples import sample_documents
-from pycluster.cli.slots.slot_costs import MemoryUsage, memory_excess, query_memory
+from pycluster.cli.slots.slot_costs import (
+    MemoryUsage,
+    fits_with_margin,
+    incoming_sizes,
+    memory_excess,
+    query_memory,
+)
 from pycluster.cli.slots.unevictable_memory import required_memory
 from pycluster.cluster.map.rebalancing import Transfer, WeightedShard
 from pycluster.cluster.view import ShardId
@@ -21,7 +27,11 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.progress import create_progress
+from pycluster.supervisor.wording import join_with_and
+
+_COMPRESSION_RISK = "if the values compress less well on the target"
 
 
 @attrs.define
@@ -94,8 +104,8 @@ class Resharding:
                     f"{address}`"
                 )
 
-    def check_memory(self, transfers: Sequence[Transfer]) -> None:
-        """Raise `InputError` if a target would run out of memory, and warn about expected evictions."""
+    def _measure_memory(self, transfers: Sequence[Transfer]) -> dict[ShardId, MemoryUsage]:
+        """Query the memory of each primary, and sample the indexed keys of the sources if necessary."""
         memory = {shard.shard_id: query_memory(shard) for shard in self.shards}
         if any(memory[each.target].limit for each in transfers):
             for shard in self.shards:
@@ -104,6 +114,19 @@ class Resharding:
                 ):
                     documents = sample_documents(shard, self.keys)
                     memory[shard.shard_id] = attrs.evolve(memory[shard.shard_id], documents=documents)
+        return memory
+
+    def _check_memory(
+        self, transfers: Sequence[Transfer], memory: Mapping[ShardId, MemoryUsage]
+    ) -> dict[ShardId, int]:
+        """Raise `InputError` if a target would run out of memory, and warn about possible evictions.
+
+        The estimate for a compressing target can be far too low, because one dictionary must serve its own
+        values and the migrated ones. Such a target must not evict unless a warning has announced that.
+
+        Returns:
+            The `Transfer.bytes_max` for each target that must not evict.
+        """
         excess = memory_excess(transfers, self.shards, memory, self.keys)
         for shard in self.shards:
             if shard.shard_id not in excess:
@@ -114,11 +137,25 @@ class Resharding:
                     f"{shard.primary} would exceed its maxmemory by {size}: raise the limit first"
                 )
             self._check_evictable(shard, transfers, memory)
-        for shard_id, excess_bytes in excess.items():
-            name = self.primary_names[shard_id]
-            click.echo(
-                f"{name} will evict about {_format_mib(excess_bytes)} to stay within its maxmemory", err=True
-            )
+        limits = {}
+        for shard_id, incoming in incoming_sizes(transfers, self.shards, memory, self.keys).items():
+            name, target = self.primary_names[shard_id], memory[shard_id]
+            if shard_id in excess:
+                warning = (
+                    f"{name} will evict about {_format_mib(excess[shard_id])} to stay within its maxmemory"
+                )
+                caveat = f"; the amount can be much larger {_COMPRESSION_RISK}" if target.compresses else ""
+                click.echo(warning + caveat, err=True)
+            elif target.compresses and target.limit and target.evicts and incoming.stored:
+                if fits_with_margin(incoming, target):
+                    limits[shard_id] = target.limit
+                else:
+                    click.echo(
+                        f"{name} may reach its maxmemory and evict keys; the amount can be large "
+                        f"{_COMPRESSION_RISK}",
+                        err=True,
+                    )
+        return limits
 
     def _check_evictable(
         self, shard: Shard, transfers: Sequence[Transfer], memory: Mapping[ShardId, MemoryUsage]
@@ -152,13 +189,24 @@ class Resharding:
         from pycluster.cli.slots.migration import migrate
 
         self.check_replicas(transfers)
-        self.check_memory(transfers)
+        memory = self._measure_memory(transfers)
+        limits = self._check_memory(transfers, memory)
+        transfers = [attrs.evolve(each, bytes_max=limits.get(each.target, 0)) for each in transfers]
         with create_progress("moving") as progress:
             outcome = migrate(self.directory.bus_socket, transfers, progress, self.primary_names)
         done = f"moved {outcome.moved_count} of {outcome.total_count} slots"
         if outcome.is_cancelled:
             click.echo(f"cancelled: {done}; resume with `{resume_command}`", err=True)
             raise click.exceptions.Exit(STATUS_INTERRUPTED)
+        if full := sorted(
+            self.primary_names[each] for each in outcome.full_targets if memory[each].compresses
+        ):
+            raise SupervisorError(
+                f"{done}: {join_with_and(full)} ran out of memory (OOM), because the values compress less "
+                "well on the target than on the source, or because clients wrote more data meanwhile; raise "
+                f"maxmemory with `{format_command('config set maxmemory SIZE', self.directory.path)}`, then "
+                f"resume with `{resume_command}`"
+            )
         if outcome.problem:
             raise SupervisorError(f"{done}: {outcome.problem}; resume with `{resume_command}`")
         return outcome.moved_count

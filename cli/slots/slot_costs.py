@@ -18,6 +18,13 @@ LOAD_SAMPLE_DURATION_S = 2.0
 """The duration of the load measurement."""
 IDLE_CPU_FRACTION = 0.01
 """Below this average fraction of a core, the nodes are idle and their load cannot be measured."""
+COMPRESSION_MARGIN = 0.1
+"""The spare memory, as a fraction of the migrated bytes, that a compressing target needs to rule out
+evictions. Its own dictionary costs a few percent, and an import that must not evict leaves up to half of the
+spare memory to clients.
+"""
+IMPORT_HEADROOM = 1 / 128
+"""The minimum fraction of `maxmemory` that an import that must not evict leaves to clients."""
 
 
 def costs_by_key_count(keys: Sequence[int]) -> list[int]:
@@ -81,6 +88,11 @@ class MemoryUsage:
     compresses: bool = False
     saved: int = 0
 
+    @property
+    def backlog_growth_max(self) -> int:
+        """The bytes by which the replication backlog can still grow."""
+        return max(self.backlog_max - self.backlog, 0)
+
     def transfer_size(
         self, slots: Sequence[SlotRange], key_share: float, target: "MemoryUsage"
     ) -> TransferSize:
@@ -137,12 +149,37 @@ def memory_excess(
         # Imported data is replicated, so it also fills the backlog.
         shard_id: each.used
         + size
-        + min(max(replicated[shard_id], size), max(each.backlog_max - each.backlog, 0))
+        + min(max(replicated[shard_id], size), each.backlog_growth_max)
         - each.limit
         for shard_id, size in gained.items()
         if size > 0 and (each := memory[shard_id]).limit
     }
     return {shard_id: size for shard_id, size in excess.items() if size > 0}
+
+
+def incoming_sizes(
+    transfers: Sequence[Transfer],
+    shards: Sequence[Shard],
+    memory: Mapping[ShardId, MemoryUsage],
+    keys: Sequence[int],
+) -> dict[ShardId, TransferSize]:
+    """Estimate the bytes that each target receives, regardless of the slots that it gives away."""
+    totals = {shard.shard_id: max(key_count(shard.slots, keys), 1) for shard in shards}
+    sizes = {each.target: TransferSize(0, 0) for each in transfers}
+    for each in transfers:
+        share = key_count(each.slots, keys) / totals[each.source]
+        moved, before = (
+            memory[each.source].transfer_size(each.slots, share, memory[each.target]),
+            sizes[each.target],
+        )
+        sizes[each.target] = TransferSize(before.stored + moved.stored, before.replicated + moved.replicated)
+    return sizes
+
+
+def fits_with_margin(size: TransferSize, target: MemoryUsage) -> bool:
+    """Return whether `size` fits into a compressing target even if the values compress slightly less well."""
+    needed = size.stored * (1 + COMPRESSION_MARGIN) + min(size.replicated, target.backlog_growth_max)
+    return target.used + needed <= target.limit * (1 - IMPORT_HEADROOM)
 
 
 def key_count(slots: Sequence[SlotRange], keys: Sequence[int]) -> int:

@@ -80,7 +80,7 @@ class Migration:
         source, target: The two shards. Either may fail over during the migration.
         slots: Normalized ranges, all owned by the source.
         last_progress_ms: The time of the last progress; initially the time of the request.
-        bytes_max: The target's free memory, if the target must not evict keys; otherwise 0.
+        bytes_max: The maximum size of the keys, if the target must not evict for them; otherwise 0.
         ack_replicas: The number of replicas that confirm the keys, if both shards have lost too many to
             acknowledge writes; otherwise None. The migration fails if either shard has more replicas.
         report: The source primary's latest export report, or None until the export has started.

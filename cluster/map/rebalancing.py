@@ -10,7 +10,8 @@ import attrs
 from attrs.validators import ge
 
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges, from_bitset, to_bitset
-from pycluster.cluster.view import ShardId
+from pycluster.cluster.view import ShardId, is_counter
+from pycluster.cluster.wire import LATER
 
 UNIFORM_COSTS: Sequence[int] = (1,) * SLOT_COUNT
 """The same cost for every slot."""
@@ -34,11 +35,15 @@ class WeightedShard:
 
 @attrs.frozen(kw_only=True)
 class Transfer:
-    """Slots that move from one shard to another."""
+    """Slots that move from one shard to another.
+
+    With `bytes_max`, the migration fails if the keys are larger, or if the target would have to evict keys.
+    """
 
     source: ShardId
     target: ShardId
     slots: tuple[SlotRange, ...]
+    bytes_max: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
     @property
     def slot_count(self) -> int:

@@ -1,5 +1,13 @@
-"""`move-slots` to a node that has an eviction policy but holds keys that it cannot evict."""
+"""`move-slots` to a node that has a memory limit.
 
+`{b}` hashes to slot 3300, which the tests move, and `{a}` to a slot on the other node.
+"""
+
+import random
+from collections.abc import Iterator
+from subprocess import CompletedProcess
+
+import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S
 from support.forked_commands import run_command
@@ -8,45 +16,97 @@ from support.waiting import wait_until
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 SETTINGS = {"maxmemory-policy": "allkeys-lru", "eviction-protect": "*job:*", "repl-backlog-size": "1mb"}
+SIMILAR_KEYS = 5_000
+"""About 20 MB of values, which take under 1 MB if the dictionary has their templates."""
 
 
-def test_move_slots_is_refused_up_front_if_the_target_cannot_free_memory() -> None:
-    with (
-        LocalCluster(nodes=2, replicas=0, maxmemory="12mb", settings=SETTINGS) as cluster,
-        redis.RedisCluster(*cluster.address) as client,
-    ):
-        # {b} hashes to slot 3300, and {a} to a slot on the other node.
-        for prefix, count in (("{b}cached:", 700), ("{a}job:", 550), ("{a}cached:", 250)):
-            for number in range(count):
-                client.set(f"{prefix}{number}", "x" * 10_000)
-        client.set(b"{b}\xff", 1)
-        target = client.get_node_from_key("a")
-        args = ["move-slots", "3300", "--to", str(target.port), "--dir", str(cluster.directory)]
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=2, replicas=0, maxmemory="12mb", settings=SETTINGS) as cluster:
+        yield cluster
 
-        def assert_refused() -> None:
-            done = run_command(args, timeout_s=COMMAND_TIMEOUT_S)
-            assert (done.returncode, "cannot evict enough" in done.stderr) == (2, True), done.stderr
-            assert client.dbsize(target_nodes=target) == 800
 
-        assert_refused()
-        client.config_set("eviction-protect", "", target_nodes=target)
-        client.config_set("maxmemory-policy", "volatile-lru", target_nodes=target)
-        assert_refused()
-        client.config_set("maxmemory-policy", "allkeys-lru", target_nodes=target)
-        # These lists have the format of a sliding window, which is protected by default.
-        client.config_set("coordination-memory-max", "0", target_nodes=target)
-        for number in range(550):
-            client.delete(f"{{a}}job:{number}")
-            client.rpush(f"{{a}}limit:{number}", "x" * 10_000)
-            client.expire(f"{{a}}limit:{number}", 3_600)
-        node = target.redis_connection
-        wait_until(lambda: node.info("memory")["coordination_keys"] == 550, "the measurement")
-        assert_refused()
-        for number in range(550):
-            client.set(f"{{a}}limit:{number}", "x" * 10_000)
-        wait_until(lambda: node.info("memory")["coordination_keys"] == 0, "the measurement")
-        done = run_command(args, timeout_s=COMMAND_TIMEOUT_S)
-        assert (done.returncode, "will evict about" in done.stderr) == (0, True), done.stderr
+@pytest.fixture
+def client(cluster: LocalCluster) -> Iterator[redis.RedisCluster]:
+    """A client of the shared cluster, whose keys, settings and slots are reset after the test."""
+    with redis.RedisCluster(*cluster.address) as client:
+        source = client.get_node_from_key("b")
+        names = (*SETTINGS, "maxmemory", "coordination-memory-max", "value-compression")
+        settings = source.redis_connection.config_get(*names)
+        yield client
+        client.flushall()
+        for name, value in settings.items():
+            client.config_set(name, value, target_nodes=client.PRIMARIES)
+        assert move_slot(cluster, source.port).returncode == 0
+
+
+def move_slot(cluster: LocalCluster, port: int) -> CompletedProcess[str]:
+    args = ["move-slots", "3300", "--to", str(port), "--dir", str(cluster.directory)]
+    return run_command(args, timeout_s=COMMAND_TIMEOUT_S)
+
+
+def fill_with_similar_values(node: redis.Redis, tag: str) -> None:
+    """Store values from templates that are specific to `tag`, and that nearly fill a dictionary."""
+    rng = random.Random(tag)
+    templates = [rng.randbytes(4_000) for _ in range(14)]
+    for first in range(0, SIMILAR_KEYS, 100):
+        node.mset({f"{tag}{number}": rng.choice(templates) for number in range(first, first + 100)})
+    wait_until(lambda: node.info("memory")["used_memory_dataset"] < 3 * 2**20, "compression")
+
+
+def test_compressing_target_fails_the_migration_instead_of_evicting_unannounced(
+    cluster: LocalCluster, client: redis.RedisCluster
+) -> None:
+    port = client.get_node_from_key("a").port
+    source, target = (client.get_node_from_key(key).redis_connection for key in "ba")
+    for node, tag in ((source, "{b}"), (target, "{a}")):
+        node.config_set("maxmemory", 0, "value-compression", "yes")
+        fill_with_similar_values(node, tag)
+    target.config_set("maxmemory", "10mb")
+    done = move_slot(cluster, port)
+    assert (source.dbsize(), target.dbsize()) == (SIMILAR_KEYS, SIMILAR_KEYS), done.stderr
+    assert (done.returncode, "compress less well" in done.stderr) == (1, True), done.stderr
+    assert "config set maxmemory" in done.stderr
+
+    target.config_set("maxmemory", "64mb")
+    done = move_slot(cluster, port)
+    assert (done.returncode, "evict" in done.stderr) == (0, False), done.stderr
+    assert target.dbsize() == 2 * SIMILAR_KEYS
+
+
+def test_move_slots_is_refused_up_front_if_the_target_cannot_free_memory(
+    cluster: LocalCluster, client: redis.RedisCluster
+) -> None:
+    for prefix, count in (("{b}cached:", 700), ("{a}job:", 550), ("{a}cached:", 250)):
+        for number in range(count):
+            client.set(f"{prefix}{number}", "x" * 10_000)
+    client.set(b"{b}\xff", 1)
+    target = client.get_node_from_key("a")
+
+    def assert_refused() -> None:
+        done = move_slot(cluster, target.port)
+        assert (done.returncode, "cannot evict enough" in done.stderr) == (2, True), done.stderr
+        assert client.dbsize(target_nodes=target) == 800
+
+    assert_refused()
+    client.config_set("eviction-protect", "", target_nodes=target)
+    client.config_set("maxmemory-policy", "volatile-lru", target_nodes=target)
+    assert_refused()
+    client.config_set("maxmemory-policy", "allkeys-lru", target_nodes=target)
+    # These lists have the format of a sliding window, which is protected by default.
+    client.config_set("coordination-memory-max", "0", target_nodes=target)
+    for number in range(550):
+        client.delete(f"{{a}}job:{number}")
+        client.rpush(f"{{a}}limit:{number}", "x" * 10_000)
+        client.expire(f"{{a}}limit:{number}", 3_600)
+    node = target.redis_connection
+    wait_until(lambda: node.info("memory")["coordination_keys"] == 550, "the measurement")
+    assert_refused()
+    for number in range(550):
+        client.set(f"{{a}}limit:{number}", "x" * 10_000)
+    wait_until(lambda: node.info("memory")["coordination_keys"] == 0, "the measurement")
+    done = move_slot(cluster, target.port)
+    assert (done.returncode, "will evict about" in done.stderr) == (0, True), done.stderr
 
 
 def test_search_indexes_count_towards_the_slots_of_their_documents() -> None:

@@ -5,7 +5,14 @@ import pytest
 
 from pycluster.cli.commands.move_slots import plan_transfers
 from pycluster.cli.commands.rebalance import plan_switchovers
-from pycluster.cli.slots.slot_costs import MemoryUsage, costs_by_key_count, memory_excess
+from pycluster.cli.slots.slot_costs import (
+    MemoryUsage,
+    TransferSize,
+    costs_by_key_count,
+    fits_with_margin,
+    incoming_sizes,
+    memory_excess,
+)
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges
 from pycluster.supervisor.connections.probe import Target
@@ -100,6 +107,23 @@ def test_memory_estimate_includes_backlog_growth() -> None:
     }
     half = Transfer(source=A, target=C, slots=(SlotRange(0, 49),))
     assert memory_excess([half], SHARDS, memory, [1] * SLOT_COUNT) == {C: 1_000}
+
+
+def test_incoming_size_ignores_slots_that_the_target_gives_away() -> None:
+    usage = MemoryUsage(used=10_000, data=10_000, limit=10_000, evicts=True, compresses=True, saved=30_000)
+    memory, keys = dict.fromkeys((A, B, C), usage), [1] * SLOT_COUNT
+    transfers = [
+        Transfer(source=A, target=B, slots=(SlotRange(0, 9),)),
+        Transfer(source=B, target=C, slots=SHARDS[1].slots),
+    ]
+    assert B not in memory_excess(transfers, SHARDS, memory, keys)
+    assert incoming_sizes(transfers, SHARDS, memory, keys)[B] == TransferSize(stored=1_000, replicated=4_000)
+
+
+@pytest.mark.parametrize(("stored", "fits"), [(7_000, True), (7_500, False)])
+def test_compressing_target_needs_a_margin_in_addition_to_its_backlog(stored: int, fits: bool) -> None:
+    target = MemoryUsage(used=1_000, data=0, limit=10_000, evicts=True, backlog_max=1_000, compresses=True)
+    assert fits_with_margin(TransferSize(stored=stored, replicated=30_000), target) == fits
 
 
 def test_empty_slot_has_nonzero_cost() -> None:
