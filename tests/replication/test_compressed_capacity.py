@@ -75,6 +75,9 @@ def fill(peer: Peer, kinds: list[str]) -> None:
         compression = Compression(wire)
         for number, kind in enumerate(kinds, 1):
             records = Records(kind)
+            # Without a dictionary for this kind, the node would be full of values that shrink at the next training.
+            wire.exchange([(b"SET", key, records.record()) for key in itertools.islice(keys, 10 * BATCH)])
+            compression.rotate()
             while not (info := compression.info())["evicted_keys"]:
                 used_bytes = info["used_memory"] - info["mem_not_counted_for_evict"]
                 if number < len(kinds) and used_bytes > MAXMEMORY_BYTES * number / len(kinds):
@@ -136,17 +139,34 @@ def test_restart_keeps_every_key_even_if_the_data_has_grown_by_a_quarter(
     shutil.copy(full.primary.folder / "dump.rdb", tmp_path)
     node = start(**OPTIONS | {"maxmemory": str(MAXMEMORY_BYTES * 4 // 5)}, dir=str(tmp_path))
     full.assert_fits(node)
+    assert node.client.info("memory")["value_compression_allowance_bytes"] > MAXMEMORY_BYTES // 8
 
     node.command("CONFIG", "SET", "maxmemory", MAXMEMORY_BYTES * 3 // 4)
     wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
 
 
-def test_editing_values_that_fit_only_compressed_evicts_nothing(start: StartPeer) -> None:
+def test_restore_of_another_kind_of_value_does_not_outrun_the_training(start: StartPeer) -> None:
+    """The restored values need eight times the limit until a dictionary covers them."""
+    node, rng = start(**OPTIONS), random.Random(1)
+    old, new = rng.randbytes(2_000), rng.randbytes(2_000)
+    with node.process.connect() as wire:
+        wire.call(b"SET", b"new", new)
+        payload = wire.call(b"DUMP", b"new").text
+        wire.call(b"DEL", b"new")
+        for batch in range(40):
+            wire.exchange([(b"SET", b"old:%d:%d" % (batch, number), old) for number in range(BATCH)])
+            Compression(wire).info()
+        wire.exchange([(b"RESTORE", b"new:%d" % number, b"0", payload) for number in range(16_000)])
+    assert (node.client.dbsize(), node.client.info("stats")["evicted_keys"]) == (20_000, 0)
+
+
+@pytest.mark.parametrize("command", ["SETBIT {key} 500000 1", "BITOP OR {key} {key}"])
+def test_editing_values_that_fit_only_compressed_evicts_nothing(start: StartPeer, command: str) -> None:
     node = start(**OPTIONS)
     bitmap = random.Random(1).randbytes(200) + bytes(100_000)
     for number in range(100):
         node.client.set(f"bitmap:{number}", bitmap)
     with node.process.connect() as wire:
         assert Compression(wire).compressed_count() == 100
-        wire.exchange([(b"SETBIT", b"bitmap:%d" % number, b"500000", b"1") for number in range(100)])
+        wire.exchange([command.format(key=f"bitmap:{number}").encode().split() for number in range(100)])
     assert (node.client.dbsize(), node.client.info("stats")["evicted_keys"]) == (100, 0)
