@@ -54,7 +54,7 @@ impl<'a> BlockWriter<'a> {
         Some(self.len)
     }
 
-    #[inline]
+    #[inline(always)]
     fn write_token_and_literals(&mut self, end: usize, match_extra_bytes: usize) -> Option<()> {
         let (rest, count) = (&self.value[self.covered_bytes..], end - self.covered_bytes);
         self.write(&[(count.min(TOKEN_LENGTH_MAX) << 4 | match_extra_bytes.min(TOKEN_LENGTH_MAX)) as u8])?;
@@ -72,14 +72,14 @@ impl<'a> BlockWriter<'a> {
     }
 
     /// Writes the part of a length that its token cannot hold.
-    #[inline]
+    #[inline(always)]
     fn write_length_remainder(&mut self, length: usize) -> Option<()> {
         let Some(remainder) = length.checked_sub(TOKEN_LENGTH_MAX) else { return Some(()) };
         (0..remainder / 255).try_for_each(|_| self.write(&[u8::MAX]))?;
         self.write(&[(remainder % 255) as u8])
     }
 
-    #[inline]
+    #[inline(always)]
     fn write(&mut self, bytes: &[u8]) -> Option<()> {
         self.target.get_mut(self.len..self.len + bytes.len())?.copy_from_slice(bytes);
         self.len += bytes.len();

@@ -23,6 +23,10 @@ impl DictionaryId {
         read(self.window().as_mut().and_then(|window| window.decompress(block)))
     }
 
+    fn with_window<R>(self, action: impl FnOnce(&mut Window) -> R) -> R {
+        action(self.window().as_mut().expect("a window exists for as long as its dictionary"))
+    }
+
     fn window(self) -> MutexGuard<'static, Option<Window>> {
         WINDOWS[usize::from(self.0)].lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -33,7 +37,7 @@ impl DictionaryId {
 pub struct Dictionary {
     id: DictionaryId,
     index: Index,
-    is_empty: bool,
+    content_bytes: usize,
 }
 
 impl Dictionary {
@@ -41,13 +45,18 @@ impl Dictionary {
     pub const MEMORY_BYTES: usize = Window::MEMORY_BYTES + Index::MEMORY_BYTES;
 
     /// Returns a dictionary with a result of [`select_content`](crate::select_content), or `None` if all IDs are in use.
-    /// With empty content, a value can refer only to itself.
+    /// With empty content, a value can refer only to itself. Other content helps only after [`index_step`](Self::index_step).
     pub fn new(content: &[u8]) -> Option<Self> {
         let (id, mut slot) = (0..=u8::MAX)
             .map(|id| (DictionaryId(id), DictionaryId(id).window()))
             .find(|(_, slot)| slot.is_none())?;
-        let index = Index::new(slot.insert(Window::new(content)), content.len());
-        Some(Self { id, index, is_empty: content.is_empty() })
+        *slot = Some(Window::new(content));
+        Some(Self { id, index: Index::new(), content_bytes: content.len() })
+    }
+
+    /// Indexes a part of the dictionary, which takes about 0.2 ms. Returns false once nothing was left to index.
+    pub fn index_step(&mut self) -> bool {
+        self.id.with_window(|window| self.index.fill_next_table(window, self.content_bytes))
     }
 
     pub fn id(&self) -> DictionaryId {
@@ -56,14 +65,12 @@ impl Dictionary {
 
     /// Whether the dictionary has no content.
     pub fn is_empty(&self) -> bool {
-        self.is_empty
+        self.content_bytes == 0
     }
 
     /// Compresses `value` into one block and returns its length, or `None` if it does not fit into `target`.
     pub(crate) fn compress(&self, encoder: &mut Encoder, value: &[u8], target: &mut [u8]) -> Option<usize> {
-        let mut slot = self.id.window();
-        let window = slot.as_mut().expect("a window exists for as long as its dictionary");
-        encoder.compress(window, &self.index, value, target)
+        self.id.with_window(|window| encoder.compress(window, &self.index, value, target))
     }
 }
 

@@ -8,46 +8,88 @@
 //! also over earlier matches, and drops those that it covers.
 
 use crate::block::{BlockWriter, LAST_LITERAL_BYTES, LAST_MATCH_DISTANCE, Match, SEQUENCE_BYTES};
-use crate::window::{VALUE_START, Window, zeroed};
+use crate::window::{VALUE_START, WORD_BYTES, Window, zeroed};
 
-/// The dictionary is indexed by prefixes of 4, 8 and 16 bytes. A longer prefix tends to find a longer match.
-const PREFIX_COUNT: usize = 3;
-const INDEX_BITS: u32 = 15;
+const INDEX_BITS: u32 = 16;
 const RECENT_BITS: u32 = 12;
 /// The search accelerates by one byte per `1 << SKIP_SHIFT` bytes without a match.
 const SKIP_SHIFT: u32 = 5;
-/// A shorter match is taken only if the next position has no longer one.
-const GOOD_MATCH_BYTES: usize = 8;
 const PENDING_MAX: usize = 256;
 
 /// The low 16 bits of a position in the window. It is only a hint, so every match is verified.
 type Hint = u16;
 
-/// For each prefix length, the last position of each hash in a dictionary.
-pub(crate) struct Index([Box<[Hint; 1 << INDEX_BITS]>; PREFIX_COUNT]);
+/// The length by which a position is looked up. A longer prefix tends to find a longer match.
+#[derive(Clone, Copy)]
+enum Prefix {
+    HalfWord,
+    Word,
+    TwoWords,
+}
 
-impl Index {
-    pub(crate) const MEMORY_BYTES: usize = PREFIX_COUNT * (size_of::<Hint>() << INDEX_BITS);
+impl Prefix {
+    const ALL: [Self; 3] = [Self::HalfWord, Self::Word, Self::TwoWords];
 
-    /// Indexes the last `content_bytes` of the window's dictionary.
-    pub(crate) fn new(window: &Window, content_bytes: usize) -> Self {
-        let mut tables = [(); PREFIX_COUNT].map(|()| zeroed());
-        for position in VALUE_START - content_bytes..VALUE_START {
-            for (table, hash) in tables.iter_mut().zip(hashes(window, position)) {
-                table[hash] = position as Hint;
-            }
+    #[inline(always)]
+    fn hash(self, window: &Window, position: usize) -> usize {
+        const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+        let first = window.word(position);
+        let prefix = match self {
+            Self::HalfWord => u64::from(first as u32),
+            Self::Word => first,
+            Self::TwoWords => first.wrapping_mul(MULTIPLIER).wrapping_add(window.word(position + WORD_BYTES)),
+        };
+        (prefix.wrapping_mul(MULTIPLIER) >> (u64::BITS - INDEX_BITS)) as usize
+    }
+
+    /// Whether the prefix at `position` also occurs `offset` bytes earlier.
+    #[inline(always)]
+    fn matches(self, window: &Window, position: usize, offset: u16) -> bool {
+        let difference = |at: usize| window.word(at) ^ window.word(at - usize::from(offset));
+        match self {
+            Self::HalfWord => difference(position) as u32 == 0,
+            Self::Word => difference(position) == 0,
+            Self::TwoWords => difference(position) | difference(position + WORD_BYTES) == 0,
         }
-        Self(tables)
     }
 }
 
-/// Returns the hash of each prefix at a position, shortest first.
-#[inline]
-fn hashes(window: &Window, position: usize) -> [usize; PREFIX_COUNT] {
-    const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
-    let (first, second) = (window.word(position), window.word(position + 8));
-    [u64::from(first as u32), first, first.wrapping_mul(MULTIPLIER).wrapping_add(second)]
-        .map(|prefix| (prefix.wrapping_mul(MULTIPLIER) >> (u64::BITS - INDEX_BITS)) as usize)
+/// Returns the distance from a hint to `position`. It is never 0, which is not a valid offset.
+#[inline(always)]
+fn offset_of(hint: Hint, position: usize) -> u16 {
+    (position as Hint).wrapping_sub(hint).max(1)
+}
+
+/// For each prefix length, the last position of each hash in a dictionary.
+pub(crate) struct Index {
+    tables: [Box<[Hint; 1 << INDEX_BITS]>; Prefix::ALL.len()],
+    filled_count: usize,
+}
+
+impl Index {
+    pub(crate) const MEMORY_BYTES: usize = Prefix::ALL.len() * (size_of::<Hint>() << INDEX_BITS);
+
+    pub(crate) fn new() -> Self {
+        Self { tables: Prefix::ALL.map(|_| zeroed()), filled_count: 0 }
+    }
+
+    /// Fills the next table from the last `content_bytes` of the window's dictionary. Returns false if none was left.
+    pub(crate) fn fill_next_table(&mut self, window: &Window, content_bytes: usize) -> bool {
+        let Some(&prefix) = Prefix::ALL.get(self.filled_count) else { return false };
+        let table = &mut self.tables[prefix as usize];
+        for position in VALUE_START - content_bytes..VALUE_START {
+            table[prefix.hash(window, position)] = position as Hint;
+        }
+        self.filled_count += 1;
+        true
+    }
+
+    /// Returns the offset at which the dictionary has the same prefix as `position`.
+    #[inline(always)]
+    fn find(&self, prefix: Prefix, window: &Window, position: usize) -> Option<u16> {
+        let offset = offset_of(self.tables[prefix as usize][prefix.hash(window, position)], position);
+        prefix.matches(window, position, offset).then_some(offset)
+    }
 }
 
 /// The working memory for compression.
@@ -80,29 +122,31 @@ impl Encoder {
         self.pending.clear();
         while position + LAST_MATCH_DISTANCE < value_end {
             let end_max = value_end - LAST_LITERAL_BYTES;
-            let Some((mut offset, mut length)) = self.longest_match(window, index, position, end_max) else {
+            let Some((mut offset, mut length)) = self.best_match(window, index, position, end_max) else {
                 position += 1 + ((position - matched_end) >> SKIP_SHIFT);
                 continue;
             };
-            if length < GOOD_MATCH_BYTES
-                && let Some(next) = self.longest_match(window, index, position + 1, end_max)
-                && next.1 > length
+            // A short match is not worth hiding a longer one that starts at the next byte.
+            if length < WORD_BYTES
+                && let Some(next) = index.find(Prefix::Word, window, position + 1)
+                && let next_length = window.match_len(position + 1, usize::from(next), end_max)
+                && next_length > length
             {
-                (position, (offset, length)) = (position + 1, next);
+                (position, offset, length) = (position + 1, next, next_length);
             }
             let start = window.match_start(position, usize::from(offset)) - VALUE_START;
             position += length;
             matched_end = position;
             self.add(Match { start, end: position - VALUE_START, offset }, &mut block)?;
-            self.remember(hashes(window, position - 2)[0], position - 2);
-            self.remember(hashes(window, position - 1)[0], position - 1);
+            self.remember(window, position - 2);
+            self.remember(window, position - 1);
         }
         block.write_matches(&self.pending)?;
         block.finish()
     }
 
     /// Adds a match, and drops the earlier matches of which it leaves less than the size of a sequence.
-    #[inline]
+    #[inline(always)]
     fn add(&mut self, found: Match, block: &mut BlockWriter<'_>) -> Option<()> {
         while self.pending.pop_if(|last| found.start < last.start + SEQUENCE_BYTES).is_some() {}
         if self.pending.len() == PENDING_MAX {
@@ -114,36 +158,40 @@ impl Encoder {
         Some(())
     }
 
-    /// Returns the offset and the length of the longest match that starts at `position` and ends by `end_max`.
-    #[inline]
-    fn longest_match(
+    /// Returns the offset and the length of the best match that starts at `position` and ends by `end_max`.
+    #[inline(always)]
+    fn best_match(
         &mut self,
         window: &Window,
         index: &Index,
         position: usize,
         end_max: usize,
     ) -> Option<(u16, usize)> {
-        let hashes = hashes(window, position);
-        // A hint at the position itself would be the invalid offset 0.
-        let offset_of = |hint: Hint| (position as Hint).wrapping_sub(hint).max(1);
-        let indexed = |table: usize| offset_of(index.0[table][hashes[table]]);
-        let (recent, shortest) = (offset_of(self.remember(hashes[0], position)), indexed(0));
-        let is_match =
-            |offset: u16| window.word(position - usize::from(offset)) as u32 == window.word(position) as u32;
-        if !(is_match(recent) | is_match(shortest)) {
+        let recent = offset_of(self.remember(window, position), position);
+        let recent = Prefix::HalfWord.matches(window, position, recent).then_some(recent);
+        let short = index.find(Prefix::HalfWord, window, position);
+        if recent.is_none() && short.is_none() {
             return None;
         }
-        // The length decides the rank.
-        let ranked = |offset: u16| {
-            window.match_len(position, usize::from(offset), end_max) << u16::BITS | usize::from(offset)
+        let indexed = match index.find(Prefix::Word, window, position) {
+            Some(offset) => Some(index.find(Prefix::TwoWords, window, position).unwrap_or(offset)),
+            None => short,
         };
-        let best = ranked(recent).max(ranked(shortest)).max(ranked(indexed(1))).max(ranked(indexed(2)));
-        Some((best as u16, best >> u16::BITS))
+        let length_of = |offset: Option<u16>| {
+            offset.map_or(0, |offset| window.match_len(position, usize::from(offset), end_max))
+        };
+        let (recent_length, indexed_length) = (length_of(recent), length_of(indexed));
+        if recent_length > indexed_length {
+            Some((recent?, recent_length))
+        } else {
+            Some((indexed?, indexed_length))
+        }
     }
 
     /// Records a position of the value, and returns the previous one with the same hash.
-    #[inline]
-    fn remember(&mut self, hash: usize, position: usize) -> Hint {
-        std::mem::replace(&mut self.recent[hash % (1 << RECENT_BITS)], position as Hint)
+    #[inline(always)]
+    fn remember(&mut self, window: &Window, position: usize) -> Hint {
+        let hash = Prefix::HalfWord.hash(window, position) % (1 << RECENT_BITS);
+        std::mem::replace(&mut self.recent[hash], position as Hint)
     }
 }

@@ -96,6 +96,12 @@ mod tests {
 
     use super::*;
 
+    fn indexed(content: &[u8]) -> Dictionary {
+        let mut dictionary = Dictionary::new(content).unwrap();
+        while dictionary.index_step() {}
+        dictionary
+    }
+
     /// Generates text from a few words, so that values match each other and the dictionary.
     fn text(words_max: usize) -> impl Strategy<Value = Vec<u8>> {
         let word = prop_oneof![
@@ -119,7 +125,7 @@ mod tests {
         ) {
             let dictionaries = contents.map(|mut content| {
                 content.truncate(crate::window::DICTIONARY_BYTES_MAX);
-                Dictionary::new(&content).unwrap()
+                indexed(&content)
             });
             let mut compressor = Compressor::default();
             for (value, dictionary) in values.iter().zip(dictionaries.iter().cycle()) {
@@ -148,7 +154,7 @@ mod tests {
                 let runs = std::iter::repeat_with(|| vec![random(symbol_count) as u8; 1 + random(run_max)]);
                 runs.flatten().take(length).collect()
             };
-            let dictionary = Dictionary::new(&generate(crate::window::DICTIONARY_BYTES_MAX)).unwrap();
+            let dictionary = indexed(&generate(crate::window::DICTIONARY_BYTES_MAX));
             for length in (VALUE_BYTES_MIN..300).chain([65_535, 65_536, 65_549, VALUE_BYTES_MAX]) {
                 let value = generate(length);
                 let Some(frame) = compressor.compress(&dictionary, &value) else { continue };
@@ -163,7 +169,7 @@ mod tests {
     fn record_that_differs_from_a_sample_in_one_byte_takes_two_sequences() {
         let record =
             |id: u8| [&b"the same beginning of each record, "[..], &[id], b" and the same end"].concat();
-        let dictionary = Dictionary::new(&(b'a'..=b'z').flat_map(record).collect::<Vec<_>>()).unwrap();
+        let dictionary = indexed(&(b'a'..=b'z').flat_map(record).collect::<Vec<_>>());
         let frame_bytes =
             Compressor::default().compress(&dictionary, &record(b'!')).unwrap().as_bytes().len();
         // A match with a length byte, a literal and a match, and five literals.
@@ -172,7 +178,7 @@ mod tests {
 
     #[test]
     fn only_values_within_the_size_range_are_compressed() {
-        let (mut compressor, dictionary) = (Compressor::default(), Dictionary::new(&[]).unwrap());
+        let (mut compressor, dictionary) = (Compressor::default(), indexed(&[]));
         for length in [VALUE_BYTES_MIN, 5_000, VALUE_BYTES_MAX] {
             let value = vec![7; length];
             assert_eq!(compressor.compress(&dictionary, &value).unwrap().to_vec(), value);
@@ -186,8 +192,8 @@ mod tests {
     fn value_without_repetition_shrinks_only_with_a_dictionary_that_contains_it() {
         let value: Vec<u8> = (0..=u8::MAX).collect();
         let mut compressor = Compressor::default();
-        assert!(compressor.compress(&Dictionary::new(&[]).unwrap(), &value).is_none());
-        let dictionary = Dictionary::new(&value).unwrap();
+        assert!(compressor.compress(&indexed(&[]), &value).is_none());
+        let dictionary = indexed(&value);
         assert!(compressor.compress(&dictionary, &value).unwrap().as_bytes().len() < 20);
     }
 }

@@ -16,7 +16,7 @@ pub(crate) const VALUE_START: usize = 1 << 16;
 const VALUE_CAPACITY: usize = VALUE_BYTES_MAX + 64;
 /// Limits the backward extension of a match, so that compression takes linear time.
 const EXTENSION_BYTES_MAX: usize = 256;
-const WORD_BYTES: usize = size_of::<u64>();
+pub(crate) const WORD_BYTES: usize = size_of::<u64>();
 
 unsafe extern "C" {
     fn LZ4_decompress_safe_usingDict(
@@ -46,24 +46,24 @@ impl Window {
         Self(bytes)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn value(&self) -> &[u8] {
         &self.0[VALUE_START..]
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn value_mut(&mut self) -> &mut [u8] {
         &mut self.0[VALUE_START..]
     }
 
     /// Returns the eight bytes at a position, with the first as the least significant.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn word(&self, position: usize) -> u64 {
         u64::from_le_bytes(self.0[position..position + WORD_BYTES].try_into().expect("the slice is one word"))
     }
 
     /// Returns the number of bytes from `position` to at most `end_max` that equal those `offset` bytes earlier.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn match_len(&self, position: usize, offset: usize, end_max: usize) -> usize {
         let mut end = position;
         loop {
@@ -79,7 +79,7 @@ impl Window {
     }
 
     /// Extends a match at `position` backwards within the value, and returns its start.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn match_start(&self, position: usize, offset: usize) -> usize {
         let (mut start, start_min) = (position, VALUE_START.max(position - EXTENSION_BYTES_MAX));
         while let Some(source) = start.checked_sub(offset + WORD_BYTES) {
@@ -93,7 +93,7 @@ impl Window {
     }
 
     /// Decompresses a block. Returns `None` if it is invalid or too long.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn decompress(&mut self, block: &[u8]) -> Option<&[u8]> {
         let (block_bytes, dictionary) = (c_int::try_from(block.len()).ok()?, self.0.as_mut_ptr());
         // SAFETY: the dictionary and the target are the two parts of the window, and both pointers derive from it. This

@@ -29,10 +29,6 @@ pub(in crate::keyspace) struct Candidate {
 /// A training in progress.
 pub(in crate::keyspace) enum Training {
     Sampling(Sampler),
-    Indexing {
-        content: Vec<u8>,
-        sample: Sample,
-    },
     Evaluating(Evaluation),
     /// No dictionary ID was free.
     Failed,
@@ -49,15 +45,11 @@ impl Training {
             Self::Sampling(sampler) => {
                 if sampler.step(databases) {
                     let sample = take(&mut sampler.sample);
-                    *self = Self::Indexing { content: sample.dictionary_content(), sample };
+                    *self = match Dictionary::new(&sample.dictionary_content()) {
+                        Some(dictionary) => Self::Evaluating(Evaluation::new(dictionary, sample)),
+                        None => Self::Failed,
+                    };
                 }
-                false
-            }
-            Self::Indexing { content, sample } => {
-                *self = match Dictionary::new(content) {
-                    Some(dictionary) => Self::Evaluating(Evaluation::new(dictionary, take(sample))),
-                    None => Self::Failed,
-                };
                 false
             }
             Self::Evaluating(evaluation) => evaluation.step(current),
@@ -81,7 +73,6 @@ impl Training {
     pub(in crate::keyspace) fn memory_bytes(&self) -> usize {
         match self {
             Self::Sampling(sampler) => sampler.sample.memory_bytes(),
-            Self::Indexing { content, sample } => content.capacity() + sample.memory_bytes(),
             Self::Evaluating(Evaluation { sample, .. }) => {
                 Dictionary::MEMORY_BYTES + sample.memory_bytes() + Compressor::MEMORY_BYTES
             }
@@ -116,8 +107,11 @@ impl Evaluation {
         }
     }
 
-    /// Evaluates one value. Returns true if none was left.
+    /// Indexes a part of the dictionary, or evaluates one value. Returns true if none was left.
     fn step(&mut self, current: Option<&Dictionary>) -> bool {
+        if self.dictionary.index_step() {
+            return false;
+        }
         let Some(SampledValue { bytes: value, full_len }) = self.sample.held_out(self.next_index) else {
             return true;
         };
