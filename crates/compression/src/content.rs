@@ -3,6 +3,7 @@
 //! The content is a concatenation of whole samples. Selecting frequent substrings instead, as zstd's trainer does,
 //! gains under 2 % with LZ4. Samples that repeat the content so far are skipped. Otherwise chance would decide
 //! which kinds of values a dictionary covers, and two processes would need different memory for the same keys.
+//! Samples that resemble another one come first, so that random values do not displace them.
 
 use crate::window::DICTIONARY_BYTES_MAX;
 
@@ -10,16 +11,19 @@ use crate::window::DICTIONARY_BYTES_MAX;
 const GRAM_BYTES: usize = 8;
 /// The grams of the content are recorded by hash, in a set of `1 << SET_BITS` bits.
 const SET_BITS: u32 = 19;
+const SET_WORDS: usize = (1 << SET_BITS) / 64;
 /// A sample is added if at least one of its grams in this many is new.
 const NEW_GRAM_DIVISOR: usize = 8;
 /// Samples are visited in this many interleaved rounds, so that a full dictionary represents all of them.
 const ROUNDS: usize = 16;
+/// The start of a sample by which its resemblance to others is judged.
+const SIGNATURE_BYTES: usize = 64;
 
-/// Returns the content for a dictionary. This takes about 0.3 ms for 400 KiB of samples.
+/// Returns the content for a dictionary. This takes about 0.5 ms for 400 KiB of samples.
 pub fn select_content(samples: &[&[u8]]) -> Vec<u8> {
     let (mut selected, mut free_bytes) = (Vec::new(), DICTIONARY_BYTES_MAX);
-    let mut known = vec![0u64; 1 << (SET_BITS - 6)];
-    for sample in (0..ROUNDS).flat_map(|round| samples.iter().skip(round).step_by(ROUNDS)) {
+    let mut known = vec![0u64; SET_WORDS];
+    for sample in in_order_of_preference(samples) {
         let probes = sample.chunks_exact(GRAM_BYTES).map(bit_of);
         let new_count = probes.filter(|(word, mask)| known[*word] & mask == 0).count();
         if new_count * NEW_GRAM_DIVISOR < sample.len() / GRAM_BYTES {
@@ -37,11 +41,34 @@ pub fn select_content(samples: &[&[u8]]) -> Vec<u8> {
     selected.concat()
 }
 
+/// Returns the samples whose signature occurs more than once, and then the others.
+fn in_order_of_preference<'a>(samples: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let interleaved = (0..ROUNDS).flat_map(|round| samples.iter().skip(round).step_by(ROUNDS));
+    let signed: Vec<_> =
+        interleaved.map(|sample| (bit_of(&signature_of(sample).to_be_bytes()), *sample)).collect();
+    let (mut seen, mut repeated) = (vec![0u64; SET_WORDS], vec![0u64; SET_WORDS]);
+    for &((word, mask), _) in &signed {
+        repeated[word] |= seen[word] & mask;
+        seen[word] |= mask;
+    }
+    let (common, unique): (Vec<_>, Vec<_>) =
+        signed.into_iter().partition(|((word, mask), _)| repeated[*word] & mask != 0);
+    common.into_iter().chain(unique).map(|(_, sample)| sample).collect()
+}
+
+/// Returns a sample's MinHash. The more grams two samples share, the more likely it is the same.
+fn signature_of(sample: &[u8]) -> u64 {
+    sample.windows(GRAM_BYTES).take(SIGNATURE_BYTES).map(hash_of).min().unwrap_or_default()
+}
+
 /// Returns the word and the mask of a gram's bit in the set.
 fn bit_of(gram: &[u8]) -> (usize, u64) {
-    let gram = u64::from_le_bytes(gram.try_into().expect("a gram has eight bytes"));
-    let bit = gram.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SET_BITS);
+    let bit = hash_of(gram) >> (u64::BITS - SET_BITS);
     ((bit / 64) as usize, 1 << (bit % 64))
+}
+
+fn hash_of(gram: &[u8]) -> u64 {
+    u64::from_le_bytes(gram.try_into().expect("a gram has eight bytes")).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 #[cfg(test)]
