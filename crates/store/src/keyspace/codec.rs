@@ -42,6 +42,8 @@ pub(super) struct Codec {
     pub keeps_edits_compressed: bool,
     /// The length of the eligible values that were written since the last training began.
     pub(super) written_bytes: u64,
+    /// The bytes that edits in place have added to strings since the last catch-up.
+    pub(super) grown_bytes: u64,
     pub(super) totals: CompressionTotals,
 }
 
@@ -109,7 +111,7 @@ impl Codec {
     /// Switches compression on with an empty dictionary, or off. Existing values are not changed. Compression stays
     /// off while no dictionary ID is free, which takes hundreds of flushes whose keys are not yet freed.
     pub(super) fn restart(&mut self, is_enabled: bool) {
-        (self.compressor, self.written_bytes) = (None, 0);
+        (self.compressor, self.written_bytes, self.grown_bytes) = (None, 0, 0);
         self.drop_unused();
         if let Some(dictionary) = is_enabled.then(|| Dictionary::new(&[])).flatten() {
             self.compressor = Some(Box::default());

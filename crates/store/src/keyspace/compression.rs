@@ -75,7 +75,8 @@ impl Keyspace {
     /// Returns true if a load has ended since the last call.
     pub fn update_compression(&mut self, now_us: u64) -> bool {
         let has_loaded = std::mem::take(&mut self.compression.has_loaded);
-        if has_loaded {
+        let (grown_bytes, stored_bytes) = (self.store.codec.grown_bytes, self.used_bytes());
+        if has_loaded || self.compression.schedule.is_pass_for_edits_due(now_us, grown_bytes, stored_bytes) {
             self.catch_up();
         }
         self.store.codec.drop_unused();
@@ -92,7 +93,7 @@ impl Keyspace {
 
     /// Trains more often, because data of an unknown kind is arriving in bulk, and only `free_bytes` of memory remain.
     pub fn expect_bulk_writes(&mut self, free_bytes: u64) {
-        self.compression.schedule.expect_bulk(self.slab_bytes(), free_bytes);
+        self.compression.schedule.expect_bulk(self.used_bytes(), free_bytes);
     }
 
     /// Does the share of the background work that belongs to `loaded_bytes` of a file or a full sync.
@@ -180,6 +181,8 @@ impl Keyspace {
 
     /// Schedules a training on all current keys, and a pass.
     fn catch_up(&mut self) {
+        self.store.codec.grown_bytes = 0;
+        self.compression.schedule.record_catch_up();
         if self.databases.stored_len() > 0 {
             self.compression.schedule.request_training();
             (self.compression.needs_pass, self.compression.is_catching_up) = (true, true);

@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use pycluster_compression::VALUE_BYTES_MAX;
 use pycluster_memory::SlabAllocator;
 
 use super::access_log::AccessKind;
@@ -307,6 +308,10 @@ impl DatabaseMut<'_> {
         length_min: usize,
         edit: impl FnOnce(&mut [u8]) -> R,
     ) -> R {
+        if self.store.codec.is_enabled() && length_min <= VALUE_BYTES_MAX {
+            let old_length = self.find(key).map_or(0, |entry| value_bytes(entry.value()));
+            self.store.codec.grown_bytes += length_min.saturating_sub(old_length) as u64;
+        }
         let mut text;
         // The metadata of a compressed value.
         let mut compressed_item = None;

@@ -87,6 +87,40 @@ fn dictionary_follows_a_change_of_the_data() {
 }
 
 #[test]
+fn random_values_do_not_displace_templates_from_the_dictionary() {
+    let mut keyspace = enabled();
+    for index in 0..4_000 {
+        let value = if index % 4 == 0 {
+            record(index as u64 / 4 % 100, index)
+        } else {
+            noise(1_000 + index as u64, 90)
+        };
+        set(&mut keyspace, 0, index, &value);
+    }
+    finish(&mut keyspace);
+    assert!((0..100).all(|kind| knows(&mut keyspace, kind)));
+}
+
+#[test]
+fn values_that_edits_have_built_are_compressed_once_they_take_much_memory() {
+    let mut keyspace = enabled();
+    let mut edit = |indexes: std::ops::Range<usize>, offset: usize, now_us: u64| {
+        for index in indexes {
+            let name = format!("key:{index}");
+            let key = keyspace.hash_key(name.as_bytes());
+            keyspace.database_mut(0).write_at(&key, offset, b"x");
+        }
+        keyspace.update_compression(now_us);
+        finish(&mut keyspace);
+        keyspace.compression_status().totals.values
+    };
+    assert_eq!(edit(0..20, 1_000, HOUR_US), 0);
+    assert_eq!(edit(0..20, 100_000, HOUR_US), 20);
+    // Values that do not grow cause no pass.
+    assert_eq!(edit(0..15, 100_000, HOUR_US + 60_000_000), 5);
+}
+
+#[test]
 fn hourly_rotation_forgets_deleted_values_and_skips_unchanged_data() {
     let mut keyspace = enabled();
     fill(&mut keyspace, 0, 1, 0..500);

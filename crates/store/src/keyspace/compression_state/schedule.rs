@@ -1,4 +1,4 @@
-//! Decides when to train a dictionary.
+//! Decides when to train a dictionary, and when to compress the values that edits have built.
 
 /// The first training follows this many written bytes, and the interval then doubles up to its maximum.
 const INTERVAL_BYTES_MIN: u64 = 64 << 10;
@@ -13,6 +13,10 @@ const BULK_INTERVAL_BYTES_MAX: u64 = 32 << 20;
 const INTERVAL_US: u64 = 5_000_000;
 /// A dictionary is replaced at this age if the data has changed, because it holds parts of deleted values.
 const ROTATION_US: u64 = 3_600_000_000;
+/// Values that edits have built are compressed once they take this fraction of the keyspace.
+const EDITED_SHARE_DIVISOR: u64 = 16;
+/// The passes for such values are one microsecond apart per this many stored bytes, which bounds their share of the CPU.
+const STORED_BYTES_PER_US: u64 = 16;
 
 /// Differs after any change to the data: the number of changes by commands, and the number of keys.
 pub(in crate::keyspace) type DataVersion = (u64, u64);
@@ -23,6 +27,7 @@ pub(in crate::keyspace) struct Schedule {
     /// The time of the last call of `advance`.
     now_us: u64,
     trained_us: u64,
+    caught_up_us: u64,
     /// The version of the data when the last training began.
     trained_version: DataVersion,
     /// When the training of the current dictionary began, and on which data. `None` for the empty dictionary.
@@ -38,6 +43,7 @@ impl Default for Schedule {
             interval_bytes: INTERVAL_BYTES_MIN,
             now_us: 0,
             trained_us: 0,
+            caught_up_us: 0,
             trained_version: (0, 0),
             origin: None,
             is_requested: false,
@@ -55,6 +61,22 @@ impl Schedule {
 
     pub(in crate::keyspace) fn request_training(&mut self) {
         self.is_requested = true;
+    }
+
+    /// Whether edits have added enough uncompressed bytes to a keyspace of `stored_bytes` to justify a pass.
+    pub(in crate::keyspace) fn is_pass_for_edits_due(
+        &self,
+        now_us: u64,
+        grown_bytes: u64,
+        stored_bytes: u64,
+    ) -> bool {
+        grown_bytes >= INTERVAL_BYTES_MIN.max(stored_bytes / EDITED_SHARE_DIVISOR)
+            && now_us >= self.caught_up_us + stored_bytes / STORED_BYTES_PER_US
+    }
+
+    /// Records that a pass over all uncompressed values has been scheduled.
+    pub(in crate::keyspace) fn record_catch_up(&mut self) {
+        self.caught_up_us = self.now_us;
     }
 
     /// Applies the conditions that depend on time.
