@@ -13,6 +13,7 @@ use pycluster_system::log_lines;
 
 use super::memory::{OVERSHOOT_TOLERANCE_SHIFT, counted_bytes};
 use crate::observe::{LatencyEvent, process};
+use crate::replication::LinkState;
 use crate::server::Server;
 
 /// The length of a slice in microseconds, under load and when idle.
@@ -182,8 +183,15 @@ pub fn describe_decompression_risk(keyspace: &Keyspace, server: &Server, changed
     let saved_bytes = keyspace.compression_status().totals.saved_bytes;
     let needed_bytes = counted_bytes(keyspace, server) + server.memory.allowance.bytes + saved_bytes;
     let (needed, machine_bytes) = (format_memory(needed_bytes), process::system_memory_bytes());
-    // Flushed keys are freed, not decompressed.
-    if saved_bytes == 0 || keyspace.total_len() == 0 {
+    let is_syncing =
+        server.replication.upstream.as_ref().is_some_and(|upstream| upstream.link != LinkState::Up);
+    if server.persistence.loading.is_active() || is_syncing && changed.maxmemory > 0 {
+        Some(
+            "the node has not loaded all its data, which may not fit uncompressed; try again later"
+                .to_owned(),
+        )
+    } else if saved_bytes == 0 || keyspace.total_len() == 0 {
+        // Flushed keys are freed, not decompressed.
         None
     } else if changed.maxmemory > 0 && needed_bytes > changed.maxmemory {
         Some(format!(
