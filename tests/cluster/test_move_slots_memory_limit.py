@@ -45,10 +45,10 @@ def move_slot(cluster: LocalCluster, port: int) -> CompletedProcess[str]:
     return run_command(args, timeout_s=COMMAND_TIMEOUT_S)
 
 
-def fill_with_similar_values(node: redis.Redis, tag: str) -> None:
-    """Store values from templates that are specific to `tag`, and that nearly fill a dictionary."""
+def fill_with_similar_values(node: redis.Redis, tag: str, template_count: int) -> None:
+    """Store values from templates that are specific to `tag`. A dictionary has room for 16 templates."""
     rng = random.Random(tag)
-    templates = [rng.randbytes(4_000) for _ in range(14)]
+    templates = [rng.randbytes(4_000) for _ in range(template_count)]
     for first in range(0, SIMILAR_KEYS, 100):
         node.mset({f"{tag}{number}": rng.choice(templates) for number in range(first, first + 100)})
     wait_until(lambda: node.info("memory")["used_memory_dataset"] < 3 * 2**20, "compression")
@@ -61,7 +61,7 @@ def test_compressing_target_fails_the_migration_instead_of_evicting_unannounced(
     source, target = (client.get_node_from_key(key).redis_connection for key in "ba")
     for node, tag in ((source, "{b}"), (target, "{a}")):
         node.config_set("maxmemory", 0, "value-compression", "yes")
-        fill_with_similar_values(node, tag)
+        fill_with_similar_values(node, tag, template_count=14)
     target.config_set("maxmemory", "10mb")
     done = move_slot(cluster, port)
     assert (source.dbsize(), target.dbsize()) == (SIMILAR_KEYS, SIMILAR_KEYS), done.stderr
@@ -72,6 +72,18 @@ def test_compressing_target_fails_the_migration_instead_of_evicting_unannounced(
     done = move_slot(cluster, port)
     assert (done.returncode, "evict" in done.stderr) == (0, False), done.stderr
     assert target.dbsize() == 2 * SIMILAR_KEYS
+
+
+def test_migration_does_not_outrun_the_training_of_its_target(
+    cluster: LocalCluster, client: redis.RedisCluster
+) -> None:
+    source, target = (client.get_node_from_key(key).redis_connection for key in "ba")
+    for node, tag in ((source, "{b}"), (target, "{a}")):
+        node.config_set("maxmemory", 0, "value-compression", "yes")
+        fill_with_similar_values(node, tag, template_count=2)
+    target.config_set("maxmemory", "7mb")
+    done = move_slot(cluster, client.get_node_from_key("a").port)
+    assert (done.returncode, target.dbsize()) == (0, 2 * SIMILAR_KEYS), done.stderr
 
 
 def test_move_slots_is_refused_up_front_if_the_target_cannot_free_memory(

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import attrs
 import pytest
+import redis
 from replication import servers
 from replication.servers import Peer, StartPeer
 from support.compression import Compression, Records
@@ -75,7 +76,7 @@ def fill(peer: Peer, kinds: list[str]) -> None:
         compression = Compression(wire)
         for number, kind in enumerate(kinds, 1):
             records = Records(kind)
-            # Without a dictionary for this kind, the node would be full of values that shrink at the next training.
+            # Otherwise the node could fill up with values that shrink at the next training.
             wire.exchange([(b"SET", key, records.record()) for key in itertools.islice(keys, 10 * BATCH)])
             compression.rotate()
             while not (info := compression.info())["evicted_keys"]:
@@ -145,19 +146,14 @@ def test_restart_keeps_every_key_even_if_the_data_has_grown_by_a_quarter(
     wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
 
 
-def test_restore_of_another_kind_of_value_does_not_outrun_the_training(start: StartPeer) -> None:
-    """The restored values need eight times the limit until a dictionary covers them."""
-    node, rng = start(**OPTIONS), random.Random(1)
-    old, new = rng.randbytes(2_000), rng.randbytes(2_000)
-    with node.process.connect() as wire:
-        wire.call(b"SET", b"new", new)
-        payload = wire.call(b"DUMP", b"new").text
-        wire.call(b"DEL", b"new")
-        for batch in range(40):
-            wire.exchange([(b"SET", b"old:%d:%d" % (batch, number), old) for number in range(BATCH)])
-            Compression(wire).info()
-        wire.exchange([(b"RESTORE", b"new:%d" % number, b"0", payload) for number in range(16_000)])
-    assert (node.client.dbsize(), node.client.info("stats")["evicted_keys"]) == (20_000, 0)
+def test_switching_off_needs_force_while_a_replica_awaits_its_data(start: StartPeer) -> None:
+    primary, replica = start(), start(**OPTIONS)
+    primary.command("ACL", "SETUSER", "default", "-psync", "-sync")
+    replica.command("REPLICAOF", "127.0.0.1", primary.port)
+    with pytest.raises(redis.ResponseError, match=r"has not loaded all its data.*FORCE"):
+        replica.command("CONFIG", "SET", "value-compression", "no")
+    replica.command("CONFIG", "SET", "value-compression", "no", "FORCE")
+    assert replica.client.info("memory")["value_compression"] == "no"
 
 
 @pytest.mark.parametrize("command", ["SETBIT {key} 500000 1", "BITOP OR {key} {key}"])
