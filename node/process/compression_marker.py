@@ -8,7 +8,7 @@ import logging
 from pathlib import Path
 
 from pycluster.node._engine import Engine, EngineError
-from pycluster.node.file_names import COMPRESSION_MARKER_SUFFIX
+from pycluster.node.file_names import COMPRESSION_MARKER_SUFFIX, RESTART_FILE_NAME
 
 log = logging.getLogger(__name__)
 
@@ -16,6 +16,7 @@ _CONTENTS = (
     "value-compression was on, so the data files may not fit in maxmemory without it.\n"
     "Delete this file to let the node start without the setting even if it then evicts keys.\n"
 )
+_SWITCHED_OFF = "It has been switched off, so this file applies only to snapshots that are older than it.\n"
 
 
 class CompressionMarker:
@@ -34,7 +35,7 @@ class CompressionMarker:
         self._path = _marker_path(settings)
         # A standalone node without persistence may share its directory with the node that writes the files.
         self._owns_files = is_member or bool(settings["save"]) or settings["appendonly"] == "yes"
-        self._is_checking = settings["value-compression"] == "no" and self._path.is_file()
+        self._is_checking = settings["value-compression"] == "no" and _applies(self._path)
         if self._is_checking:
             # The iteration that finishes the load would already evict keys, and append that to the AOF.
             engine.pause_writes("shutdown")
@@ -74,8 +75,12 @@ class CompressionMarker:
                 level = logging.WARNING if self._owns_files else logging.DEBUG
                 log.log(level, "a restart without value-compression may evict keys: %s", exc)
         elif self._written is not None and not self._is_checking:
-            # CONFIG SET has checked that the data fits, or the user has confirmed the change.
-            _remove(self._written)
+            # CONFIG SET has checked the current data, or the user has confirmed the change. An AOF has that
+            # data, but the last snapshot can have more.
+            if settings["appendonly"] == "no" and _snapshots(self._written):
+                _limit_to_older_snapshots(self._written)
+            else:
+                _remove(self._written)
         self._written = path
 
     def _describe_refusal(self, limit_bytes: int, policy: str) -> str:
@@ -91,6 +96,29 @@ class CompressionMarker:
 
 def _marker_path(settings: dict[str, str]) -> Path:
     return Path(settings["dir"], settings["dbfilename"] + COMPRESSION_MARKER_SUFFIX)
+
+
+def _snapshots(marker: Path) -> list[Path]:
+    names = (marker.name.removesuffix(COMPRESSION_MARKER_SUFFIX), RESTART_FILE_NAME)
+    return [path for path in map(marker.with_name, names) if path.is_file()]
+
+
+def _applies(marker: Path) -> bool:
+    """Return whether the marker exists, and no snapshot was saved after the setting was switched off."""
+    if not marker.is_file():
+        return False
+    if not marker.read_bytes().endswith(_SWITCHED_OFF.encode()):
+        return True
+    return all(path.stat().st_mtime_ns <= marker.stat().st_mtime_ns for path in _snapshots(marker))
+
+
+def _limit_to_older_snapshots(marker: Path) -> None:
+    try:
+        # A confirmed change of the whole cluster has already removed the marker.
+        if marker.is_file():
+            marker.write_text(_CONTENTS + _SWITCHED_OFF)
+    except OSError as exc:
+        log.warning("cannot write %s: %s", marker, exc.strerror)
 
 
 def _remove(path: Path) -> None:

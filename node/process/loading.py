@@ -178,8 +178,9 @@ def warn_if_over_limit(engine: Engine) -> None:
     is_over = 0 < limit_bytes < used_bytes or int(info["evicted_keys"]) > 0
     if is_over and info["value_compression"] == "no":
         log.warning(
-            "the loaded data exceeds maxmemory (%.1f MiB), so %s; raise maxmemory, or restart with "
-            "`value-compression yes` if that setting was on when the data was saved",
+            "the loaded data exceeds maxmemory (%.1f MiB), so %s; stop the node with SHUTDOWN NOSAVE to keep "
+            "its snapshot, then raise maxmemory, or restart with `value-compression yes` if that setting was "
+            "on when the data was saved",
             limit_bytes / 2**20,
             "writes fail with OOM" if info["maxmemory_policy"] == "noeviction" else "keys are evicted",
         )

@@ -295,6 +295,10 @@ def standalone_options(folder: Path, port: int, *, appendonly: str = "no") -> tu
     return ("--dir", str(folder), "--port", str(port), "--appendonly", appendonly, *limit)
 
 
+def is_newer(path: Path, other: Path) -> bool:
+    return path.stat().st_mtime_ns > other.stat().st_mtime_ns
+
+
 def file_contents(folder: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
@@ -324,6 +328,45 @@ def test_standalone_node_refuses_to_start_without_the_compression_that_its_files
     marker.unlink()
     with running_server(*options), redis.Redis(port=port) as client:
         wait_until(lambda: client.dbsize() < KEYS, "eviction")
+
+
+@pytest.mark.parametrize("saves_again", [False, True])
+def test_switching_off_keeps_protecting_a_snapshot_until_the_next_save(
+    tmp_path: Path, saves_again: bool
+) -> None:
+    port = free_port()
+    options = standalone_options(tmp_path, port)
+    roomy = (*options, "--maxmemory", "64mb", f"--{SETTING}", "yes")
+    with running_server(*roomy) as server, redis.Redis(port=port) as client:
+        fill(port)
+        client.save()
+        marker = tmp_path / f"dump.rdb.{SETTING}"
+        client.config_set(SETTING, "no")
+        wait_until(lambda: "switched off" in marker.read_text(), "the marker")
+        if saves_again:
+            wait_until(lambda: client.save() and is_newer(tmp_path / "dump.rdb", marker), "a later save")
+        server.kill()
+        server.wait(EXIT_TIMEOUT_S)
+    if saves_again:
+        with running_server(*options), redis.Redis(port=port) as client:
+            wait_until(lambda: client.dbsize() < KEYS, "eviction")
+    else:
+        refused = subprocess.run([*COMMAND, *options], capture_output=True, text=True, timeout=EXIT_TIMEOUT_S)
+        assert (refused.returncode, f"delete {marker} to" in refused.stdout) == (1, True), refused.stdout
+
+
+def test_replica_without_compression_warns_that_a_promotion_would_evict(tmp_path: Path) -> None:
+    port, log = free_port(), tmp_path / "replica.log"
+    primary = (*standalone_options(tmp_path, port), f"--{SETTING}", "yes", "--repl-diskless-sync-delay", "0")
+    with running_server(*primary):
+        fill(port)
+        (folder := tmp_path / "replica").mkdir()
+        replica_port, warning = free_port(), "as a primary this node evicts keys"
+        options = (*standalone_options(folder, replica_port), "--replicaof", "127.0.0.1", str(port))
+        with running([*COMMAND, *options, "--logfile", str(log)]), redis.Redis(port=replica_port) as replica:
+            wait_until(lambda: log.exists() and warning in log.read_text(), "the warning after the sync")
+            replica.replicaof("NO", "ONE")
+            wait_until(lambda: log.read_text().count(warning) == 2, "the warning at the promotion")
 
 
 @pytest.mark.parametrize("route", ["restart", "config-set"])
