@@ -55,6 +55,9 @@ class FakeReplicaEngine(EngineStandIn):
     def set_primary(self, host: str, port: int) -> None:
         self.calls.append(("set_primary", host, port))
 
+    def info(self, *sections: str) -> dict[str, str]:
+        return {"maxmemory": "0", "used_memory": "0", "mem_not_counted_for_evict": "0"}
+
     def become_primary(self) -> None:
         self.calls.append(("become_primary",))
 
