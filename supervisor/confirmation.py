@@ -21,17 +21,22 @@ class Impact:
         losses: Data that the change evicts or deletes.
         refusal: If not empty, the error of a command that has neither `--yes` nor a terminal. Otherwise such
             a command only warns.
+        remedy: How to avoid the losses. It precedes the prompt.
     """
 
     notes: Sequence[str] = ()
     losses: Sequence[str] = ()
     refusal: str = ""
+    remedy: str = ""
 
     def with_decompression(self, losses: Sequence[str]) -> Self:
         """Add the losses from switching `value-compression` off, which always need a confirmation."""
         if not losses:
             return self
-        refusal = "switching value-compression off needs a confirmation: repeat the command with --yes"
+        refusal = (
+            "switching value-compression off needs a confirmation: raise maxmemory first if it is too low, "
+            "or repeat the command with --yes"
+        )
         return attrs.evolve(self, losses=[*self.losses, *losses], refusal=refusal)
 
 
@@ -54,7 +59,10 @@ def confirm_impact(impact: Impact, *, assume_yes: bool) -> None:
     if not _is_interactive():
         if impact.refusal:
             raise InputError(f"{impact.refusal}{NOTHING_CHANGED}")
-    elif not click.confirm("Continue?", err=True):
+        return
+    if impact.remedy:
+        click.echo(impact.remedy, err=True)
+    if not click.confirm("Continue?", err=True):
         click.echo("cancelled: nothing has changed", err=True)
         raise click.Abort
 

@@ -155,8 +155,10 @@ def test_restore_that_would_evict_for_lack_of_compression_needs_a_confirmation(
 ) -> None:
     port = start(command_line, "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru")
     restore = ("restore", str(backup))
-    remedy = f"pass --settings, or run `pycluster config set {SETTING} yes` first"
-    assert "--yes will be needed" in command_line.succeed(*restore, "--dry-run")
+    remedy = f": run `pycluster config set {SETTING} yes --dir "
+    dry = command_line.run(*restore, "--dry-run")
+    assert (dry.returncode, "--yes will be needed" in dry.stdout) == (0, True), dry.stderr
+    assert (dry.stdout + dry.stderr).count(f"config set {SETTING} yes") == 1
     for options in ((), ("--replace",), ("--match", "key:*")):
         assert_refused(command_line, *restore, *options, because=remedy)
     with redis.Redis(port=port) as client:
@@ -164,7 +166,8 @@ def test_restore_that_would_evict_for_lack_of_compression_needs_a_confirmation(
         command_line.succeed(*restore, "--match", "key:7?")
         assert client.dbsize() == 10
         client.flushall()
-        assert "evicted" in command_line.run(*restore, "--yes").stderr
+        warnings = command_line.run(*restore, "--yes").stderr
+        assert ("keys will be evicted" in warnings, "rerun with --missing" in warnings) == (True, True)
         assert 10 < client.dbsize() < KEYS
 
 

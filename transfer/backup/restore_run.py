@@ -15,6 +15,7 @@ from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.settings.memory import NOEVICTION
 from pycluster.supervisor.wording import join_truncated, join_with_and, pluralize
@@ -42,6 +43,7 @@ from pycluster.transfer.backup.reader import Backup, unexpired_fraction
 from pycluster.transfer.backup.saved_settings import Settings, describe_changes, differing_settings
 from pycluster.transfer.backup.sources import fetch_users
 from pycluster.transfer.backup.target_state import (
+    CAPACITY_REMEDY,
     TargetState,
     check_capacity,
     check_databases,
@@ -49,6 +51,7 @@ from pycluster.transfer.backup.target_state import (
     fetch_target_state,
     lacks_compression,
 )
+from pycluster.transfer.copying import TARGET_FULL_MESSAGE
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint, endpoints_by_port
 from pycluster.transfer.errors import TargetError, TargetFullError, TransferError
 from pycluster.transfer.freshness import verify_primaries
@@ -132,6 +135,9 @@ class RestoreRun:
         self._backup = backup
         self._targets: list[RestoreTarget] = []
         self._evicted = 0
+        self._eviction_advice = ""
+        self._kept_settings: Sequence[str] = ()
+        self._has_compression_advice = False
         self._failures: list[str] = []
         self.warnings: list[str] = []
         patterns = [each.encode("utf-8", "surrogateescape") for each in plan.patterns]
@@ -177,6 +183,7 @@ class RestoreRun:
                 self._apply_users_and_settings(targets[0].client, users, settings)
                 for port, state in self._fetch_target_states(watched).items():
                     self._evicted += max(state.evicted_since(before[port]), 0)
+        self._report_kept_settings()
         self._report(describe_counts(self.counts, dry_run=plan.dry_run))
         if plan.patterns and self.counts.processed_count == self.counts.unmatched:
             self._report(
@@ -215,7 +222,7 @@ class RestoreRun:
         if self._evicted:
             problems.append(
                 "the target is too small: it reached maxmemory and evicted keys during the restore "
-                f"({self._evicted})"
+                f"({self._evicted}){self._eviction_advice}"
             )
         return "; ".join(problems)
 
@@ -251,16 +258,19 @@ class RestoreRun:
                 continue
             selected = partial(unexpired_fraction, self._backup, target.data, matches=self._matches)
             if shortage := describe_uncompressed_shortage(target.data, target.state, selected):
-                losses.append(self._name_data_set(target, f"without {COMPRESSION_SETTING} {shortage}"))
+                loss = f"without {COMPRESSION_SETTING} {shortage}, so {_describe_overflow(target.state)}"
+                losses.append(self._name_data_set(target, loss))
         if not losses:
             return
         problem = f"the backup does not fit without {COMPRESSION_SETTING}"
         if self._plan.dry_run:
-            self._report(f"{problem}: {self._compression_remedy}, or --yes will be needed")
+            self._has_compression_advice = True
+            self._report(f"{problem}: {self._compression_remedy}; otherwise --yes will be needed")
         else:
-            refusal = f"{problem}: {self._compression_remedy}, or accept the loss of keys with --yes"
+            refusal = f"{problem}: {self._compression_remedy}; or accept the loss of keys with --yes"
             notes = [f"the source had {COMPRESSION_SETTING} on, but the target does not"]
-            self._confirm(Impact(notes=notes, losses=losses, refusal=refusal))
+            remedy = f"to keep all keys, cancel and {self._compression_remedy}"
+            self._confirm(Impact(notes=notes, losses=losses, refusal=refusal, remedy=remedy))
 
     @property
     def _checks_capacity(self) -> bool:
@@ -269,9 +279,23 @@ class RestoreRun:
 
     @property
     def _compression_remedy(self) -> str:
-        command = f"run `pycluster config set {COMPRESSION_SETTING} yes` first"
-        has_setting = self._plan.path is not None and is_compression_on(self._backup.manifest.settings)
-        return f"pass --settings, or {command}" if has_setting and not self._plan.settings else command
+        """The fixes that lose no keys, starting with the one that changes the least."""
+        path, command = self._plan.path, f"config set {COMPRESSION_SETTING} yes"
+        if path is None:
+            fixes = [f"switch it on at the target (for a cluster, `pycluster {command}` with its --dir)"]
+        else:
+            fixes = [f"run `{format_command(command, path)}`"]
+            if is_compression_on(self._backup.manifest.settings) and not self._plan.settings:
+                fixes.append("pass --settings (which also applies the backup's other settings)")
+        return ", or ".join([*fixes, CAPACITY_REMEDY])
+
+    def _advise_compression(self, target: RestoreTarget, *, has_evicted: bool = False) -> str:
+        """Return a message suffix with the fixes for a target that lacks compression, once per restore."""
+        if self._has_compression_advice or not lacks_compression(target.data, target.state):
+            return ""
+        self._has_compression_advice = True
+        rerun = "; then rerun with --missing to restore the evicted keys" if has_evicted else ""
+        return f"; the source had {COMPRESSION_SETTING} on, so {self._compression_remedy}{rerun}"
 
     def _restore_all(self, targets: Sequence[RestoreTarget]) -> list[RestoreTarget]:
         """Restore and return the data sets that fit. Raises `TargetFullError` if none fits."""
@@ -301,8 +325,10 @@ class RestoreRun:
 
     def _describe_shortage(self, target: RestoreTarget, message: str) -> str:
         """Complete a message about a full target with a hint, and with the data set if there are several."""
-        if lacks_compression(target.data, target.state):
-            message += f"; the source had {COMPRESSION_SETTING} on, so {self._compression_remedy}"
+        if advice := self._advise_compression(target):
+            # The advice ends with the general remedy.
+            problem = "the target is out of memory" if message == TARGET_FULL_MESSAGE else message
+            message = problem.removesuffix(f"; {CAPACITY_REMEDY}") + advice
         return self._name_data_set(target, message)
 
     def _name_data_set(self, target: RestoreTarget, message: str) -> str:
@@ -399,22 +425,28 @@ class RestoreRun:
         return any(_query_state(each, TIMEOUT_S, "cluster").keys for each in others)
 
     def _settings_to_apply(self) -> Settings:
-        """Return the settings to apply. Without ``--settings``, only report the settings that differ."""
+        """Return the settings to apply. Without ``--settings``, only record the settings that differ."""
         if self._plan.path is None or (self._plan.patterns and not self._plan.settings):
             return Settings()
         data = [data for data, _endpoint in self._plan.targets]
         _directory, config = open_cluster(self._plan.path)
         differing = differing_settings(config, self._backup.manifest, data)
         if differing.names and not self._plan.settings:
-            self._report(
-                f"the cluster keeps its own {join_with_and(differing.names)}: use --settings to apply the "
-                "backup's values"
-            )
+            self._kept_settings = [*differing.names]
             return Settings()
         if self._plan.settings and self._plan.dry_run:
             for line in describe_changes(config, differing) or ["no setting would change"]:
                 self._report(line)
         return differing
+
+    def _report_kept_settings(self) -> None:
+        """Report the settings that differ from the backup's, unless another message already covers them."""
+        covered = COMPRESSION_SETTING if self._has_compression_advice else None
+        if names := [name for name in self._kept_settings if name != covered]:
+            self._report(
+                f"the cluster keeps its own {join_with_and(names)}: use --settings to apply the "
+                "backup's values"
+            )
 
     def _check_no_new_eviction(self, settings: Settings) -> list[int]:
         """Raise InputError if `settings` would allow the eviction of keys that are currently safe from
@@ -459,12 +491,23 @@ class RestoreRun:
             apply_settings(path, settings)
 
     def _record_evictions(self, target: RestoreTarget, evicted: int) -> None:
+        if not evicted:
+            return
+        advice = self._advise_compression(target, has_evicted=True)
         if target.state.keys:
             # The evicted keys may include existing keys that are not in the backup, so this is a failure.
             self._evicted += evicted
-        elif evicted:
-            warning = f"the target reached its maxmemory and evicted {pluralize(evicted, 'key')}"
-            self.warnings.append(self._describe_shortage(target, warning))
+            self._eviction_advice += advice
+        else:
+            warning = f"the target reached its maxmemory and evicted {pluralize(evicted, 'key')}{advice}"
+            self.warnings.append(self._name_data_set(target, warning))
+
+
+def _describe_overflow(state: TargetState) -> str:
+    """Describe the effect of restoring more data than the target's `maxmemory` allows."""
+    if all(policy.startswith("allkeys") for policy in state.policies):
+        return "keys will be evicted"
+    return "keys will be rejected" if state.policies == {NOEVICTION} else "keys will be evicted or rejected"
 
 
 def _wait_for_state(endpoint: Endpoint) -> TargetState:

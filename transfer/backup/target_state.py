@@ -26,6 +26,8 @@ a target of the same size.
 DICTIONARY_TOLERANCE = 7 / 8
 """With the target's own dictionary, compressed data may shrink to this fraction of its size."""
 
+CAPACITY_REMEDY = "raise maxmemory or add nodes"
+
 COMMAND_BYTES_PER_KEY = 64
 """The approximate replication backlog overhead of one RESTORE, in addition to the key and value."""
 
@@ -155,7 +157,7 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
         # These policies never evict keys without an expiry.
         can_evict = not _describe_memory_shortage(data, state, unexpired_fraction(math.inf))
     if not can_evict:
-        raise TargetFullError(f"the target is too small: {shortage}; raise maxmemory or add nodes")
+        raise TargetFullError(f"the target is too small: {shortage}; {CAPACITY_REMEDY}")
     return f"the target will evict keys: {shortage}"
 
 
