@@ -51,7 +51,7 @@ def config(
     `set` applies a change to all nodes of all hosts or to none; offline nodes apply it when they return.
     `unset` removes the cluster-wide value, and any set with CONFIG SET at a port other than a node port, so
     that each host reverts to the value given to its `up`. It also works on a stopped cluster, in case a value
-    prevents the start.
+    prevents the start. Only appendonly, maxmemory, save and value-compression need running nodes.
 
     \b
     Examples:

@@ -18,8 +18,21 @@ def open_running_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]"
 
     directory, config = open_cluster(path)
     if config.nodes and not adoption.running_nodes(directory, config):
-        raise SupervisorError(f"this cluster is not running; start it with `{format_command('up', path)}`")
+        raise SupervisorError(describe_no_running_node(directory, path))
     return directory, config
+
+
+def describe_no_running_node(directory: "ClusterDirectory", path: Path) -> str:
+    """Describe a cluster without a running local node, and the fix. `path` is the directory as given."""
+    from pycluster.supervisor.directory import adoption
+
+    up = format_command("up", path)
+    if adoption.running_supervisor(directory) is None:
+        return f"this cluster is not running; start it with `{up}`"
+    return (
+        f"the supervisor is running, but all nodes of this host are down; `{format_command('status', path)}` "
+        f"shows the cause. If a setting prevents their start, pass its new value to `{up}`"
+    )
 
 
 def open_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]":

@@ -8,8 +8,10 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import describe_no_running_node
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.settings.port_entries import entries_for_settings, names_of_settings
 from pycluster.supervisor.wording import join_with_and
@@ -25,10 +27,14 @@ def unset_while_stopped(directory: ClusterDirectory, config: ClusterConfig, name
     from the cluster map. Raises `SupervisorError`.
     """
     if needy := sorted(_NEED_RUNNING_NODES.intersection(names)):
-        raise SupervisorError(f"this cluster is not running; start it to unset {join_with_and(needy)}")
+        state = describe_no_running_node(directory, directory.path)
+        raise SupervisorError(f"cannot unset {join_with_and(needy)} without running nodes: {state}")
     lock = FileLock(directory.supervisor_lock_path)
     if not lock.acquire():
-        raise SupervisorError("this cluster is starting or stopping; retry when that has finished")
+        raise SupervisorError(
+            "the supervisor is running, but all nodes of this host are down; retry when the cluster has "
+            f"started or stopped, or stop it with `{format_command('down', directory.path)}`"
+        )
     try:
         if adoption.running_bus(directory) is not None:
             raise SupervisorError("this cluster's bus is still running; stop it with `pycluster down`")
