@@ -219,6 +219,8 @@ fn memory_is_reported_and_freed_incrementally() {
     const SLACK_BYTES: u64 = 64 << 10;
     for_each_type(|_, sample| {
         let mut node = Node::standalone();
+        // On a busy machine, the slow log would keep the arguments of many commands.
+        run(&mut node, &args("CONFIG SET slowlog-log-slower-than -1"));
         create(&mut node, sample, "key", SMALL_BYTES);
         node.run("DEL key");
         let baseline = node.core.keyspace.used_bytes() + SLACK_BYTES;
