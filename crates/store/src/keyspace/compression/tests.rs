@@ -89,16 +89,17 @@ fn dictionary_follows_a_change_of_the_data() {
 #[test]
 fn random_values_do_not_displace_templates_from_the_dictionary() {
     let mut keyspace = enabled();
-    for index in 0..4_000 {
+    // The sample covers all these values, but the dictionary has room for only a fifth of them.
+    for index in 0..960 {
         let value = if index % 4 == 0 {
-            record(index as u64 / 4 % 100, index)
+            record(index as u64 / 4 % 30, index)
         } else {
-            noise(1_000 + index as u64, 90)
+            noise(1_000 + index as u64, 400)
         };
         set(&mut keyspace, 0, index, &value);
     }
     finish(&mut keyspace);
-    assert!((0..100).all(|kind| knows(&mut keyspace, kind)));
+    assert!((0..30).all(|kind| knows(&mut keyspace, kind)));
 }
 
 #[test]
