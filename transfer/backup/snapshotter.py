@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
@@ -315,6 +316,12 @@ class Snapshotter:
                 ) from exc
             raise
         self._names.add(stem)
+        if saved_bytes:
+            # The first figure can include the snapshot's queued output, which is not compressed. It remains
+            # the best estimate if the node has failed since it sent the complete snapshot.
+            with suppress(ClusterError):
+                later = info(origin.client, link.address, "memory")
+                memory_bytes = min(memory_bytes, int(later.get("used_memory_dataset", memory_bytes)))
         part = Part(
             file=name,
             # In a cluster, keys are counted later, per slot.
