@@ -10,7 +10,7 @@ import attrs
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import ShardId
-from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.runtime.parsing.info import compression_overhead_bytes, parse_info_fields
 from pycluster.supervisor.diagnostics.shards import Shard, query_primary
 from pycluster.supervisor.errors import InputError
 
@@ -113,7 +113,7 @@ def query_memory(shard: Shard) -> MemoryUsage:
     """Query the memory usage of a shard's primary. Blocks; raises `SupervisorError` on failure."""
     fields = _info(shard, "memory", "replication", "modules")
     return MemoryUsage(
-        used=int(fields["used_memory"]),
+        used=int(fields["used_memory"]) - compression_overhead_bytes(fields),
         data=int(fields["used_memory_dataset"]),
         limit=int(fields["maxmemory"]),
         evicts=fields["maxmemory_policy"] != "noeviction",

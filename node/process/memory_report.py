@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from pycluster.cluster.messages.local import NodeMemory
 from pycluster.cluster.slots import SlotRange
 from pycluster.node._engine import Engine
+from pycluster.runtime.parsing.info import compression_overhead_bytes
 
 INFO_SECTIONS = ("memory", "replication", "persistence")
 _OVERHEAD_FIELDS = ("used_memory_startup", "mem_total_replication_buffers", "mem_clients_normal")
@@ -29,6 +30,5 @@ def estimate_size(engine: Engine, slots: Iterable[SlotRange]) -> int:
 
 
 def _data_bytes(info: Mapping[str, str]) -> int:
-    return max(
-        int(info.get("used_memory", "0")) - sum(int(info.get(name, "0")) for name in _OVERHEAD_FIELDS), 0
-    )
+    overhead_bytes = sum(int(info.get(name, "0")) for name in _OVERHEAD_FIELDS)
+    return max(int(info.get("used_memory", "0")) - overhead_bytes - compression_overhead_bytes(info), 0)

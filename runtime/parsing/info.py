@@ -29,6 +29,18 @@ def keys_by_database(fields: Mapping[str, str]) -> dict[int, int]:
     }
 
 
+def compression_overhead_bytes(fields: Mapping[str, str]) -> int:
+    """Return the part of `used_memory` that value compression needs besides the keys, from INFO memory.
+
+    It does not count towards `maxmemory`, and it does not move with the keys.
+    """
+    if fields.get("value_compression") != "yes":
+        return 0
+    others = ("value_compression_allowance_bytes", "mem_clients_normal", "mem_clients_slaves")
+    uncounted_bytes = int(fields.get("mem_not_counted_for_evict", 0))
+    return max(uncounted_bytes - sum(int(fields.get(name, 0)) for name in others), 0)
+
+
 def _drop_injected_lines(lines: list[str]) -> list[str]:
     """Drop every line in the list of replicas that is not a well-formed replica field.
 

@@ -15,6 +15,9 @@ from replication.servers import Peer, StartPeer
 from support.compression import Compression, Records
 from support.waiting import wait_until
 
+from pycluster.node.process.memory_report import memory_report
+from pycluster.runtime.parsing.info import parse_info_fields
+
 MAXMEMORY_BYTES = 4 << 20
 BATCH = 100
 OPTIONS = {
@@ -144,6 +147,13 @@ def test_restart_keeps_every_key_even_if_the_data_has_grown_by_a_quarter(
 
     node.command("CONFIG", "SET", "maxmemory", MAXMEMORY_BYTES * 3 // 4)
     wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
+
+
+def test_placement_does_not_count_the_dictionary_as_data(start: StartPeer) -> None:
+    with start(**OPTIONS).process.connect() as wire:
+        fields = parse_info_fields(wire.call(b"INFO", b"memory").text.decode())
+    assert int(fields["mem_not_counted_for_evict"]) > 500_000
+    assert memory_report(fields, slots_count=1).data_bytes < 100_000
 
 
 def test_switching_off_needs_force_while_a_replica_awaits_its_data(start: StartPeer) -> None:

@@ -7,7 +7,7 @@ import attrs
 
 from pycluster.client import Cluster
 from pycluster.runtime import clock
-from pycluster.runtime.parsing.info import keys_by_database
+from pycluster.runtime.parsing.info import compression_overhead_bytes, keys_by_database
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.sources import ALL_SLOTS, info, slot_owners
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint
@@ -89,7 +89,10 @@ def fetch_target_state(client: Cluster[bytes]) -> TargetState:
     is_cluster = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
     owners = slot_owners(client) if is_cluster else {client.primaries[0]: ALL_SLOTS}
     fields = {node: info(client, node, "default") for node in owners}
-    free_bytes = [int(each.get("maxmemory", 0)) - int(each.get("used_memory", 0)) for each in fields.values()]
+    free_bytes = [
+        int(each.get("maxmemory", 0)) - int(each.get("used_memory", 0)) + compression_overhead_bytes(each)
+        for each in fields.values()
+    ]
     is_limited = all(int(each.get("maxmemory", 0)) for each in fields.values())
     return TargetState(
         keys=sum(sum(keys_by_database(each).values()) for each in fields.values()),
