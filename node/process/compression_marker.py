@@ -8,7 +8,8 @@ import logging
 from pathlib import Path
 
 from pycluster.node._engine import Engine, EngineError
-from pycluster.node.file_names import COMPRESSION_MARKER_SUFFIX, RESTART_FILE_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.node.marker_name import COMPRESSION_MARKER_SUFFIX
 
 log = logging.getLogger(__name__)
 

@@ -25,7 +25,8 @@ from pathlib import Path
 
 import attrs
 
-from pycluster.node.file_names import COMPRESSION_MARKER_SUFFIX, NODE_RECORD_FILE_NAME
+from pycluster.node.file_names import NODE_RECORD_FILE_NAME
+from pycluster.node.marker_name import COMPRESSION_MARKER_SUFFIX
 from pycluster.runtime import clock
 from pycluster.runtime.files import make_private, replace_file
 from pycluster.runtime.member_login import secrets_of
