@@ -174,5 +174,6 @@ def test_editing_values_that_fit_only_compressed_evicts_nothing(start: StartPeer
         node.client.set(f"bitmap:{number}", bitmap)
     with node.process.connect() as wire:
         assert Compression(wire).compressed_count() == 100
-        wire.exchange([command.format(key=f"bitmap:{number}").encode().split() for number in range(100)])
+        lines = [command.format(key=f"bitmap:{number}").encode() for number in range(100)]
+        wire.exchange([tuple(line.split()) for line in lines])
     assert (node.client.dbsize(), node.client.info("stats")["evicted_keys"]) == (100, 0)
