@@ -25,6 +25,8 @@ const WARNING_SHIFT: u32 = 3;
 const RESTORE_ALLOWANCE_SHIFT: u32 = 4;
 /// An allowance includes 1/256 of `maxmemory` as free space, so that existing keys can still be overwritten.
 const SLACK_SHIFT: u32 = 8;
+/// During an import it keeps 1/32, so that a planned import can end before its buffers cause evictions.
+const IMPORT_SLACK_SHIFT: u32 = 5;
 /// Each evicted byte repays 1/8 of a byte.
 const REPAYMENT_SHIFT: u32 = 3;
 
@@ -162,7 +164,9 @@ fn update_allowance(keyspace: &mut Keyspace, server: &mut Server) {
     }
     let is_working = keyspace.has_compression_work();
     if std::mem::replace(&mut allowance.was_working, is_working) && !is_working {
-        allowance.bytes = allowance.bytes.min(needed_bytes);
+        let import_bytes = (used_bytes + (limit_bytes >> IMPORT_SLACK_SHIFT)).saturating_sub(limit_bytes);
+        let is_importing = server.ownership.imports.is_active();
+        allowance.bytes = allowance.bytes.min(if is_importing { import_bytes } else { needed_bytes });
     }
     if !status.is_catching_up && !is_replica {
         let is_large = allowance.bytes > limit_bytes >> WARNING_SHIFT;
