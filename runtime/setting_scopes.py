@@ -98,7 +98,6 @@ BACKED_UP_SETTINGS = (
     "maxmemory-policy",
     "notify-keyspace-events",
     "save",
-    "value-compression",
 )
 """The settings that a backup from a server's URL stores."""
 

@@ -212,9 +212,9 @@ def fetch_users(client: Cluster[bytes]) -> tuple[str, ...]:
 
 
 def fetch_settings(client: Cluster[bytes]) -> dict[str, str]:
-    """Return those of `BACKED_UP_SETTINGS` that the server exposes. Raises ClusterError."""
+    """Return the exposed `BACKED_UP_SETTINGS`, and `value-compression` if it is on. Raises ClusterError."""
     settings: dict[str, str] = {}
-    for name in BACKED_UP_SETTINGS:
+    for name in (*BACKED_UP_SETTINGS, COMPRESSION_SETTING):
         try:
             reply = client.execute("CONFIG", "GET", name, node=client.primaries[0])
         except ResponseError:
