@@ -135,17 +135,17 @@ def test_rotations_keep_every_key(full: FullNode) -> None:
             full.assert_fits(full.primary)
 
 
-def test_restart_keeps_every_key_even_if_the_data_has_grown_by_a_quarter(
+def test_restart_keeps_every_key_even_if_the_data_has_grown_by_half(
     full: FullNode, tmp_path: Path, start: StartPeer
 ) -> None:
     """A lower limit stands for a dictionary that misses a rare kind of value, which happens by chance."""
     full.primary.command("SAVE")
     shutil.copy(full.primary.folder / "dump.rdb", tmp_path)
-    node = start(**OPTIONS | {"maxmemory": str(MAXMEMORY_BYTES * 4 // 5)}, dir=str(tmp_path))
+    node = start(**OPTIONS | {"maxmemory": str(MAXMEMORY_BYTES * 2 // 3)}, dir=str(tmp_path))
     full.assert_fits(node)
     assert node.client.info("memory")["value_compression_allowance_bytes"] > MAXMEMORY_BYTES // 8
 
-    node.command("CONFIG", "SET", "maxmemory", MAXMEMORY_BYTES * 3 // 4)
+    node.command("CONFIG", "SET", "maxmemory", MAXMEMORY_BYTES * 5 // 8)
     wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
 
 
