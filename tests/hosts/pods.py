@@ -79,14 +79,18 @@ class Container:
                 (folder / key).write_text(self.translate(text))
 
     def run(self) -> subprocess.Popen[bytes]:
-        """Start the container's process."""
-        return subprocess.Popen(self._wrap_command(self.spec["command"]), env=self.environment)
+        """Start the container's process in its own session, which gives it its own share of CPU time."""
+        args = self._wrap_command(self.spec["command"])
+        return subprocess.Popen(args, env=self.environment, start_new_session=True)
 
     @property
     def is_ready(self) -> bool:
         """Whether the readiness probe succeeds."""
         args = self._wrap_command(self.spec["readinessProbe"]["exec"]["command"])
-        return subprocess.run(args, env=self.environment, capture_output=True, check=False).returncode == 0
+        probe = subprocess.run(
+            args, env=self.environment, capture_output=True, check=False, start_new_session=True
+        )
+        return probe.returncode == 0
 
     def translate(self, text: str) -> str:
         """Replace the mount paths in `text` with the local volume folders."""
