@@ -11,6 +11,7 @@ from pycluster.bus.requests.request_handler import Request
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, NO_QUORUM_ERROR
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import HostId, Incarnation
+from pycluster.cluster.messages.constants import COORDINATOR_CLOSED_ERROR, COORDINATOR_UNREACHABLE_ERROR
 from pycluster.cluster.messages.incarnations import MoveRequest, SwitchoverReply, SwitchoverRequest
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.messages.membership import MembershipReply, MembershipRequest
@@ -118,9 +119,9 @@ class RequestForwarder:
                             await self._send(reply)
                             if isinstance(reply, FinalReply):
                                 return
-                    problem = "the coordinator closed the connection"
+                    problem = COORDINATOR_CLOSED_ERROR
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
-                    problem = f"cannot reach the coordinator: {exc}"
+                    problem = f"{COORDINATOR_UNREACHABLE_ERROR}: {exc}"
             await self._send(_error_reply(message, number, problem))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             # The requester has disconnected. Its session detects that separately.

@@ -23,7 +23,11 @@ from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.controller.view_builder import RecordCache, build_view
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation
-from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR, SEQ_NUMBERS_PER_INCARNATION
+from pycluster.cluster.messages.constants import (
+    NOT_APPLIED_ERROR,
+    NOT_COMMITTED_ERROR,
+    SEQ_NUMBERS_PER_INCARNATION,
+)
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.peers import Accept, AcceptDelta
 from pycluster.cluster.messages.published_view import (
@@ -60,8 +64,6 @@ SAVE_RETRY_DELAY_MS = 1_000
 
 COMMIT_TIMEOUT_S = 5.0
 """How long to wait for a change to be committed. It takes milliseconds unless voters are unavailable."""
-NOT_COMMITTED_ERROR = "the cluster could not decide"
-"""Hosts of release 0.4.0 match this exact prefix."""
 NO_QUORUM_ERROR = f"{NOT_COMMITTED_ERROR}: a quorum of hosts is not reachable, or the bus has just started"
 NOT_RECEIVED_ERROR = f"{NOT_APPLIED_ERROR}: it has lost contact with the coordinator"
 

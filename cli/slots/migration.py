@@ -1,5 +1,6 @@
 """Runs a slot migration through the bus, reports its progress, and supports cancellation between batches."""
 
+import math
 import signal
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -9,8 +10,14 @@ from pathlib import Path
 import attrs
 import trio
 
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.migration import OOM_PREFIX
 from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.messages.constants import (
+    COORDINATOR_CLOSED_ERROR,
+    COORDINATOR_UNREACHABLE_ERROR,
+    NOT_COMMITTED_ERROR,
+)
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
@@ -31,6 +38,14 @@ cancellation.
 """
 ATTEMPTS_MAX = 20
 RETRY_DELAY_S = 0.5
+ELECTION_WAIT_S = 20.0
+"""How long an interrupted migration waits for the next coordinator."""
+NO_COORDINATOR_ERRORS = (
+    COORDINATOR_CHANGED_ERROR,
+    COORDINATOR_CLOSED_ERROR,
+    COORDINATOR_UNREACHABLE_ERROR,
+    NOT_COMMITTED_ERROR,
+)
 REQUEST_ID = 1
 """The request id. Each connection carries only one request."""
 
@@ -87,9 +102,10 @@ class _MigrationRequest:
         self._frames: FrameStream | None = None
         self._is_cancelled = self._is_aborted = False
         self._problem = self._connection_error = ""
+        self._resume_deadline_s = -math.inf
 
     async def run(self, socket: Path) -> MigrationResult:
-        """Run the request to completion, even across bus restarts."""
+        """Run the request to completion, even across bus restarts and changes of the coordinator."""
         with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
             async with trio.open_nursery() as tasks:
                 tasks.start_soon(self._handle_signals, signals, tasks.cancel_scope)
@@ -123,13 +139,19 @@ class _MigrationRequest:
                     await self._frames.send(encode(CancelTransfer(request_id=REQUEST_ID)))
 
     async def _request_with_retries(self, socket: Path) -> None:
-        """Send the request, retrying after a lost connection until the bus reports the outcome."""
+        """Send the request, and resend it after an interruption until the bus reports the outcome."""
         for _ in range(ATTEMPTS_MAX):
             await self._request_once(socket)
-            if not self._connection_error or self._is_cancelled:
+            if self._is_cancelled or not (self._connection_error or self._awaits_coordinator()):
                 return
-            # The supervisor restarts the bus. The request is idempotent, so it is safe to resend.
+            # The supervisor restarts the bus, and the voters elect a coordinator. The request is idempotent,
+            # so it is safe to resend.
             await trio.sleep(RETRY_DELAY_S)
+
+    def _awaits_coordinator(self) -> bool:
+        """Whether a migration that had started has recently lost its coordinator."""
+        is_recent = trio.current_time() < self._resume_deadline_s
+        return is_recent and self._problem.startswith(NO_COORDINATOR_ERRORS)
 
     async def _request_once(self, socket: Path) -> None:
         """Send the request over a new connection and process the replies."""
@@ -150,6 +172,7 @@ class _MigrationRequest:
                 match decode(frame):
                     case TransferProgress(states=states):
                         self._states = states
+                        self._resume_deadline_s = trio.current_time() + ELECTION_WAIT_S
                         self._show_progress()
                     case RequestDone(problem=problem):
                         self._problem = problem

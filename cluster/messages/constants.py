@@ -6,3 +6,8 @@ continues above this range, so the numbers themselves need not be persisted.
 """
 NOT_APPLIED_ERROR = "the change is committed, but this host has not applied it yet"
 """The start of a reply's `problem` if the request has succeeded in the cluster, but not on this host."""
+NOT_COMMITTED_ERROR = "the cluster could not decide"
+"""The start of a reply's `problem` if a change was not committed in time. Hosts of release 0.4.0 match it."""
+COORDINATOR_UNREACHABLE_ERROR = "cannot reach the coordinator"
+"""The start of a reply's `problem` if the connection that forwards the request has failed."""
+COORDINATOR_CLOSED_ERROR = "the coordinator closed the connection"

@@ -8,12 +8,11 @@ from functools import partial
 import attrs
 import trio
 
-from pycluster.bus.runner.runner import NOT_COMMITTED_ERROR
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
-from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR
+from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR, NOT_COMMITTED_ERROR
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import (
     AwaitSettings,

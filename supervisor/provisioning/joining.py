@@ -239,7 +239,7 @@ class JoiningHost:
         Raises:
             InputError: the cluster rejected this host. Nothing was changed.
         """
-        from pycluster.bus.runner.runner import NOT_COMMITTED_ERROR
+        from pycluster.cluster.messages.constants import NOT_COMMITTED_ERROR
         from pycluster.cluster.messages.join import JoinReply, JoinRequest
         from pycluster.supervisor.directory.bus_state import to_planned_nodes
 

@@ -1,4 +1,4 @@
-"""Driving a slot migration through the bus: completion, Ctrl-C and loss of the bus."""
+"""Driving a slot migration through the bus: completion, Ctrl-C, and loss of the bus or the coordinator."""
 
 import os
 import signal
@@ -9,9 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from pycluster.bus.runner.runner import NO_QUORUM_ERROR
 from pycluster.cli.slots import migration
 from pycluster.cli.slots.migration import BATCH_SLOTS, MigrationResult, migrate, split_into_batches
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.map.rebalancing import Transfer
+from pycluster.cluster.messages.constants import COORDINATOR_CLOSED_ERROR, COORDINATOR_UNREACHABLE_ERROR
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
@@ -162,6 +165,51 @@ def test_request_is_resent_after_bus_restart(bus: StartBus, monkeypatch: pytest.
     assert migrate(bus(complete), TWO_BATCHES, RecordedProgress(), NAMES) == MigrationResult(
         2 * BATCH_SLOTS, 2 * BATCH_SLOTS
     )
+
+
+def replying(*states: TransferState, problem: str = "") -> Callable[[Peer], None]:
+    """Return a bus handler that reports `states`, if there are any, and then ends the request."""
+
+    def handler(peer: Peer) -> None:
+        assert peer.receive() == TransferSlots(request_id=1, transfers=split_into_batches(TWO_BATCHES))
+        peer.send(*([progress(*states)] if states else []), RequestDone(request_id=1, problem=problem))
+
+    return handler
+
+
+@pytest.mark.parametrize(
+    "problem",
+    [COORDINATOR_CHANGED_ERROR, COORDINATOR_CLOSED_ERROR, f"{COORDINATOR_UNREACHABLE_ERROR}: reset"],
+)
+def test_migration_continues_with_the_next_coordinator(
+    bus: StartBus, monkeypatch: pytest.MonkeyPatch, problem: str
+) -> None:
+    monkeypatch.setattr(migration, "RETRY_DELAY_S", 0)
+    moved = TransferState(has_moved=True)
+    bus(replying(moved, TransferState(), problem=problem))
+    bus(replying(problem=NO_QUORUM_ERROR))
+    outcome = migrate(bus(replying(moved, moved)), TWO_BATCHES, RecordedProgress(), NAMES)
+    assert outcome == MigrationResult(2 * BATCH_SLOTS, 2 * BATCH_SLOTS)
+
+
+def test_migration_reports_the_moved_slots_if_no_coordinator_is_elected(
+    bus: StartBus, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(migration, "RETRY_DELAY_S", 0)
+    monkeypatch.setattr(migration, "ATTEMPTS_MAX", 2)
+    bus(replying(TransferState(has_moved=True), TransferState(), problem=COORDINATOR_CHANGED_ERROR))
+    outcome = migrate(bus(replying(problem=NO_QUORUM_ERROR)), TWO_BATCHES, RecordedProgress(), NAMES)
+    assert outcome == MigrationResult(BATCH_SLOTS, 2 * BATCH_SLOTS, NO_QUORUM_ERROR)
+
+
+@pytest.mark.parametrize("states", [(), (TransferState(),) * 2], ids=["not started", "wait is over"])
+def test_migration_does_not_wait_for_a_coordinator(
+    bus: StartBus, monkeypatch: pytest.MonkeyPatch, states: tuple[TransferState, ...]
+) -> None:
+    if states:
+        monkeypatch.setattr(migration, "ELECTION_WAIT_S", 0)
+    path = bus(replying(*states, problem=NO_QUORUM_ERROR))
+    assert migrate(path, TWO_BATCHES, RecordedProgress(), NAMES).problem == NO_QUORUM_ERROR
 
 
 def test_migration_fails_if_bus_is_unreachable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
