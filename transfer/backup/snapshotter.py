@@ -3,7 +3,6 @@
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
-from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
@@ -317,11 +316,7 @@ class Snapshotter:
             raise
         self._names.add(stem)
         if saved_bytes:
-            # The first figure can include the snapshot's queued output, which is not compressed. It remains
-            # the best estimate if the node has failed since it sent the complete snapshot.
-            with suppress(ClusterError):
-                later = info(origin.client, link.address, "memory")
-                memory_bytes = min(memory_bytes, int(later.get("used_memory_dataset", memory_bytes)))
+            memory_bytes = self._measure_again(origin.client, link.address, memory_bytes)
         part = Part(
             file=name,
             # In a cluster, keys are counted later, per slot.
@@ -345,6 +340,19 @@ class Snapshotter:
             slots=slots,
             open_slot_keys=found.keys or {},
         )
+
+    def _measure_again(self, client: Cluster[bytes], node: Address, first_bytes: int) -> int:
+        """Return the memory of a node's compressed data after its snapshot. `first_bytes` can include the
+        snapshot's queued output, which is not compressed.
+        """
+        try:
+            return min(first_bytes, int(info(client, node, "memory").get("used_memory_dataset", first_bytes)))
+        except ClusterError as exc:
+            self.warnings.append(
+                f"the snapshot of {node} is complete, but `restore` may overestimate the memory that it "
+                f"needs, because the node did not reply afterwards: {exc}"
+            )
+            return first_bytes
 
     def _check_key_count(self, source: Address, copied: int | None, expected: int) -> None:
         if copied is None:
