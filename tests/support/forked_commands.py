@@ -56,8 +56,7 @@ class ForkedCommand:
         network: The network namespace file. Defaults to the namespace of the calling thread.
         stdin: The file or terminal for standard input.
         environment: The environment variables. Defaults to those of this process.
-        lifeline: A socket that the command inherits. The command then runs in its own session.
-        has_own_session: Whether the command runs in its own session even without a lifeline.
+        lifeline: A socket that the command inherits.
     """
 
     def __init__(
@@ -70,7 +69,6 @@ class ForkedCommand:
         stdin: Path = Path(os.devnull),
         environment: Mapping[str, str] = os.environ,
         lifeline: socket.socket | None = None,
-        has_own_session: bool = False,
     ) -> None:
         self.args = ["pycluster", *args]
         for output in outputs:
@@ -85,7 +83,6 @@ class ForkedCommand:
             [path.absolute() for path in (stdin, *outputs)],
             network,
             lifeline,
-            has_own_session or lifeline is not None,
         )
         # Without `daemon=True`, the test run would wait at exit for commands that a test left running.
         self._process = _fork_server.Process(target=_run, args=(list(args), *context), daemon=True)
@@ -131,10 +128,7 @@ def run_command(
     """
     with tempfile.TemporaryDirectory() as folder:
         outputs = Path(folder) / "stdout", Path(folder) / "stderr"
-        # Linux divides CPU time equally between sessions (autogroup), and every server process has its own.
-        # In the session of the test run, all commands would share one part with the workers and compilers,
-        # and could stall for longer than a handshake's timeout.
-        command = ForkedCommand(args, outputs, cwd=Path.cwd(), network=network, has_own_session=True)
+        command = ForkedCommand(args, outputs, cwd=Path.cwd(), network=network)
         try:
             status = command.wait(timeout_s)
         finally:
@@ -150,7 +144,6 @@ def _run(
     streams: Sequence[Path],
     network: Path,
     lifeline: socket.socket | None,
-    has_own_session: bool,
 ) -> None:
     """Run the command in the forked child."""
     # A GC pass over the preloaded modules would copy most of their pages.
@@ -171,8 +164,10 @@ def _run(
         os.close(opened)
     # `multiprocessing` has replaced this stream with /dev/null.
     sys.stdin = os.fdopen(0, closefd=False)
-    if has_own_session:
-        os.setsid()
+    # Linux divides CPU time equally between sessions (autogroup), and each process of a cluster has its own.
+    # In the session of the test run, all commands would share one part with the workers and the compilers,
+    # and could stall for seconds.
+    os.setsid()
     if lifeline is not None:
         number = str(lifeline.detach())
         args = [number if arg == LIFELINE else arg for arg in args]

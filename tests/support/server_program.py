@@ -17,11 +17,10 @@ EXIT_TIMEOUT_S = 50
 def running_server(*args: str, command_prefix: Sequence[str] = ()) -> Iterator[subprocess.Popen[str]]:
     """Run a server for the duration of the block, which is entered once the server logs that it is ready.
 
-    `command_prefix` is a prefix for the command.
+    `command_prefix` is a prefix for the command. Its own session gives the server its own share of CPU time.
     """
-    with running(
-        [*command_prefix, *COMMAND, *args], stdout=subprocess.PIPE, stderr=subprocess.STDOUT
-    ) as process:
+    argv = [*command_prefix, *COMMAND, *args]
+    with running(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True) as process:
         assert process.stdout is not None
         output = ""
         while READY not in output:
