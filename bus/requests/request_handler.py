@@ -8,7 +8,7 @@ import trio
 from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.requests.placement_handler import placement_problem
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
-from pycluster.cluster.controller.migration import Migration
+from pycluster.cluster.controller.migration import CANCELLED_ERROR, Migration
 from pycluster.cluster.map.changes import AtomicChanges
 from pycluster.cluster.messages.local import MessageError
 from pycluster.cluster.messages.requests import (
@@ -78,10 +78,13 @@ class Session:
         self._send = send
         self._scopes: dict[int, trio.CancelScope] = {}
         self._transfers: dict[int, tuple[Migration, ...]] = {}
+        self._cancelled: set[int] = set()
 
     def handle(self, request: Request) -> None:
         """Start a request. Raises `MessageError` if its number is a duplicate or too many are pending."""
         if isinstance(request, CancelTransfer):
+            if request.request_id in self._scopes:
+                self._cancelled.add(request.request_id)
             for each in self._transfers.get(request.request_id, ()):
                 each.cancel()
             return
@@ -117,6 +120,7 @@ class Session:
                 pass
             finally:
                 del self._scopes[request.request_id]
+                self._cancelled.discard(request.request_id)
 
     async def _send_placement(self, request: PlacementQuery) -> str:
         host = self._runner.host
@@ -142,6 +146,8 @@ class Session:
     async def _transfer_slots(self, request: TransferSlots) -> str:
         if not await self._runner.wait_until_coordinator():
             return self._runner.commit_error
+        if request.request_id in self._cancelled:
+            return CANCELLED_ERROR
         with self._runner.handling_events() as host:
             started = [host.begin_migration(each, now_ms=clock.boottime_ms()) for each in request.transfers]
         transfers = tuple(each for each in started if each is not None)

@@ -24,6 +24,7 @@ from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
     ChangeSlots,
+    ForgetNode,
     RequestDone,
     TransferProgress,
     TransferSlots,
@@ -118,6 +119,26 @@ async def test_migration_request_reports_progress_and_can_be_cancelled(spec: Bus
     assert (await next_of(requester, RequestDone)).problem == CANCELLED_ERROR
     while any(node.imports for node in (await next_view(source)).nodes):
         pass
+
+
+async def test_migration_that_is_cancelled_during_an_election_does_not_start(
+    spec: BusSpec, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    is_elected = trio.Event()
+
+    async def wait_until_coordinator(_runner: HostRunner) -> bool:
+        await is_elected.wait()
+        return True
+
+    _nodes = await connect_primaries(spec)
+    monkeypatch.setattr(HostRunner, "wait_until_coordinator", wait_until_coordinator)
+    requester = await connect(spec)
+    await requester.send(encode(TRANSFER))
+    await requester.send(encode(CancelTransfer(request_id=TRANSFER.request_id)))
+    # This request needs no coordinator, so its reply shows that the bus has read the cancellation.
+    assert "Unknown node" in await send_request(requester, ForgetNode(request_id=8, node_id="f" * 40))
+    is_elected.set()
+    assert (await next_of(requester, RequestDone)).problem == CANCELLED_ERROR
 
 
 async def test_migration_is_cancelled_when_the_requester_disconnects(spec: BusSpec) -> None:
