@@ -2,7 +2,7 @@
 
 import signal
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
@@ -141,7 +141,12 @@ def isolated_host(lan: Lan, host: Host) -> AbstractContextManager[None]:
 @pytest.mark.extended(reason="test_migration_continues_with_the_next_coordinator")
 @pytest.mark.parametrize("fault", [suspended_bus, killed_bus, isolated_host])
 @pytest.mark.parametrize("requester", [0, 2], ids=["local", "forwarded"])
-def test_move_slots_completes_after_the_coordinator_is_replaced(lan, hosts, fault, requester):
+def test_move_slots_completes_after_the_coordinator_is_replaced(
+    lan: Lan,
+    hosts: tuple[Host, ...],
+    fault: Callable[[Lan, Host], AbstractContextManager[None]],
+    requester: int,
+) -> None:
     first, second, _ = hosts
     on_first, on_second = start_shards_on_two_hosts(hosts)
     home = shard_of_slot(newest_map(hosts), SLOT).shard_id
