@@ -39,7 +39,7 @@ cancellation.
 ATTEMPTS_MAX = 20
 RETRY_DELAY_S = 0.5
 ELECTION_WAIT_S = 20.0
-"""How long an interrupted migration waits for the next coordinator."""
+"""The longest time for which an interrupted migration waits for the next coordinator."""
 NO_COORDINATOR_ERRORS = (
     COORDINATOR_CHANGED_ERROR,
     COORDINATOR_CLOSED_ERROR,
