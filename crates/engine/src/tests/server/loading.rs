@@ -37,3 +37,20 @@ fn data_commands_get_loading_error_until_the_load_finishes() {
     node.expect(&[("GET 1", "$1\r\n1\r\n"), ("DBSIZE", ":100\r\n")]);
     assert!(node.run("INFO persistence").contains("\r\nloading:0\r\n"));
 }
+
+#[test]
+fn switching_compression_off_needs_force_until_the_load_finishes() {
+    let mut node = Node::standalone();
+    node.expect(&[("CONFIG SET value-compression yes", "+OK\r\n")]);
+    let now = node.core.server.now;
+    node.core.server.persistence.loading.begin(Box::new(FakeLoadJob(100)), now);
+    let refusal = node.run("CONFIG SET value-compression no");
+    assert!(refusal.contains("has not loaded all its data") && refusal.contains("no FORCE"), "{refusal}");
+    assert!(node.run("INFO memory").contains("value_compression:yes\r\n"));
+    node.expect(&[
+        ("CONFIG SET value-compression no FORCE", "+OK\r\n"),
+        ("CONFIG SET value-compression yes", "+OK\r\n"),
+    ]);
+    while node.core.run_load_slice() {}
+    node.expect(&[("CONFIG SET value-compression no", "+OK\r\n")]);
+}
