@@ -19,7 +19,7 @@ use crate::server::Server;
 /// The length of a slice in microseconds, under load and when idle.
 const SLICE_US: u64 = 250;
 const SLICE_IDLE_US: u64 = 500;
-/// An allowance of more than 1/8 of `maxmemory` is logged.
+/// An allowance of more than 1/8 of `maxmemory` is logged, and again whenever it doubles.
 const WARNING_SHIFT: u32 = 3;
 /// RESTORE may exceed `maxmemory` by 1/16.
 const RESTORE_ALLOWANCE_SHIFT: u32 = 4;
@@ -40,8 +40,10 @@ pub(crate) struct Allowance {
     is_inherited: bool,
     /// The `maxmemory` for which the allowance was granted.
     limit_bytes: u64,
-    /// Whether the current allowance has been logged as large.
-    has_warned: bool,
+    /// The net growth of the values since the node began to catch up. It is negative if they have shrunk.
+    catch_up_growth_bytes: i64,
+    /// The allowance that was last logged as large, or 0.
+    logged_bytes: u64,
     /// Whether RESTORE has run since the last update.
     has_restored: bool,
     /// Whether background work was pending at the last update.
@@ -59,6 +61,16 @@ impl Allowance {
     /// Reduces the allowance after an eviction that has freed `evicted_bytes`.
     pub(super) fn repay(&mut self, evicted_bytes: u64) {
         self.bytes = self.bytes.saturating_sub(evicted_bytes >> REPAYMENT_SHIFT);
+    }
+
+    /// Returns the change of the allowance after a catch-up has grown the values by `growth_bytes`.
+    ///
+    /// A better dictionary shrinks some values and grows others. Only the net growth is granted: otherwise clients
+    /// would fill the memory that one kind of value frees, while the allowance paid for the other kind.
+    fn record_catch_up(&mut self, growth_bytes: i64) -> i64 {
+        let granted_bytes = self.catch_up_growth_bytes.max(0);
+        self.catch_up_growth_bytes += growth_bytes;
+        self.catch_up_growth_bytes.max(0) - granted_bytes
     }
 }
 
@@ -130,9 +142,8 @@ fn work(keyspace: &mut Keyspace, server: &mut Server, limit_us: u64) {
     let start_us = monotonic_us();
     let growth_bytes = keyspace.compression_step(|| monotonic_us() - start_us < limit_us);
     let elapsed_us = monotonic_us() - start_us;
-    // The memory that a better dictionary frees is available to clients at once.
-    let granted_bytes = if is_catching_up { growth_bytes.max(0) } else { growth_bytes };
     let allowance = &mut server.memory.allowance;
+    let granted_bytes = if is_catching_up { allowance.record_catch_up(growth_bytes) } else { growth_bytes };
     (allowance.bytes, allowance.was_working) = (allowance.bytes.saturating_add_signed(granted_bytes), true);
     update_allowance(keyspace, server);
     let stats = &mut server.monitoring.stats;
@@ -157,7 +168,14 @@ fn update_allowance(keyspace: &mut Keyspace, server: &mut Server) {
     let needed_bytes = if excess_bytes == 0 { 0 } else { excess_bytes + (limit_bytes >> SLACK_SHIFT) };
     let is_replica = server.ownership.topology.is_replica() || server.replication.is_replica();
     if std::mem::replace(&mut allowance.is_inherited, is_replica) || is_replica || has_loaded {
-        allowance.bytes = needed_bytes;
+        (allowance.bytes, allowance.catch_up_growth_bytes) = (needed_bytes, 0);
+    }
+    let is_importing = server.ownership.imports.is_active();
+    if !status.is_catching_up {
+        allowance.catch_up_growth_bytes = 0;
+    } else if is_importing {
+        // A planned import must not cause evictions, although it may have filled the memory that was freed.
+        allowance.catch_up_growth_bytes = allowance.catch_up_growth_bytes.max(0);
     }
     if has_restored {
         allowance.bytes = allowance.bytes.max(needed_bytes.min(limit_bytes >> RESTORE_ALLOWANCE_SHIFT));
@@ -165,12 +183,13 @@ fn update_allowance(keyspace: &mut Keyspace, server: &mut Server) {
     let is_working = keyspace.has_compression_work();
     if std::mem::replace(&mut allowance.was_working, is_working) && !is_working {
         let import_bytes = (used_bytes + (limit_bytes >> IMPORT_SLACK_SHIFT)).saturating_sub(limit_bytes);
-        let is_importing = server.ownership.imports.is_active();
         allowance.bytes = allowance.bytes.min(if is_importing { import_bytes } else { needed_bytes });
     }
     if !status.is_catching_up && !is_replica {
-        let is_large = allowance.bytes > limit_bytes >> WARNING_SHIFT;
-        if !std::mem::replace(&mut allowance.has_warned, is_large) && is_large {
+        if allowance.bytes <= limit_bytes >> WARNING_SHIFT {
+            allowance.logged_bytes = 0;
+        } else if allowance.bytes / 2 >= allowance.logged_bytes {
+            allowance.logged_bytes = allowance.bytes;
             log_lines::add(&format!(
                 "the compressed data exceeds 'maxmemory' by {}; raise 'maxmemory', or lower it to free that memory now",
                 format_memory(excess_bytes)
