@@ -4,7 +4,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.node_settings import eviction_policy, shard_settings
 from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
 
-_PROTECT_SETTING = "eviction-protect"
+PROTECT_SETTING = "eviction-protect"
 
 
 def eviction_exposure_error(
@@ -21,7 +21,7 @@ def eviction_exposure_error(
     """
     old, new = eviction_policy(before, port), eviction_policy(after, port)
     was_protected, protected = (
-        shard_settings(each, port).values.get(_PROTECT_SETTING, "").split() for each in (before, after)
+        shard_settings(each, port).values.get(PROTECT_SETTING, "").split() for each in (before, after)
     )
     if new == NOEVICTION or "*" in protected:
         return ""
@@ -32,7 +32,7 @@ def eviction_exposure_error(
     elif unprotected := [pattern for pattern in was_protected if pattern not in protected]:
         detail, name, value = (
             f"matching {' '.join(unprotected)}",
-            _PROTECT_SETTING,
+            PROTECT_SETTING,
             f"'{' '.join(protected)}'",
         )
     else:
@@ -50,7 +50,7 @@ def changes_eviction_settings(before: ClusterConfig, after: ClusterConfig, port:
     keyspace).
     """
     old, new = shard_settings(before, port).values, shard_settings(after, port).values
-    return any(old.get(name) != new.get(name) for name in ("maxmemory", POLICY_SETTING, _PROTECT_SETTING))
+    return any(old.get(name) != new.get(name) for name in ("maxmemory", POLICY_SETTING, PROTECT_SETTING))
 
 
 def _eviction_scope(policy: str) -> int:

@@ -27,6 +27,7 @@ from pycluster.transfer.backup.cluster_changes import (
     normalize_user_line,
     set_cluster_users,
 )
+from pycluster.transfer.backup.early_settings import predict_state, split_early_settings
 from pycluster.transfer.backup.evictions import changes_eviction_settings, eviction_exposure_error
 from pycluster.transfer.backup.functions_and_users import (
     acl_rule_error,
@@ -174,10 +175,9 @@ class RestoreRun:
             if plan.path is not None and (settings.names or users):
                 check_settings_change(plan.path, settings)
             watched = self._check_no_new_eviction(settings)
-            if COMPRESSION_SETTING in settings.shared:
-                settings = self._switch_compression_on(settings)
+            early, settings = self._plan_early_settings(settings)
             self._confirm_uncompressed_restore()
-            restored = self._restore_all(self._targets)
+            restored = self._restore_all(self._targets, early)
             if not plan.dry_run:
                 before = self._fetch_target_states(watched)
                 self._apply_users_and_settings(targets[0].client, users, settings)
@@ -238,16 +238,21 @@ class RestoreRun:
             return False
         return True
 
-    def _switch_compression_on(self, settings: Settings) -> Settings:
-        """Apply `value-compression` first, as the keys may not fit without it. Return the other settings."""
-        shared = dict(settings.shared)
-        early = Settings(shared={COMPRESSION_SETTING: shared.pop(COMPRESSION_SETTING)})
-        if self._plan.path is not None and not self._plan.dry_run:
-            apply_settings(self._plan.path, early)
+    def _plan_early_settings(self, settings: Settings) -> tuple[Settings, Settings]:
+        """Split `settings` into those to apply before and after the keys, and predict the targets' states."""
+        path = self._plan.path
+        if path is None or not settings.names:
+            return Settings(), settings
+        _directory, before = open_cluster(path)
+        early, late = split_early_settings(
+            settings, before, lambda some: configs_before_and_after(path, some)[1]
+        )
+        _before, after = configs_before_and_after(path, early)
         self._targets = [
-            attrs.evolve(each, state=attrs.evolve(each.state, compresses=True)) for each in self._targets
+            attrs.evolve(each, state=predict_state(each.state, early, before, after, each.data.plain_port))
+            for each in self._targets
         ]
-        return attrs.evolve(settings, shared=shared)
+        return early, late
 
     def _confirm_uncompressed_restore(self) -> None:
         """Require a confirmation if data that the source compressed does not fit without compression."""
@@ -297,8 +302,11 @@ class RestoreRun:
         rerun = "; then rerun with --missing to restore the evicted keys" if has_evicted else ""
         return f"; the source had {COMPRESSION_SETTING} on, so {self._compression_remedy}{rerun}"
 
-    def _restore_all(self, targets: Sequence[RestoreTarget]) -> list[RestoreTarget]:
-        """Restore and return the data sets that fit. Raises `TargetFullError` if none fits."""
+    def _restore_all(self, targets: Sequence[RestoreTarget], early: Settings) -> list[RestoreTarget]:
+        """Restore and return the data sets that fit. Raises `TargetFullError` if none fits.
+
+        The `early` settings are applied once a data set is expected to fit, so a refusal changes nothing.
+        """
         plan, restored, failures = self._plan, [], []
         for target in targets:
             try:
@@ -311,6 +319,9 @@ class RestoreRun:
                     run_blocking(target.client, without_changes(target.indexes.copy(target.definitions)))
                     self._restorer.restore(target.data, target.endpoint)
                 else:
+                    if plan.path is not None:
+                        apply_settings(plan.path, early)
+                        early = Settings()
                     self._restore(target)
             except TargetFullError as exc:
                 failures.append(self._describe_shortage(target, str(exc)))

@@ -1,7 +1,10 @@
 """Saving a cluster's settings in a backup and restoring them to another cluster."""
 
+import pytest
+
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
+from pycluster.transfer.backup.early_settings import split_early_settings
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 from pycluster.transfer.backup.saved_settings import (
     Settings,
@@ -52,6 +55,25 @@ def test_restore_leaves_already_matching_settings_unchanged() -> None:
 def test_explicit_maxmemory_is_restored_instead_of_the_cache_size() -> None:
     settings = settings_to_restore(cluster({}, {"maxmemory": "80mb"}).with_cache_budget("64mb"), cluster({}))
     assert (settings.shared, settings.cache) == ({"maxmemory": "80mb"}, None)
+
+
+@pytest.mark.parametrize(
+    ("limits", "expected"),
+    [
+        (Settings(shared={"maxmemory": "80mb"}), ["maxmemory", "maxmemory-policy", "value-compression"]),
+        (Settings(shared={"maxmemory": "0"}), ["maxmemory", "maxmemory-policy", "value-compression"]),
+        (Settings(cache="80mb"), ["maxmemory-policy", "value-compression", "cache"]),
+        (Settings(shared={"maxmemory": "20mb"}), ["value-compression"]),
+        (Settings(cache="20mb"), ["value-compression"]),
+    ],
+)
+def test_only_settings_that_add_capacity_precede_the_keys(limits: Settings, expected: list[str]) -> None:
+    target = cluster({"maxmemory": "40mb"})
+    others = {"maxmemory-policy": "allkeys-lfu", "value-compression": "yes", "timeout": "5"}
+    settings = Settings(shared={**limits.shared, **others}, cache=limits.cache)
+    early, late = split_early_settings(settings, target, lambda some: some.options().with_settings(target))
+    assert early.names == expected
+    assert sorted(early.names + late.names) == sorted(settings.names)
 
 
 def test_dry_run_lists_each_change_with_old_and_new_value() -> None:
