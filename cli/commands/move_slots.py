@@ -10,6 +10,7 @@ from pycluster.cli.slots.resharding import open_resharding
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SlotRange, compress_to_ranges
 from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.shards import Shard, shard_of
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, parse_slots
 from pycluster.supervisor.errors import InputError
@@ -26,9 +27,10 @@ from pycluster.supervisor.hints import format_command
     help="Any node of the target shard.",
     shell_complete=complete_node,
 )
+@yes_option
 @directory_option
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) -> None:
+def move_slots(*, slots: tuple[str, ...], node: str, yes: bool, path: Path, as_json: bool) -> None:
     """Migrate slots and their keys to another shard.
 
     SLOTS are slot numbers or ranges, such as 0-100 or 7,9. The cluster keeps serving clients during the
@@ -48,7 +50,7 @@ def move_slots(*, slots: tuple[str, ...], node: str, path: Path, as_json: bool) 
     transfers = plan_transfers(wanted, target, change.shards)
     slot_args = " ".join(slots)
     moved = change.execute(
-        transfers, resume_command=format_command(f"move-slots {slot_args} --to {node}", path)
+        transfers, resume_command=format_command(f"move-slots {slot_args} --to {node}", path), assume_yes=yes
     )
     if moved:
         wait_for_view(change.directory, config)

@@ -17,6 +17,7 @@ from pycluster.cluster.placement.assessment import missing_replicas
 from pycluster.cluster.placement.messages import ChangePlacement
 from pycluster.cluster.placement.preview import preview_plan
 from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.connections.placement_requests import local_client
 from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed
 from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, query_node, query_shards, shard_of
@@ -44,9 +45,12 @@ TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
     help="Relative share of a primary: 1 by default, 0 to drain it. May be repeated.",
 )
 @click.option("--dry-run", is_flag=True, help="Print the plan without moving anything.")
+@yes_option
 @directory_option
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path: Path, as_json: bool) -> None:
+def rebalance_command(
+    *, by: str, weights: tuple[str, ...], dry_run: bool, yes: bool, path: Path, as_json: bool
+) -> None:
     """Balance slots, keys or load across the primaries.
 
     Moves as few slots as necessary, while the cluster keeps serving clients. Ctrl-C cancels the migration;
@@ -76,7 +80,7 @@ def rebalance_command(*, by: str, weights: tuple[str, ...], dry_run: bool, path:
     if not dry_run:
         options = "".join(f" --weight {each}" for each in weights)
         resume_command = format_command(f"rebalance{'' if by == 'slots' else f' --by {by}'}{options}", path)
-        moved = change.execute(transfers, resume_command=resume_command)
+        moved = change.execute(transfers, resume_command=resume_command, assume_yes=yes)
     if moved:
         wait_for_view(change.directory, config)
     # A failover may have happened during the migration.

@@ -10,6 +10,7 @@ from pycluster.cli.options.common import directory_option
 from pycluster.cli.slots.resharding import Resharding
 from pycluster.cluster.map.rebalancing import plan_drain
 from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.diagnostics.shards import shard_of
 from pycluster.supervisor.directory.bus_state import load_cluster_map
@@ -24,9 +25,10 @@ from pycluster.supervisor.wording import join_with_and
 @click.command("remove-node")
 @click.argument("node", shell_complete=complete_node)
 @click.option("--force", is_flag=True, help="Remove the node even if it is the last replica of its primary.")
+@yes_option
 @directory_option
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
+def remove_node(*, node: str, force: bool, yes: bool, path: Path, as_json: bool) -> None:
     """Remove a node and delete its files.
 
     NODE is a port or a node id. A primary's slots and keys first migrate to the other primaries. Its replicas
@@ -64,7 +66,7 @@ def remove_node(*, node: str, force: bool, path: Path, as_json: bool) -> None:
                         f"{plan.name} has all slots; run CLUSTER FAILOVER on one of its replicas first"
                     )
             transfers = plan_drain(shards, [leaving])
-            moved_count = change.execute(transfers, resume_command=resume_command)
+            moved_count = change.execute(transfers, resume_command=resume_command, assume_yes=yes)
         request = {"t": "RemoveNode", "node": plan.node_id, "is_forced": force}
         try:
             reply = control.request(directory.control_socket, request)

@@ -54,7 +54,8 @@ REQUEST_ID = 1
 class MigrationResult:
     """The result of a migration. `problem` is empty if it completed or the user cancelled it.
 
-    `full_targets` are the shards that ran out of memory.
+    `full_targets` are the shards that ran out of memory. `is_count_exact` is false if the coordinator was
+    lost after its last report, so that more slots than `moved_count` may have moved.
     """
 
     moved_count: int
@@ -62,6 +63,7 @@ class MigrationResult:
     problem: str = ""
     is_cancelled: bool = False
     full_targets: frozenset[ShardId] = frozenset()
+    is_count_exact: bool = True
 
 
 def split_into_batches(transfers: Sequence[Transfer]) -> tuple[Transfer, ...]:
@@ -99,6 +101,7 @@ class _MigrationRequest:
         self._progress = progress
         self._names = names
         self._states: tuple[TransferState, ...] = ()
+        self._has_stale_states = False
         self._frames: FrameStream | None = None
         self._is_cancelled = self._is_aborted = False
         self._problem = self._connection_error = ""
@@ -123,7 +126,7 @@ class _MigrationRequest:
         full = frozenset(transfer.target for transfer, state in outcomes if OOM_PREFIX in state.problem)
         total = sum(transfer.slot_count for transfer in self._transfers)
         problem = "" if self._is_cancelled else self._problem
-        return MigrationResult(moved, total, problem, self._is_cancelled, full)
+        return MigrationResult(moved, total, problem, self._is_cancelled, full, not self._has_stale_states)
 
     async def _handle_signals(self, signals: AsyncIterator[int], work: trio.CancelScope) -> None:
         """Cancel the migration on the first signal. Abort on the second signal, or if the bus is not
@@ -142,6 +145,8 @@ class _MigrationRequest:
         """Send the request, and resend it after an interruption until the bus reports the outcome."""
         for _ in range(ATTEMPTS_MAX):
             await self._request_once(socket)
+            if self._states and (self._connection_error or self._problem.startswith(NO_COORDINATOR_ERRORS)):
+                self._has_stale_states = True
             if self._is_cancelled or not (self._connection_error or self._awaits_coordinator()):
                 return
             # The supervisor restarts the bus, and the voters elect a coordinator. The request is idempotent,
@@ -171,7 +176,7 @@ class _MigrationRequest:
             while (frame := await frames.receive()) is not None:
                 match decode(frame):
                     case TransferProgress(states=states):
-                        self._states = states
+                        self._states, self._has_stale_states = states, False
                         self._resume_deadline_s = trio.current_time() + ELECTION_WAIT_S
                         self._show_progress()
                     case RequestDone(problem=problem):
@@ -185,6 +190,8 @@ class _MigrationRequest:
         total = sum(transfer.slot_count for transfer in self._transfers)
         done, in_flight = 0.0, []
         for transfer, state in zip(self._transfers, self._states, strict=True):
+            if state.problem:
+                continue
             fraction = min(state.keys_sent / state.keys_total, 1) if state.keys_total else 0
             done += transfer.slot_count * (1 if state.has_moved else fraction)
             if state.waits_for and not state.has_moved:
@@ -192,7 +199,7 @@ class _MigrationRequest:
             elif state.keys_total and not state.has_moved:
                 source, target = self._names[transfer.source], self._names[transfer.target]
                 in_flight.append(f"{source} to {target}")
-        self._progress.show(int(done), total, ", ".join(["slots", *in_flight]))
+        self._progress.show(int(done), total, ", ".join(["slots", *dict.fromkeys(in_flight)]))
 
 
 def _batches(transfer: Transfer) -> Iterator[Transfer]:

@@ -1,7 +1,7 @@
 """Validates, executes and reports a slot migration plan, for the commands that move slots."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from pathlib import Path
 from typing import Any, Self
 
@@ -21,6 +21,7 @@ from pycluster.cli.slots.slot_costs import (
 from pycluster.cli.slots.unevictable_memory import required_memory
 from pycluster.cluster.map.rebalancing import Transfer, WeightedShard
 from pycluster.cluster.view import ShardId
+from pycluster.supervisor.confirmation import Impact, confirm_impact
 from pycluster.supervisor.diagnostics.shards import Shard, count_keys, query_shards
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -29,9 +30,9 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.progress import create_progress
-from pycluster.supervisor.wording import join_with_and
+from pycluster.supervisor.wording import join_with_and, pluralize
 
-_COMPRESSION_RISK = "if the values compress less well on the target"
+_COMPRESSION_RISK = "it can lose most of its keys if the values compress less well there"
 
 
 @attrs.define
@@ -117,12 +118,12 @@ class Resharding:
         return memory
 
     def _check_memory(
-        self, transfers: Sequence[Transfer], memory: Mapping[ShardId, MemoryUsage]
+        self, transfers: Sequence[Transfer], memory: Mapping[ShardId, MemoryUsage], *, assume_yes: bool
     ) -> dict[ShardId, int]:
         """Raise `InputError` if a target would run out of memory, and warn about possible evictions.
 
         The estimate for a compressing target can be far too low, because one dictionary must serve its own
-        values and the migrated ones. Such a target must not evict unless a warning has announced that.
+        values and the migrated ones. Such a target must not evict unless the user has confirmed that.
 
         Returns:
             The `Transfer.bytes_max` for each target that must not evict.
@@ -137,24 +138,24 @@ class Resharding:
                     f"{shard.primary} would exceed its maxmemory by {size}: raise the limit first"
                 )
             self._check_evictable(shard, transfers, memory)
-        limits = {}
+        limits, losses = {}, []
         for shard_id, incoming in incoming_sizes(transfers, self.shards, memory, self.keys).items():
             name, target = self.primary_names[shard_id], memory[shard_id]
             if shard_id in excess:
                 warning = (
                     f"{name} will evict about {_format_mib(excess[shard_id])} to stay within its maxmemory"
                 )
-                caveat = f"; the amount can be much larger {_COMPRESSION_RISK}" if target.compresses else ""
-                click.echo(warning + caveat, err=True)
+                if target.compresses:
+                    losses.append(f"{warning}; {_COMPRESSION_RISK}")
+                else:
+                    click.echo(warning, err=True)
             elif target.compresses and target.limit and target.evicts and incoming.stored:
                 if fits_with_margin(incoming, target):
                     limits[shard_id] = target.limit
                 else:
-                    click.echo(
-                        f"{name} may reach its maxmemory and evict keys; the amount can be large "
-                        f"{_COMPRESSION_RISK}",
-                        err=True,
-                    )
+                    losses.append(f"{name} may reach its maxmemory and evict keys; {_COMPRESSION_RISK}")
+        refusal = "these evictions need a confirmation: raise maxmemory, or repeat the command with --yes"
+        confirm_impact(Impact(losses=losses, refusal=refusal), assume_yes=assume_yes)
         return limits
 
     def _check_evictable(
@@ -173,7 +174,23 @@ class Resharding:
                 "move fewer slots"
             )
 
-    def execute(self, transfers: Sequence[Transfer], *, resume_command: str) -> int:
+    def _report_evictions(self, targets: Set[ShardId], before: Mapping[ShardId, MemoryUsage]) -> None:
+        """Report the keys that compressing targets have evicted, because the estimate can be far too low."""
+        for shard in self.shards:
+            usage = before[shard.shard_id]
+            if shard.shard_id not in targets or not (usage.compresses and usage.limit and usage.evicts):
+                continue
+            try:
+                count = query_memory(shard).evicted_count - usage.evicted_count
+            except SupervisorError as exc:
+                click.echo(f"cannot count the evicted keys: {exc}", err=True)
+                continue
+            if count > 0:
+                click.echo(
+                    f"{shard.primary} evicted {pluralize(count, 'key')} during the migration", err=True
+                )
+
+    def execute(self, transfers: Sequence[Transfer], *, resume_command: str, assume_yes: bool) -> int:
         """Migrate the slots and return how many have moved. Blocks.
 
         Ctrl-C exits the command.
@@ -181,20 +198,23 @@ class Resharding:
         Args:
             transfers: The plan.
             resume_command: The command that resumes an incomplete migration.
+            assume_yes: Do not ask before a compressing target evicts keys.
 
         Raises:
-            InputError: a target has too little memory or too few replicas.
+            InputError: a target has too little memory or too few replicas, or a confirmation is missing.
             SupervisorError: some slots did not move.
         """
         from pycluster.cli.slots.migration import migrate
 
         self.check_replicas(transfers)
         memory = self._measure_memory(transfers)
-        limits = self._check_memory(transfers, memory)
+        limits = self._check_memory(transfers, memory, assume_yes=assume_yes)
         transfers = [attrs.evolve(each, bytes_max=limits.get(each.target, 0)) for each in transfers]
         with create_progress("moving") as progress:
             outcome = migrate(self.directory.bus_socket, transfers, progress, self.primary_names)
-        done = f"moved {outcome.moved_count} of {outcome.total_count} slots"
+        self._report_evictions({each.target for each in transfers}, memory)
+        at_least = "" if outcome.is_count_exact else "at least "
+        done = f"moved {at_least}{outcome.moved_count} of {outcome.total_count} slots"
         if outcome.is_cancelled:
             click.echo(f"cancelled: {done}; resume with `{resume_command}`", err=True)
             raise click.exceptions.Exit(STATUS_INTERRUPTED)

@@ -87,6 +87,7 @@ class MemoryUsage:
     documents: Mapping[int, int] = attrs.field(factory=dict)
     compresses: bool = False
     saved: int = 0
+    evicted_count: int = 0
 
     @property
     def backlog_growth_max(self) -> int:
@@ -111,7 +112,7 @@ class MemoryUsage:
 
 def query_memory(shard: Shard) -> MemoryUsage:
     """Query the memory usage of a shard's primary. Blocks; raises `SupervisorError` on failure."""
-    fields = _info(shard, "memory", "replication", "modules")
+    fields = _info(shard, "memory", "replication", "modules", "stats")
     return MemoryUsage(
         used=int(fields["used_memory"]) - compression_overhead_bytes(fields),
         data=int(fields["used_memory_dataset"]),
@@ -125,6 +126,7 @@ def query_memory(shard: Shard) -> MemoryUsage:
         indexes=int(fields.get("search_used_memory_indexes", 0)),
         compresses=fields.get("value_compression") == "yes",
         saved=int(fields.get("value_compression_saved_bytes", 0)),
+        evicted_count=int(fields["evicted_keys"]),
     )
 
 

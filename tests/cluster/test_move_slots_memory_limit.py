@@ -4,6 +4,7 @@
 """
 
 import random
+import re
 from collections.abc import Iterator
 from subprocess import CompletedProcess
 
@@ -40,8 +41,8 @@ def client(cluster: LocalCluster) -> Iterator[redis.RedisCluster]:
         assert move_slot(cluster, source.port).returncode == 0
 
 
-def move_slot(cluster: LocalCluster, port: int) -> CompletedProcess[str]:
-    args = ["move-slots", "3300", "--to", str(port), "--dir", str(cluster.directory)]
+def move_slot(cluster: LocalCluster, port: int, *options: str) -> CompletedProcess[str]:
+    args = ["move-slots", "3300", "--to", str(port), "--dir", str(cluster.directory), *options]
     return run_command(args, timeout_s=COMMAND_TIMEOUT_S)
 
 
@@ -72,6 +73,28 @@ def test_compressing_target_fails_the_migration_instead_of_evicting_unannounced(
     done = move_slot(cluster, port)
     assert (done.returncode, "evict" in done.stderr) == (0, False), done.stderr
     assert target.dbsize() == 2 * SIMILAR_KEYS
+
+
+def test_compressing_target_evicts_only_when_confirmed_and_reports_the_count(
+    cluster: LocalCluster, client: redis.RedisCluster
+) -> None:
+    source, target = (client.get_node_from_key(key).redis_connection for key in "ba")
+    rng = random.Random(1)
+    for node, tag, count in ((source, "{b}", 200), (target, "{a}", 1_000)):
+        node.config_set("value-compression", "yes")
+        node.mset({f"{tag}{number}": rng.randbytes(9_000) for number in range(count // 2)})
+        node.mset({f"{tag}{number}": rng.randbytes(9_000) for number in range(count // 2, count)})
+    target.config_set("maxmemory", "10mb")
+    wait_until(lambda: not target.info("stats")["current_eviction_exceeded_time"], "the lower limit")
+    before = target.dbsize() + source.dbsize()
+    port = client.get_node_from_key("a").port
+    refused = move_slot(cluster, port)
+    assert (refused.returncode, "--yes" in refused.stderr, source.dbsize()) == (2, True, 200), refused.stderr
+    done = move_slot(cluster, port, "--yes")
+    reported = re.search(r"evicted ([0-9]+) keys during the migration", done.stderr)
+    assert done.returncode == 0, done.stderr
+    assert reported is not None, done.stderr
+    assert int(reported[1]) == pytest.approx(before - target.dbsize(), abs=20)
 
 
 def test_migration_does_not_outrun_the_training_of_its_target(

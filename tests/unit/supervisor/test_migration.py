@@ -113,6 +113,28 @@ def test_migration_progress_is_shown(bus: StartBus) -> None:
     ]
 
 
+def test_progress_does_not_count_a_failed_batch(bus: StartBus) -> None:
+    failed = TransferState(keys_total=10, keys_sent=10, problem="OOM")
+    recorded = RecordedProgress()
+    migrate(bus(replying(TransferState(has_moved=True), failed, problem="OOM")), TWO_BATCHES, recorded, NAMES)
+    assert recorded.lines == [f"{BATCH_SLOTS} of {2 * BATCH_SLOTS} slots"]
+
+
+def test_count_is_a_lower_bound_after_a_cancellation_during_an_election(
+    bus: StartBus, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def cancel_before_start(peer: Peer) -> None:
+        peer.receive()
+        os.kill(os.getpid(), signal.SIGINT)
+        assert isinstance(peer.receive(), CancelTransfer)
+        peer.send(RequestDone(request_id=1, problem="it was cancelled"))
+
+    monkeypatch.setattr(migration, "RETRY_DELAY_S", 0)
+    bus(replying(TransferState(), TransferState(), problem=COORDINATOR_CLOSED_ERROR))
+    outcome = migrate(bus(cancel_before_start), TWO_BATCHES, RecordedProgress(), NAMES)
+    assert outcome == MigrationResult(0, 2 * BATCH_SLOTS, is_cancelled=True, is_count_exact=False)
+
+
 def test_ctrl_c_cancels_remaining_batches_and_waits_for_result(bus: StartBus) -> None:
     def handler(peer: Peer) -> None:
         assert isinstance(peer.receive(), TransferSlots)
@@ -199,7 +221,7 @@ def test_migration_reports_the_moved_slots_if_no_coordinator_is_elected(
     monkeypatch.setattr(migration, "ATTEMPTS_MAX", 2)
     bus(replying(TransferState(has_moved=True), TransferState(), problem=COORDINATOR_CHANGED_ERROR))
     outcome = migrate(bus(replying(problem=NO_QUORUM_ERROR)), TWO_BATCHES, RecordedProgress(), NAMES)
-    assert outcome == MigrationResult(BATCH_SLOTS, 2 * BATCH_SLOTS, NO_QUORUM_ERROR)
+    assert outcome == MigrationResult(BATCH_SLOTS, 2 * BATCH_SLOTS, NO_QUORUM_ERROR, is_count_exact=False)
 
 
 @pytest.mark.parametrize("states", [(), (TransferState(),) * 2], ids=["not started", "wait is over"])
