@@ -102,15 +102,27 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
 
 
 def _check_data_fits(directory: ClusterDirectory, config: ClusterConfig, plans: Sequence[NodePlan]) -> None:
-    """Raise `InputError` if a node's data fits only because of a CONFIG SET that the restart would undo."""
-    from pycluster.supervisor.diagnostics.decompression import predict_decompression, starts_with_compression
+    """Raise `InputError` if the data fits only with compression, which the restarted node or the replica that
+    takes over would lack.
+    """
+    from pycluster.supervisor.diagnostics.decompression import (
+        describe_oversized_replicas,
+        predict_decompression,
+        starts_with_compression,
+    )
 
-    plans = [plan for plan in plans if not starts_with_compression(directory, config, plan)]
-    if losses := predict_decompression(directory, config, config, plans):
-        command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
+    command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
+    uncompressed = [plan for plan in plans if not starts_with_compression(directory, config, plan)]
+    if losses := predict_decompression(directory, config, config, uncompressed):
         raise InputError(
             f"restart refused, because it would undo a CONFIG SET at a node port: {'; '.join(losses)}; "
             f"make the setting permanent with `{command}`"
+        )
+    compressing = [plan for plan in plans if directory.compression_markers(plan)]
+    if compressing and (losses := describe_oversized_replicas(directory, compressing)):
+        raise InputError(
+            f"restart refused, because a replica without {COMPRESSION_SETTING} could take over: "
+            f"{'; '.join(losses)}; switch the setting on with `{command}`"
         )
 
 

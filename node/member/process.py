@@ -196,7 +196,7 @@ async def serve_member(
         table |= {**import_link.table(), **SentinelCommands(cluster_state, engine).table()}
     core = "" if spec.cpu is None else f", core {spec.cpu}"
     log.info("node %s, run %s%s", spec.node_id, spec.run_id, core)
-    compression_marker = CompressionMarker(engine, is_member=True)
+    compression_marker = CompressionMarker(engine, cluster_path=spec.bus_socket.parent)
     loading.begin_loading(engine, stored)
 
     def apply_settings() -> None:

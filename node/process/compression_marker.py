@@ -5,6 +5,7 @@ the node compresses. Deleting the marker confirms that the node may evict keys a
 """
 
 import logging
+import shlex
 from pathlib import Path
 
 from pycluster.node._engine import Engine, EngineError
@@ -25,17 +26,18 @@ class CompressionMarker:
 
     Args:
         engine: An engine that has not served a client or started to load yet.
-        is_member: Whether the node belongs to a cluster.
+        cluster_path: The cluster directory, or None for a standalone node.
     """
 
-    def __init__(self, engine: Engine, *, is_member: bool) -> None:
+    def __init__(self, engine: Engine, *, cluster_path: Path | None) -> None:
         self._engine = engine
-        self._is_member = is_member
+        self._cluster_path = cluster_path
         self._written: Path | None = None
         settings = engine.config_get("*")
         self._path = _marker_path(settings)
         # A standalone node without persistence may share its directory with the node that writes the files.
-        self._owns_files = is_member or bool(settings["save"]) or settings["appendonly"] == "yes"
+        is_persistent = bool(settings["save"]) or settings["appendonly"] == "yes"
+        self._owns_files = cluster_path is not None or is_persistent
         self._is_checking = settings["value-compression"] == "no" and _applies(self._path)
         if self._is_checking:
             # The iteration that finishes the load would already evict keys, and append that to the AOF.
@@ -86,7 +88,9 @@ class CompressionMarker:
 
     def _describe_refusal(self, limit_bytes: int, policy: str) -> str:
         option = "--value-compression yes"
-        switch_on = f"run `pycluster up {option}`" if self._is_member else f"start with `{option}`"
+        switch_on = f"start with `{option}`"
+        if self._cluster_path is not None:
+            switch_on = f"run `pycluster up {option} --dir {shlex.quote(str(self._cluster_path))}`"
         consequence = "writes fail with OOM" if policy == "noeviction" else "keys are evicted"
         return (
             f"the data was saved with value-compression on, and exceeds maxmemory ({limit_bytes / 2**20:.1f} "

@@ -81,7 +81,7 @@ def open_standalone(spec: StandaloneSpec) -> ListeningNode:
     if spec.settings_file is not None:
         spec.settings_file.record_startup_adjustments(current_settings(engine))
     _lock_directory(engine, saves_by_default=spec.saves_by_default)
-    compression_marker = CompressionMarker(engine, is_member=False)
+    compression_marker = CompressionMarker(engine, cluster_path=None)
     loading.begin_loading(engine, loading.find_stored_data(engine, Path()))
     return ListeningNode(spec, engine, port or tls_port, compression_marker)
 

@@ -21,7 +21,7 @@ from pycluster.supervisor.diagnostics.cluster_checks import (
     check_users,
 )
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
-from pycluster.supervisor.diagnostics.compression_checks import check_compression
+from pycluster.supervisor.diagnostics.compression_checks import check_compression, check_stopped_compression
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files
@@ -113,6 +113,8 @@ def run_checks(
         findings += check_proxy(host, format_cmd, supervisor)
         findings += check_refused_clients(host.proxy_stats, format_cmd)
         findings += check_followers(followed_databases(host), format_cmd)
+    else:
+        findings += check_stopped_compression(directory, config, format_cmd)
     return [
         attrs.evolve(each, remedy=each.remedy.preceded_by(supervisor))
         if supervisor is not None and each.remedy.needs_supervisor

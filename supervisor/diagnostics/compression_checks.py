@@ -1,15 +1,16 @@
-"""The checks of `doctor` for `value-compression`: its possible saving, and nodes that lack the setting."""
+"""The checks of `doctor` for `value-compression`: missing settings, large allowances and the saving."""
 
 import time
 from collections.abc import Iterator, Sequence
 
-from pycluster.cluster.view import NodeId, NodeRecord, Role
+from pycluster.cluster.view import NodeRecord, Role
 from pycluster.supervisor.connections.exchange import Query
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.diagnostics.context import CheckContext
 from pycluster.supervisor.diagnostics.decompression import starts_with_compression
 from pycluster.supervisor.diagnostics.findings import Finding
-from pycluster.supervisor.diagnostics.remedies import Remedy
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
@@ -20,6 +21,8 @@ from pycluster.supervisor.wording import join_truncated
 SAVING_BYTES_MIN = 16 << 20
 SAVING_SHARE_MIN = 0.2
 """A saving is reported only if it reaches both this size and this share of the primaries' memory."""
+ALLOWANCE_SHARE_MIN = 1 / 8
+"""An allowance is reported if it exceeds this share of `maxmemory`. The node then logs it too."""
 POLLS_MAX = 40
 POLL_INTERVAL_S = 0.05
 
@@ -45,7 +48,8 @@ def check_compression(directory: ClusterDirectory, cluster: CheckContext) -> Ite
             "not fit after a failover",
             remedy=remedy,
         )
-    if temporary := _compressing_until_restart(directory, cluster, compressing):
+    plans = [plan for plan in cluster.config.active_nodes if plan.node_id in compressing]
+    if temporary := _starting_without_compression(directory, cluster.config, plans):
         yield Finding(
             kind="compression-override",
             where=join_truncated(temporary),
@@ -53,6 +57,7 @@ def check_compression(directory: ClusterDirectory, cluster: CheckContext) -> Ite
             remedy=remedy,
             is_note=True,
         )
+    yield from _check_allowances(cluster, nodes)
     primaries = [node for node in nodes if node.role is Role.PRIMARY and node.node_id not in compressing]
     used_bytes = sum(cluster.replies[node.node_id].number("used_memory") for node in primaries)
     if used_bytes < SAVING_BYTES_MIN:
@@ -69,13 +74,45 @@ def check_compression(directory: ClusterDirectory, cluster: CheckContext) -> Ite
         )
 
 
-def _compressing_until_restart(
-    directory: ClusterDirectory, cluster: CheckContext, compressing: set[NodeId]
+def check_stopped_compression(
+    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
+) -> Iterator[Finding]:
+    """Report the nodes of a stopped cluster that compressed their data, but would start without doing so."""
+    marked = [plan for plan in config.active_nodes if directory.compression_markers(plan)]
+    if names := _starting_without_compression(directory, config, marked):
+        yield Finding(
+            kind="compression-override",
+            where=join_truncated(names),
+            problem=f"the data was saved with {COMPRESSION_SETTING} on, but the node would start without it, "
+            "and refuses to start if the data then exceeds maxmemory",
+            remedy=Remedy("start with the setting", format_cmd(f"up --detach --{COMPRESSION_SETTING} yes")),
+            is_note=True,
+        )
+
+
+def _check_allowances(cluster: CheckContext, nodes: Sequence[NodeRecord]) -> Iterator[Finding]:
+    for node in nodes:
+        reply = cluster.replies[node.node_id]
+        limit_bytes = reply.number("maxmemory")
+        if node.role is Role.PRIMARY and reply.allowance_bytes > ALLOWANCE_SHARE_MIN * limit_bytes > 0:
+            yield Finding(
+                kind="compression-allowance",
+                where=cluster.node_name(node),
+                problem=f"the compressed data may exceed maxmemory ({limit_bytes / 2**20:.1f} MiB) by "
+                f"{reply.allowance_bytes / 2**20:.1f} MiB, because the node keeps keys that fitted before",
+                remedy=Remedy(
+                    "raise maxmemory, or lower it to evict the excess now, with "
+                    f"`{cluster.format_cmd('config set maxmemory SIZE')}`"
+                ),
+            )
+
+
+def _starting_without_compression(
+    directory: ClusterDirectory, config: ClusterConfig, plans: Sequence[NodePlan]
 ) -> list[str]:
-    """Return the names of the local nodes that compress only because of a CONFIG SET at their own port."""
-    plans = [plan for plan in cluster.config.active_nodes if plan.node_id in compressing]
+    """Return the names of those local nodes whose stored settings lack compression."""
     try:
-        return [plan.name for plan in plans if not starts_with_compression(directory, cluster.config, plan)]
+        return [plan.name for plan in plans if not starts_with_compression(directory, config, plan)]
     except SupervisorError:
         # Such a node does not start at all, and then reports its unreadable file.
         return []

@@ -5,11 +5,13 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 import attrs
+import trio
 
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.supervisor.connections.exchange import Query
+from pycluster.supervisor.connections.probe import PROBE_TIMEOUT_S
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -24,7 +26,7 @@ from pycluster.supervisor.report.limits import describe_ports
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.settings.memory import NOEVICTION, total_memory_bytes
 from pycluster.supervisor.settings.port_entries import names_at_port
-from pycluster.supervisor.state.collector import query_nodes
+from pycluster.supervisor.state.collector import Collector, query_nodes
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.sample import local_nodes
 
@@ -125,6 +127,27 @@ def predict_decompression(
     return losses
 
 
+def describe_oversized_replicas(directory: ClusterDirectory, plans: Sequence[NodePlan]) -> list[str]:
+    """Describe the harm if the local nodes `plans` switch over to replicas that do not compress. Blocks."""
+    collector = Collector(directory, _MEMORY_QUERY, timeout_s=PROBE_TIMEOUT_S, include_remote=True)
+    sample = trio.run(collector.collect)
+    local_ids = {plan.node_id for plan in plans}
+    shards = {
+        shard_id
+        for shard_id, primary in sample.primaries.items()
+        if primary.node_id in local_ids and sample.replies.get(primary.node_id, NodeInfo(info={})).compresses
+    }
+    losses = []
+    for node in sample.nodes:
+        if (reply := node.reply) is None or reply.compresses or sample.shard_of(node.plan) not in shards:
+            continue
+        needed_bytes = reply.counted_bytes + reply.number("value_compression_saved_bytes")
+        if 0 < (limit_bytes := reply.number("maxmemory")) < needed_bytes:
+            evicts = reply.info.get("maxmemory_policy") != NOEVICTION
+            losses.append(f"{node.name}: {_describe_excess(needed_bytes, limit_bytes, evicts=evicts)}")
+    return losses
+
+
 def describe_growth(config: ClusterConfig, nodes: Sequence[NodeGrowth], available_bytes: int) -> list[str]:
     """Describe the nodes that would exceed their limits, by port, and a shortage of the host's memory."""
     groups: dict[tuple[int, int, bool], list[NodeGrowth]] = {}
@@ -132,10 +155,8 @@ def describe_growth(config: ClusterConfig, nodes: Sequence[NodeGrowth], availabl
         if node.exceeds_limit:
             groups.setdefault((node.plan.plain_port, node.limit_bytes, node.evicts), []).append(node)
     losses = [
-        f"{describe_ports([each.plan.name for each in group], config.client_ports(port))}: without "
-        f"{COMPRESSION_SETTING} a node needs {_format_mib(max(each.needed_bytes for each in group))}, "
-        f"but maxmemory is {_format_mib(limit_bytes)}, so "
-        f"{'keys will be evicted' if evicts else 'writes will fail with OOM'}"
+        f"{describe_ports([each.plan.name for each in group], config.client_ports(port))}: "
+        + _describe_excess(max(each.needed_bytes for each in group), limit_bytes, evicts=evicts)
         for (port, limit_bytes, evicts), group in sorted(groups.items())
     ]
     if (growth_bytes := sum(each.growth_bytes for each in nodes)) > (free_bytes := max(available_bytes, 0)):
@@ -144,6 +165,13 @@ def describe_growth(config: ClusterConfig, nodes: Sequence[NodeGrowth], availabl
             f"has only {_format_mib(free_bytes)} available, so the OOM killer may terminate them"
         )
     return losses
+
+
+def _describe_excess(needed_bytes: int, limit_bytes: int, *, evicts: bool) -> str:
+    return (
+        f"without {COMPRESSION_SETTING} a node needs {_format_mib(needed_bytes)}, but maxmemory is "
+        f"{_format_mib(limit_bytes)}, so {'keys will be evicted' if evicts else 'writes will fail with OOM'}"
+    )
 
 
 def _measure(before: ClusterConfig, after: ClusterConfig, plan: NodePlan, reply: NodeInfo) -> NodeGrowth:
@@ -156,7 +184,7 @@ def _measure(before: ClusterConfig, after: ClusterConfig, plan: NodePlan, reply:
         policy = reply.info.get("maxmemory_policy", policy)
     return NodeGrowth(
         plan=plan,
-        used_bytes=reply.counted_bytes + reply.number("value_compression_allowance_bytes"),
+        used_bytes=reply.counted_bytes + reply.allowance_bytes,
         saved_bytes=reply.number("value_compression_saved_bytes"),
         limit_bytes=limit_bytes,
         evicts=policy != NOEVICTION,

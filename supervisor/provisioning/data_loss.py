@@ -44,7 +44,12 @@ class _MemoryUsage:
     used_bytes: int
     data_bytes: int
     keys: int | None
+    allowance_bytes: int = 0
     evicts: bool = False
+
+    def without_allowance(self) -> "_MemoryUsage":
+        """Return the usage under a lower limit, which revokes the allowance of value compression."""
+        return attrs.evolve(self, used_bytes=self.used_bytes + self.allowance_bytes, allowance_bytes=0)
 
 
 def predict_impact(
@@ -88,6 +93,8 @@ def predict_impact(
         limit = maxmemory_bytes(after, port)
         old = limits[port][0] if port in limits else 0
         is_lower = not 0 < old <= limit
+        if is_lower:
+            port_usage = {node: each and each.without_allowance() for node, each in port_usage.items()}
         if eviction_policy(after, port) == NOEVICTION:
             # Other hosts may have another policy.
             remote = (each for node, each in port_usage.items() if node.plan.node_id not in existing)
@@ -178,6 +185,7 @@ def _measure_memory(directory: ClusterDirectory, config: ClusterConfig, node: _N
         usage = _MemoryUsage(
             is_primary=info["role"] == "master",
             used_bytes=int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) + growth_bytes,
+            allowance_bytes=int(info.get("value_compression_allowance_bytes", 0)),
             data_bytes=int(info["used_memory_dataset"]) + growth_bytes,
             keys=sum(int(value.partition(",")[0].removeprefix("keys=")) for value in databases),
             evicts=info["maxmemory_policy"] != NOEVICTION,

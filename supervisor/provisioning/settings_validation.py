@@ -240,6 +240,8 @@ def _node_problem(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequenc
     memory = parse_info_fields(info)
     used_bytes = int(memory.get("used_memory", "0")) - int(memory.get("mem_not_counted_for_evict", "0"))
     limit_bytes = maxmemory_bytes(after, plan.plain_port)
+    if limit_bytes < int(memory.get("maxmemory", "0")):
+        used_bytes += int(memory.get("value_compression_allowance_bytes", "0"))
     # A node that is already full must not block a change that leaves it no worse off.
     is_no_worse = (
         memory.get("maxmemory_policy") == "noeviction" and 0 < int(memory["maxmemory"]) <= limit_bytes

@@ -84,7 +84,7 @@ class NodeReport:
         plain_port: The plain port of the node's shard; 0 for a shard with slots.
         databases: The databases of a primary behind a plain port.
         trouble: The process's `trouble`, or a message about replicated commands that failed.
-        used_bytes: The memory that counts towards `maxmemory_bytes`.
+        used_bytes: The memory that counts towards `maxmemory_bytes`, plus the allowance of compression.
         maxmemory_bytes: The memory limit; 0 for none.
         compressed_raw_bytes: The original size of the compressed values.
         compressed_stored_bytes: Their size in memory.

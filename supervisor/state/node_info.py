@@ -90,6 +90,11 @@ class NodeInfo:
         return max(self.number("used_memory") - self.number("mem_not_counted_for_evict"), 0)
 
     @property
+    def allowance_bytes(self) -> int:
+        """The memory above `maxmemory` that the node grants its compressed data."""
+        return self.number("value_compression_allowance_bytes")
+
+    @property
     def compresses(self) -> bool:
         """Whether `value-compression` is on."""
         return self.info.get("value_compression") == "yes"

@@ -108,7 +108,7 @@ def _with_reply(
         memory_advice=reply.problems.advice,
         link_problem=reply.problems.link,
         maxclients=reply.number("maxclients"),
-        used_bytes=reply.counted_bytes,
+        used_bytes=reply.counted_bytes + reply.allowance_bytes,
         maxmemory_bytes=reply.number("maxmemory"),
         maxmemory_policy=reply.info.get("maxmemory_policy", ""),
         compressed_raw_bytes=reply.number("value_compression_raw_bytes"),

@@ -2,6 +2,8 @@
 
 import json
 import os
+import random
+import re
 import signal
 import subprocess
 import urllib.request
@@ -150,6 +152,30 @@ def test_restore_needs_compression_and_applies_it_before_the_keys(
     assert_intact(port)
 
 
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
+def test_restore_raises_the_limit_before_the_keys(
+    backup: Path, command_line: CommandLine, policy: str
+) -> None:
+    port = start(command_line, "--maxmemory", "400kb", "--maxmemory-policy", policy)
+    dry = command_line.run("restore", str(backup), "--settings", "--dry-run")
+    assert (dry.returncode, dry.stderr, memory(port)["maxmemory"]) == (0, "", 400 << 10)
+    command_line.succeed("restore", str(backup), "--settings")
+    assert_intact(port)
+
+
+def test_refused_restore_applies_no_setting(command_line: CommandLine, tmp_path: Path) -> None:
+    source = CommandLine(tmp_path / "source")
+    try:
+        fill(start(source, f"--{SETTING}", "yes"))
+        source.succeed("backup", str(tmp_path / "backup"))
+    finally:
+        source.run("down")
+    port = start(command_line, "--maxmemory", "100kb")
+    refused = command_line.run("restore", str(tmp_path / "backup"), "--settings")
+    assert (refused.returncode, "the target is too small" in refused.stderr) == (1, True), refused.stderr
+    assert memory(port)["value_compression"] == "no"
+
+
 def test_restore_that_would_evict_for_lack_of_compression_needs_a_confirmation(
     backup: Path, command_line: CommandLine
 ) -> None:
@@ -253,6 +279,27 @@ def test_doctor_estimates_the_saving_and_restart_protects_a_temporary_setting(
     assert (refused.returncode, f"config set {SETTING} yes" in refused.stderr) == (2, True), refused.stderr
     assert_intact(port)
 
+    command_line.succeed("down")
+    [note] = json.loads(command_line.succeed("doctor", "--json"))["notes"]
+    assert (note["kind"], f"--{SETTING} yes" in note["command"]) == ("compression-override", True)
+
+
+def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(command_line: CommandLine) -> None:
+    options = ("--maxmemory-policy", "allkeys-lru", f"--{SETTING}", "yes", "--save", "900 1")
+    port, rng = start(command_line, *options), random.Random(1)
+    with redis.Redis(port=port) as client:
+        for first in range(0, KEYS, 100):
+            client.mset({f"{{a}}{first + each}": rng.randbytes(1_000) + bytes(3_000) for each in range(100)})
+    command_line.succeed("down")
+    command_line.succeed("up", "-d", "--maxmemory", "4mb", "--yes")
+    wait_until(lambda: not memory(port)["value_compression_in_progress"], "the background pass")
+    percent = re.search(r"([0-9]+) % of 4 MiB", command_line.succeed("status"))
+    assert percent is not None
+    assert 150 < int(percent[1]) < 200
+    assert "may exceed maxmemory (4.0 MiB)" in command_line.run("doctor").stdout
+    refused = command_line.run("config", "set", "maxmemory", "4095kb")
+    assert re.search(r"up to [23]\.[0-9] MiB .* will be evicted", refused.stderr), refused.stderr
+
 
 def test_every_host_checks_its_own_nodes_before_switching_off(
     command_line: CommandLine, tmp_path: Path
@@ -277,6 +324,10 @@ def test_every_host_checks_its_own_nodes_before_switching_off(
         with redis.Redis(port=other_port) as replica:
             replica.execute_command("CONFIG", "SET", SETTING, "no", "FORCE")
         assert "on at the primary but not at this replica" in command_line.run("doctor").stdout
+        for target in (str(port), "--rolling"):
+            refused = command_line.run("restart", target)
+            assert (refused.returncode, "could take over" in refused.stderr) == (2, True), refused.stderr
+        assert_intact(port)
     finally:
         other.run("down")
 
@@ -400,7 +451,7 @@ def test_crashed_node_stays_down_until_a_temporary_setting_is_resolved(
         fill(port)
         client.save()
         os.kill(client.info("server")["process_id"], signal.SIGKILL)
-    remedy = f"up --{SETTING} yes"
+    remedy = f"up --{SETTING} yes --dir {command_line.path}"
     wait_until(lambda: remedy in command_line.run("status").stdout, "the refusal")
     if value == "no":
         assert_refused(command_line, "up", f"--{SETTING}", "no", because="may not fit")

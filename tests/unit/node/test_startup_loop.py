@@ -16,7 +16,7 @@ HOST = "127.0.0.1"
 
 def test_engine_commands_are_served_and_python_commands_are_deferred() -> None:
     engine, events = Engine(), []
-    marker = CompressionMarker(engine, is_member=False)
+    marker = CompressionMarker(engine, cluster_path=None)
     with socket.create_connection((HOST, engine.listen(HOST, 0))) as client:
         with StartupLoop(engine, marker, lambda: events.append("loaded")) as startup_loop:
             client.sendall(b"PING\r\nROLE\r\nCONFIG REWRITE\r\nPING\r\n")
@@ -33,7 +33,7 @@ def test_engine_error_is_raised_when_the_block_exits(tmp_path: Path) -> None:
     damaged = tmp_path / "dump.rdb"
     damaged.write_bytes(b"REDIS0010" + b"\xff" * 100)
     engine, events = Engine(), []
-    marker = CompressionMarker(engine, is_member=False)
+    marker = CompressionMarker(engine, cluster_path=None)
     engine.load_rdb(damaged)
     with pytest.raises(EngineError), StartupLoop(engine, marker, lambda: events.append("loaded")):
         wait_until(
