@@ -26,6 +26,7 @@ from pycluster.supervisor.wording import group_by_problem
 _IMMUTABLE_CONFIG_ERROR = "can't set immutable config"
 # The error prefix of a node that is running a script.
 _BUSY_ERROR = "BUSY"
+_EVICTION_SETTINGS = ("maxmemory", "maxmemory-policy", "eviction-protect")
 
 
 @attrs.frozen
@@ -241,11 +242,13 @@ def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) ->
 
 
 def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
-    """Apply settings to a node with one CONFIG SET each, and return the errors by name. Raises `OSError`."""
-    groups = [[name] for name in changes if not name.startswith("tls-") and name != COMPRESSION_SETTING]
-    # TLS settings go in one command, because a certificate and its key must change together.
-    if tls := [name for name in changes if name.startswith("tls-")]:
-        groups.append(tls)
+    """Apply settings to a node with CONFIG SET, and return the errors by name. Raises `OSError`."""
+    # A certificate and its key must change together. So must the eviction settings, or a lower limit would
+    # evict keys under the old policy.
+    tls = [name for name in changes if name.startswith("tls-")]
+    eviction = [name for name in changes if name in _EVICTION_SETTINGS]
+    groups = [[name] for name in changes if name not in (*tls, *eviction, COMPRESSION_SETTING)]
+    groups += filter(None, (eviction, tls))
     commands = [
         ("CONFIG", "SET", *(arg for name in names for arg in (name, changes[name]))) for names in groups
     ]

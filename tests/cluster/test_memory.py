@@ -68,3 +68,14 @@ def test_plain_ports_have_their_own_maxmemory_and_eviction_policy(
     result = command_line.run("up", "--maxmemory", "30mb", "--maxmemory-policy", "allkeys-lru")
     assert f"port {jobs} keeps noeviction as a per-port override" in result.stderr
     assert [limit(each) for each in (port, jobs)] == [(30, "allkeys-lru"), (30, "noeviction")]
+
+
+def test_lower_limit_does_not_evict_under_the_policy_that_it_replaces(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up(nodes=1)
+    command_line.succeed("up", "--maxmemory", "40mb", "--maxmemory-policy", "allkeys-lru")
+    with redis.Redis(port=port) as client:
+        client.mset({f"{{a}}{number}": bytes(2_000) for number in range(4_000)})
+        command_line.succeed("up", "--maxmemory", "4mb", "--maxmemory-policy", "noeviction")
+        assert (limit(port), client.dbsize()) == ((4, "noeviction"), 4_000)
