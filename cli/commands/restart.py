@@ -78,8 +78,10 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
         raise InputError(
             f"restart refused, because the nodes would fail to start with the current settings: {exc}"
         ) from exc
+    plans = config.active_nodes if node is None else [config.find_node(node)]
     if not force:
-        _check_data_fits(directory, config, config.active_nodes if node is None else [config.find_node(node)])
+        _check_data_fits(directory, config, plans)
+    _check_replicas_fit(directory, plans)
     for warn in ack_replicas_warnings(config, min_replica_count(directory, config)):
         click.echo(warn, err=True)
     if node is not None:
@@ -102,24 +104,25 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
 
 
 def _check_data_fits(directory: ClusterDirectory, config: ClusterConfig, plans: Sequence[NodePlan]) -> None:
-    """Raise `InputError` if the data fits only with compression, which the restarted node or the replica that
-    takes over would lack.
-    """
-    from pycluster.supervisor.diagnostics.decompression import (
-        describe_oversized_replicas,
-        predict_decompression,
-        starts_with_compression,
-    )
+    """Raise `InputError` if a node's data fits only because of a CONFIG SET that the restart would undo."""
+    from pycluster.supervisor.diagnostics.decompression import predict_decompression, starts_with_compression
 
-    command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
-    uncompressed = [plan for plan in plans if not starts_with_compression(directory, config, plan)]
-    if losses := predict_decompression(directory, config, config, uncompressed):
+    plans = [plan for plan in plans if not starts_with_compression(directory, config, plan)]
+    if losses := predict_decompression(directory, config, config, plans):
+        command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
         raise InputError(
             f"restart refused, because it would undo a CONFIG SET at a node port: {'; '.join(losses)}; "
             f"make the setting permanent with `{command}`"
         )
+
+
+def _check_replicas_fit(directory: ClusterDirectory, plans: Sequence[NodePlan]) -> None:
+    """Raise `InputError` if a replica that could take over lacks the compression that the data needs."""
+    from pycluster.supervisor.diagnostics.decompression import describe_oversized_replicas
+
     compressing = [plan for plan in plans if directory.compression_markers(plan)]
     if compressing and (losses := describe_oversized_replicas(directory, compressing)):
+        command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
         raise InputError(
             f"restart refused, because a replica without {COMPRESSION_SETTING} could take over: "
             f"{'; '.join(losses)}; switch the setting on with `{command}`"
