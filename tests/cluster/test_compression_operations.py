@@ -324,8 +324,8 @@ def test_every_host_checks_its_own_nodes_before_switching_off(
         with redis.Redis(port=other_port) as replica:
             replica.execute_command("CONFIG", "SET", SETTING, "no", "FORCE")
         assert "on at the primary but not at this replica" in command_line.run("doctor").stdout
-        for args in ((str(port),), (str(port), "--force"), ("--rolling",)):
-            refused = command_line.run("restart", *args)
+        for options in ([str(port)], [str(port), "--force"], ["--rolling"]):
+            refused = command_line.run("restart", *options)
             assert (refused.returncode, "could take over" in refused.stderr) == (2, True), refused.stderr
         assert_intact(port)
     finally:
