@@ -149,21 +149,6 @@ def test_restart_keeps_every_key_even_if_the_data_has_grown_by_half(
     wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
 
 
-def test_dictionary_that_helps_only_new_values_does_not_inflate_the_allowance(start: StartPeer) -> None:
-    """One dictionary cannot hold both sets of templates, so each new dictionary grows some of the values."""
-    node, rng = start(**OPTIONS), random.Random(1)
-    with node.process.connect() as wire:
-        for kind in (b"old", b"new"):
-            payloads = []
-            for _ in range(50):
-                wire.call(b"SET", b"template", rng.randbytes(1_000))
-                payloads.append(wire.call(b"DUMP", b"template").text)
-            for first in range(0, 20_000, BATCH):
-                keys = (b"%s:%d" % (kind, first + number) for number in range(BATCH))
-                wire.exchange([(b"RESTORE", key, b"0", rng.choice(payloads)) for key in keys])
-        assert Compression(wire).info()["value_compression_allowance_bytes"] < MAXMEMORY_BYTES // 8
-
-
 def test_placement_does_not_count_the_dictionary_as_data(start: StartPeer) -> None:
     with start(**OPTIONS).process.connect() as wire:
         fields = parse_info_fields(wire.call(b"INFO", b"memory").text.decode())

@@ -233,3 +233,24 @@ pub fn describe_decompression_risk(keyspace: &Keyspace, server: &Server, changed
 fn describe_consequence(policy: Policy) -> &'static str {
     if policy == Policy::NoEviction { "rejects writes" } else { "evicts keys" }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Allowance;
+
+    /// Returns the change of the allowance after each slice of one catch-up.
+    fn changes<const N: usize>(growth_bytes: [i64; N]) -> [i64; N] {
+        let mut allowance = Allowance::default();
+        growth_bytes.map(|bytes| allowance.record_catch_up(bytes))
+    }
+
+    #[test]
+    fn shrinking_values_repay_what_the_same_catch_up_has_granted() {
+        assert_eq!(changes([300, 200, -400, -400]), [300, 200, -400, -100]);
+    }
+
+    #[test]
+    fn growing_values_first_use_the_memory_that_the_same_catch_up_has_freed() {
+        assert_eq!(changes([-500, 300, -100, 400]), [0, 0, 0, 100]);
+    }
+}
