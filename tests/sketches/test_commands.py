@@ -5,6 +5,7 @@ import redis
 from differential.wire import Wire
 from sketches.transcripts import check, send
 from support.single_node import single_node_cluster
+from support.waiting import wait_until
 
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
@@ -291,10 +292,11 @@ def test_merge_needs_write_access_to_the_destination_and_read_access_to_each_sou
 def test_merge_in_a_cluster_needs_all_keys_in_one_slot(tmp_path):
     port = find_free_port_range(2)
     with single_node_cluster(tmp_path, port, bus_port=port + 1) as client, Wire(port) as wire:
+        check(wire, "CLUSTER ADDSLOTSRANGE 0 16383 => +OK")
+        wait_until(lambda: send(wire, "EXISTS {a}c") == ":0", "the election of the primary")
         check(
             wire,
             """
-            CLUSTER ADDSLOTSRANGE 0 16383 => +OK
             CMS.INITBYDIM {a}c 10 2 => +OK
             CMS.MERGE {a}c 1 {a}c WEIGHTS 2 => +OK
             CMS.MERGE {a}c 2 {a}c {b}c => -CROSSSLOT Keys in request don't hash to the same slot
