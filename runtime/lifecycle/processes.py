@@ -40,7 +40,7 @@ class ProcessIdentity:
 
     @classmethod
     def from_pid(cls, pid: int) -> Self | None:
-        """Return the process that currently has this pid, or None if there is none or it is a zombie."""
+        """Return the process that currently has this pid, or None if there is none or it has exited."""
         start_ticks = _start_ticks(pid)
         return None if start_ticks is None else cls(pid, start_ticks)
 
@@ -65,7 +65,7 @@ class ProcessIdentity:
         return {"pid": self.pid, "start_ticks": self.start_ticks}
 
     def is_alive(self) -> bool:
-        """Return whether this process still exists and is not a zombie."""
+        """Return whether any thread of this process has not exited. Until then, it keeps its files open."""
         return _start_ticks(self.pid) == self.start_ticks
 
     def is_suspended(self) -> bool:
@@ -169,9 +169,12 @@ class ProcessIdentity:
 
 
 def _start_ticks(pid: int) -> int | None:
-    """Return the start time of process `pid`, or None if it does not exist or is a zombie."""
-    state, start_ticks = _state_and_start_ticks(pid)
-    return None if state in (b"", b"Z", b"X") else start_ticks
+    """Return the start time of process `pid`, or None if it does not exist or has exited."""
+    fields = _stat_fields(pid)
+    # The state is that of the main thread, which can become a zombie before the other threads have exited.
+    # The last thread releases the memory, the locks and the sockets, and makes a pidfd readable.
+    has_exited = not fields or (fields[0] in (b"Z", b"X") and int(fields[17]) <= 1)
+    return None if has_exited else int(fields[19])
 
 
 def _state_and_start_ticks(pid: int) -> tuple[bytes, int]:

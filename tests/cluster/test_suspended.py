@@ -101,7 +101,7 @@ def test_down_kills_a_hung_supervisor(
     up: Up, command_line: CommandLine, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     up()
-    assert command_line.supervisor.send_signal(signal.SIGKILL)
+    command_line.kill_supervisor()
     monkeypatch.setattr(control, "HEARTBEAT_TIMEOUT_S", 0.2)
     with running(
         [sys.executable, "-c", HUNG_SUPERVISOR, str(command_line.path)], stdout=subprocess.PIPE

@@ -34,7 +34,7 @@ def try_restart(trial: Trial) -> None:
 
 def kill_supervisor(trial: Trial) -> None:
     """Kill the supervisor with SIGKILL and run `up` again."""
-    trial.cli.supervisor.send_signal(signal.SIGKILL)
+    trial.cli.kill_supervisor()
     trial.cli.succeed("up", "--detach")
 
 

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator
 
 import pytest
+from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.processes.process import (
@@ -20,6 +21,10 @@ WAIT_TIMEOUT_MS = 30_000
 SLEEPER = "import signal, sys; print(flush=True); signal.pause()"
 IGNORES_SIGTERM = (
     "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); print(flush=True); signal.pause()"
+)
+MAIN_THREAD_EXITS = (
+    "import ctypes, signal, threading; threading.Thread(target=signal.pause).start(); print(flush=True); "
+    "ctypes.CDLL(None).pthread_exit(None)"
 )
 
 
@@ -73,6 +78,18 @@ def test_zombie_is_not_alive(processes: list[subprocess.Popen[bytes]]) -> None:
     assert wait_for_exit([identity], timeout_ms=WAIT_TIMEOUT_MS) == []
     assert not identity.is_alive()
     assert ProcessIdentity.from_pid(identity.pid) is None
+
+
+def test_process_is_alive_until_its_last_thread_exits(processes: list[subprocess.Popen[bytes]]) -> None:
+    # A killed process passes through this state, in which it still holds its locks and sockets.
+    identity = _start(processes, MAIN_THREAD_EXITS)
+    wait_until(lambda: not identity.is_running(), "the main thread to exit")
+    assert identity.is_alive()
+    assert ProcessIdentity.from_pid(identity.pid) == identity
+    assert wait_for_exit([identity], timeout_ms=50) == [identity]
+    assert identity.send_signal(signal.SIGKILL)
+    assert wait_for_exit([identity], timeout_ms=WAIT_TIMEOUT_MS) == []
+    assert not identity.is_alive()
 
 
 def test_processes_that_exit_on_sigterm_are_not_killed(processes: list[subprocess.Popen[bytes]]) -> None:
