@@ -197,7 +197,11 @@ class Channel:
 
     def is_usable(self) -> bool:
         """Return whether an idle connection is still healthy: it has received neither data nor EOF."""
-        return not self._parser.has_data() and not wait_ready({self._socket.fileno(): READABLE}, 0)
+        return not self._parser.has_data() and not self.is_readable()
+
+    def is_readable(self) -> bool:
+        """Return whether the socket has unread data or EOF."""
+        return bool(wait_ready({self._socket.fileno(): READABLE}, 0))
 
     def check_reachable(self) -> None:
         """Check that the peer still acknowledges packets, and probe it until :meth:`stop_probing`.

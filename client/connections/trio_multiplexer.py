@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-from typing import Any
+from typing import Any, Final
 
 import outcome
 import trio
 
 from pycluster.client.connections.multiplexer import Call, Multiplexer
 from pycluster.client.errors import ClusterError
+
+UNREAD_CHECK_AFTER_MS: Final = 5
+"""The age of a command after which the socket is polled before the timeouts are checked."""
 
 
 class _Waiter:
@@ -101,6 +104,11 @@ class TrioMultiplexer(Multiplexer):
 
     async def _read(self, waiter: _Waiter) -> None:
         """Read the next chunk of data on behalf of all tasks."""
+        # Nothing reads this connection while its tasks wait for other nodes, so a reply that seems overdue
+        # may have arrived long ago.
+        is_late = self._in_flight and self._now_ms() - self._in_flight[0].sent_ms >= UNREAD_CHECK_AFTER_MS
+        if is_late and self._connection.is_readable():
+            self._receive()
         timeout_s = self._check_timeouts() / 1_000
         if waiter.result is not None:
             return

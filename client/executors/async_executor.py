@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import weakref
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Final
 
@@ -13,6 +13,7 @@ import anyio
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncConnectionPool
+from pycluster.client.connections.async_readiness import unwrap_exception_group
 from pycluster.client.connections.event_loop import make_loop_check, now_ms, running_loop, unbound_loop_check
 from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Call, Multiplexer
 from pycluster.client.errors import (
@@ -232,22 +233,17 @@ class AsyncExecutor:
         command.
         """
         limit_ms = 0 if retries_max is None else timeout_ms
-        calls, multiplexers = self._plan_calls(requests, limit_ms)
-        replies: list[Any] = [UNANSWERED] * len(calls)
+        replies: list[Any] = [UNANSWERED] * len(requests)
+        if (plan := self._plan_calls(requests, limit_ms)) is None:
+            await self._call_in_tasks(requests, replies, range(len(requests)), timeout_ms, retries_max)
+            return replies
+        calls, multiplexers = plan
         submitted: list[tuple[int, Multiplexer, Call]] = []
         has_failed = False
         try:
             for position, multiplexer in enumerate(multiplexers):
-                if multiplexer is not None:
-                    multiplexer.submit(calls[position], multiplexer in multiplexers[position + 1 :])
-                    submitted.append((position, multiplexer, calls[position]))
-            if None in multiplexers:
-                deadline_ms = now_ms() + timeout_ms
-                for position in (at for at, multiplexer in enumerate(multiplexers) if multiplexer is None):
-                    remaining_ms = max(1, deadline_ms - now_ms())
-                    replies[position] = await self._call_again(
-                        requests[position], UNANSWERED, remaining_ms, retries_max
-                    )
+                multiplexer.submit(calls[position], multiplexer in multiplexers[position + 1 :])
+                submitted.append((position, multiplexer, calls[position]))
             # Once the last reply has arrived, the earlier ones usually have too, so the task suspends once.
             while submitted:
                 position, multiplexer, call = submitted[-1]
@@ -264,38 +260,56 @@ class AsyncExecutor:
                 multiplexer.cancel(call)
         if has_failed:
             start_ms = min((call.sent_ms for call in calls if call.was_sent), default=now_ms())
-            for position, reply in enumerate(replies):
-                if multiplexers[position] is not None and isinstance(reply, _RETRIED_ERRORS):
-                    remaining_ms = max(1, start_ms + timeout_ms - now_ms())
-                    replies[position] = await self._call_again(
-                        requests[position], reply, remaining_ms, retries_max
-                    )
+            failed = [at for at, reply in enumerate(replies) if isinstance(reply, _RETRIED_ERRORS)]
+            remaining_ms = max(1, start_ms + timeout_ms - now_ms())
+            await self._call_in_tasks(requests, replies, failed, remaining_ms, retries_max)
         return replies
 
     def _plan_calls(
         self, requests: Sequence[Request[Any]], limit_ms: int
-    ) -> tuple[list[Call], list[Multiplexer | None]]:
-        """Return each request's call, and the multiplexed connection that can send it at once, if any."""
+    ) -> tuple[list[Call], list[Multiplexer]] | None:
+        """Return each request's call and multiplexed connection, or None unless all can be sent at once."""
+        if not self._is_current_loop():
+            return None
         calls: list[Call] = []
-        multiplexers: list[Multiplexer | None] = []
-        router, is_current_loop = self.router, self._is_current_loop()
+        multiplexers: list[Multiplexer] = []
+        router = self.router
         for request in requests:
             if type(request) is PackedRead:
                 payload, address = request.payload, router.slots.primary(request.slot)
-            else:
+            elif request.is_repeatable_without_token(self.options.tokens.covers_overwrites):
                 payload, address = pack(request.args), router.address_for_request(request)
-            calls.append(Call(payload, request.binary, True, limit_ms))
+            else:
+                return None
             if (
-                not is_current_loop
-                or address is None
+                address is None
                 or address in router.refresh.unresponsive
                 or request.block_ms
                 or len(payload) > PAYLOAD_BYTES_MAX
+                or (multiplexer := self.connections.multiplexers.get(address)) is None
             ):
-                multiplexers.append(None)
-            else:
-                multiplexers.append(self.connections.multiplexers.get(address))
+                return None
+            calls.append(Call(payload, request.binary, True, limit_ms))
+            multiplexers.append(multiplexer)
         return calls, multiplexers
+
+    async def _call_in_tasks(
+        self,
+        requests: Sequence[Request[Any]],
+        replies: list[Any],
+        positions: Iterable[int],
+        timeout_ms: int,
+        retries_max: int | None,
+    ) -> None:
+        """Execute the commands at ``positions`` concurrently, and replace their entries in ``replies``."""
+
+        async def execute(at: int) -> None:
+            replies[at] = await self._call_again(requests[at], replies[at], timeout_ms, retries_max)
+
+        with unwrap_exception_group():
+            async with anyio.create_task_group() as group:
+                for position in positions:
+                    group.start_soon(execute, position)
 
     async def _call_again(
         self, request: Request[Any], first_reply: Any, timeout_ms: int, retries_max: int | None

@@ -12,7 +12,6 @@ from pycluster.client.address import Address
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError, ResponseError
-from pycluster.client.protocol.command_table import WRITE
 from pycluster.client.protocol.request import PackedRead, Request
 from pycluster.client.protocol.resp import UNANSWERED, pack
 from pycluster.client.routing.router import Router
@@ -40,9 +39,7 @@ def scatter_gather(
             payload, address = request.payload, router.slots.primary(request.slot)
         else:
             payload, address = pack(request.args), router.address_for_request(request)
-            if request.access is WRITE or (
-                router.options.tokens.covers_overwrites and request.is_overwrite()
-            ):
+            if not request.is_repeatable_without_token(router.options.tokens.covers_overwrites):
                 address = None
         if address is None or address in unresponsive or (pool := pools.get(address)) is None:
             failed[position] = None, None

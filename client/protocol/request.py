@@ -104,6 +104,10 @@ class Request(Operation[R], accelerator.RequestFields[R]):
         """Return whether the command gets a token. Without a key, a retry could reach another shard."""
         return (self.access is WRITE if self.use_token is None else self.use_token) and self.key is not None
 
+    def is_repeatable_without_token(self, covers_overwrites: bool) -> bool:
+        """Return whether a retry after a lost reply is safe although the first attempt had no token."""
+        return not (self.access is WRITE or (covers_overwrites and self.is_overwrite()))
+
     def is_script(self) -> bool:
         """Return whether the command runs a script or a function that may write."""
         return command_name(self.args) in ("EVAL", "EVALSHA", "FCALL")

@@ -129,6 +129,11 @@ def slots_reply(*owners: Address) -> bytes:
     return b"*%d\r\n" % count + b"".join(rows)
 
 
+def echo(command: list[bytes]) -> bytes:
+    """Reply with the command's last argument."""
+    return b"$%d\r\n%s\r\n" % (len(command[-1]), command[-1])
+
+
 def reply_sequence(*replies: Reply) -> Callable[[list[bytes]], Reply]:
     """Return a script that sends these replies in order and then repeats the last one."""
     remaining: list[Any] = list(replies)

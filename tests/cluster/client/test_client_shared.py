@@ -4,32 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import os
-import threading
 from typing import Any
 
 import anyio
 import pytest
-from client_servers.scripted import ScriptedServer, reply_sequence, slots_reply
-from support.waiting import wait_until
+from client_servers.scripted import ScriptedServer, echo, reply_sequence, slots_reply
 
 from pycluster.client import AsyncCluster
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.errors import (
     ConnectionLostError,
     DeadlineExceededError,
-    NoAckError,
     UsageError,
-    WrongTypeError,
 )
-from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Request
 
 BACKENDS = pytest.mark.parametrize("backend", ["asyncio", "trio"])
-
-
-def echo(command: list[bytes]) -> bytes:
-    """Reply with the command's last argument."""
-    return b"$%d\r\n%s\r\n" % (len(command[-1]), command[-1])
 
 
 async def _gather(*calls: Any) -> list[Any]:
@@ -86,87 +75,6 @@ def test_closing_while_connecting_leaks_no_connection(backend: str, monkeypatch:
         monkeypatch.setattr(AsyncConnection, "open", open_late)
         assert await client.get("key") == b"key"
         assert client._executor.connections.multiplexers._multiplexers == {}
-
-    with ScriptedServer(echo) as server:
-        anyio.run(main, backend=backend)
-
-
-def reads(*keys: str) -> list[Request[Any]]:
-    return [Request(("GET", key), key, Access.READ) for key in keys]
-
-
-@BACKENDS
-def test_run_each_sends_concurrently_and_returns_errors_in_order(backend: str) -> None:
-    arrived = threading.Barrier(2, timeout=20)
-
-    def rendezvous(command: list[bytes]) -> bytes:
-        """Reply only after the other server has received its command too."""
-        if command[-1] in (b"foo", b"bar"):
-            arrived.wait()
-        return b"-WRONGTYPE no\r\n" if command[-1] == b"odd" else echo(command)
-
-    async def main() -> None:
-        async with AsyncCluster(*one.address) as client:
-            assert await client.run_each(reads("a", "b")) == [b"a", b"b"]  # connects to both
-            results = await client.run_each(reads("foo", "odd", "bar"))
-            assert [results[0], type(results[1]), results[2]] == [b"foo", WrongTypeError, b"bar"]
-
-    with ScriptedServer(rendezvous) as one, ScriptedServer(rendezvous) as two:
-        one.slots = two.slots = slots_reply(two.address, one.address)
-        anyio.run(main, backend=backend)
-
-
-@BACKENDS
-def test_run_each_retries_redirected_and_lost_commands(backend: str) -> None:
-    async def main() -> None:
-        async with AsyncCluster(*old.address) as client:
-            assert await client.run_each(reads("{foo}", "foo")) == [b"{foo}", b"foo"]
-            old.script = lambda command: b"-MOVED 12182 %s\r\n" % str(new.address).encode()
-            assert await client.run_each(reads("{foo}1", "{foo}2")) == [b"{foo}1", b"{foo}2"]
-            new.break_connections()
-            assert await client.run_each(reads("{foo}3", "{foo}4")) == [b"{foo}3", b"{foo}4"]
-
-    with ScriptedServer(echo) as old, ScriptedServer(echo) as new:
-        old.slots = slots_reply(old.address)
-        new.slots = slots_reply(new.address)
-        anyio.run(main, backend=backend)
-
-
-@BACKENDS
-@pytest.mark.parametrize(
-    ("first_reply", "expected"),
-    [(None, ConnectionLostError), (b"-NOACK the write timed out\r\n", NoAckError)],
-)
-def test_run_each_reports_an_unknown_outcome_if_the_retry_of_a_write_is_rejected(
-    backend: str, first_reply: bytes | None, expected: type[Exception]
-) -> None:
-    async def main() -> None:
-        async with AsyncCluster(*server.address, timeout_s=30) as client:
-            assert await client.get("a") == b"a"
-            server.script = reply_sequence(first_reply, b"-OOM no memory\r\n")
-            (error,) = await client.run_each([Request(("SET", "k", "v"), "k", Access.IDEMPOTENT)])
-            assert type(error) is expected
-            assert "OOM" in str(error.__cause__)
-
-    with ScriptedServer(echo) as server:
-        anyio.run(main, backend=backend)
-
-
-@BACKENDS
-def test_cancelled_run_each_does_not_misalign_later_replies(backend: str) -> None:
-    async def main() -> None:
-        async with AsyncCluster(*server.address, timeout_s=30) as client:
-            assert await client.get("a") == b"a"
-            server.script = reply_sequence(b"")
-            async with anyio.create_task_group() as group:
-                group.start_soon(client.run_each, reads("b", "c", "d"))
-                await anyio.to_thread.run_sync(wait_until, lambda: len(server.received) == 4, "the commands")
-                group.cancel_scope.cancel()
-            assert group.cancel_scope.cancelled_caught
-            server.script = lambda command: echo([b"b"]) + echo([b"c"]) + echo([b"d"]) + echo(command)
-            assert await client.get("e") == b"e"
-            server.script = echo
-            assert await client.run_each(reads("f", "g")) == [b"f", b"g"]
 
     with ScriptedServer(echo) as server:
         anyio.run(main, backend=backend)

@@ -6,17 +6,13 @@ import threading
 from typing import Any
 
 import pytest
-from client_servers.scripted import ScriptedServer, slots_reply
+from client_servers.scripted import ScriptedServer, echo, slots_reply
 
 from pycluster.client import Cluster
 from pycluster.client.connections.connection import Connection
 from pycluster.client.errors import DeadlineExceededError, WrongTypeError
 from pycluster.client.protocol.request import Request, packed_read
 from pycluster.client.routing.circuit_breaker import RetryBudget
-
-
-def echo(command: list[bytes]) -> bytes:
-    return b"$%d\r\n%s\r\n" % (len(command[-1]), command[-1])
 
 
 def reads(*keys: str) -> list[Request[Any]]:
