@@ -81,7 +81,7 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
     plans = config.active_nodes if node is None else [config.find_node(node)]
     if not force:
         _check_data_fits(directory, config, plans)
-    _check_replicas_fit(directory, plans)
+    _check_replicas_fit(directory, plans, all_hosts=all_hosts)
     for warn in ack_replicas_warnings(config, min_replica_count(directory, config)):
         click.echo(warn, err=True)
     if node is not None:
@@ -116,12 +116,12 @@ def _check_data_fits(directory: ClusterDirectory, config: ClusterConfig, plans: 
         )
 
 
-def _check_replicas_fit(directory: ClusterDirectory, plans: Sequence[NodePlan]) -> None:
+def _check_replicas_fit(directory: ClusterDirectory, plans: Sequence[NodePlan], *, all_hosts: bool) -> None:
     """Raise `InputError` if a replica that could take over lacks the compression that the data needs."""
     from pycluster.supervisor.diagnostics.decompression import describe_oversized_replicas
 
-    compressing = [plan for plan in plans if directory.compression_markers(plan)]
-    if compressing and (losses := describe_oversized_replicas(directory, compressing)):
+    compressing = None if all_hosts else [plan for plan in plans if directory.compression_markers(plan)]
+    if (all_hosts or compressing) and (losses := describe_oversized_replicas(directory, compressing)):
         command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
         raise InputError(
             f"restart refused, because a replica without {COMPRESSION_SETTING} could take over: "

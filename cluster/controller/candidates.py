@@ -58,11 +58,13 @@ class Candidates:
         pool = [
             each for each in pool if not any(_precedes(self.reported[each], other) for other in survivors)
         ]
-        # On a tie, prefer the previous primary's node, and then a node whose search indexes are complete.
+        # On a tie, prefer the previous primary's node, then a node that can hold the data, and then one whose
+        # search indexes are complete.
         candidates = sorted(
             pool,
             key=lambda each: (
                 each.node_id != shard.primary_id,
+                self.reported[each].is_oversized,
                 self.reported[each].backfill is not None,
                 each,
             ),

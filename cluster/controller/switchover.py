@@ -47,6 +47,10 @@ class SwitchoverOutcome(enum.Enum):
     INDEXING_STALLED = (
         "the replica has stopped building its search indexes, probably because its memory is full"
     )
+    LACKS_COMPRESSION = (
+        "the data does not fit in the replica's maxmemory, because value-compression is off there; run "
+        "`pycluster config set value-compression yes`"
+    )
     REFUSES_WRITES = "the replica would refuse writes"
     TIMED_OUT = "no replica caught up in time"
     PRIMARY_DOWN = "the primary is down"
@@ -62,7 +66,8 @@ class Switchover:
         target: The node to promote, or None for the first replica that catches up.
         is_forced: If the primary is down, promote the best available replica even if that loses data.
         needs_indexes: Unless forced, fail instead of promoting a replica that lacks a search index of the
-            primary. Otherwise such a replica is only the last choice.
+            primary, or the compression that the data needs. Otherwise such a replica is only the last
+            choice.
     """
 
     old_primary: Incarnation | None
@@ -105,7 +110,7 @@ class Switchover:
             ]
             candidate_deadline_ms = self.deadline_ms - SWITCHOVER_TIMEOUT_MS + CANDIDATE_WAIT_MS
             if (
-                not self._best_indexed(up_to_date, primary_report)
+                not self._best_prepared(up_to_date, primary_report)
                 and now_ms < candidate_deadline_ms
                 and (up_to_date or self._expects_candidate(shard, members, incarnations))
             ):
@@ -122,12 +127,12 @@ class Switchover:
         if not writable and _refuses_writes(primary_report):
             # The current primary refuses writes too, so such a replica is no worse.
             writable = candidates
-        replicas = self._best_indexed(writable, primary_report)
+        replicas = self._best_prepared(writable, primary_report)
         if not replicas or now_ms >= self.deadline_ms:
             if replicas:
                 self.outcome = SwitchoverOutcome.TIMED_OUT
             elif writable:
-                self.outcome = _indexing_outcome(writable)
+                self.outcome = _unprepared_outcome(writable, primary_report)
             elif candidates:
                 self.outcome = SwitchoverOutcome.REFUSES_WRITES
             else:
@@ -155,11 +160,17 @@ class Switchover:
         )
         return Decision(directives=directives, wake_ms=self.deadline_ms, waits_for="a replica to catch up")
 
-    def _best_indexed(
+    def _best_prepared(
         self, replicas: list[IncarnationReport], primary: IncarnationReport
     ) -> list[IncarnationReport]:
-        """Return the replicas that have the primary's search indexes, or else all, if that is allowed."""
-        ready = [each for each in replicas if awaited_backfill(each, primary) is None]
+        """Return the replicas that have the primary's indexes and can hold its data, or else all, if that is
+        allowed.
+        """
+        ready = [
+            each
+            for each in replicas
+            if awaited_backfill(each, primary) is None and not _lacks_compression(each, primary)
+        ]
         return ready if ready or (self.needs_indexes and not self.is_forced) else replicas
 
     def _expects_candidate(
@@ -192,9 +203,19 @@ class Switchover:
         return replica.data is None or not replica.data.no_failover
 
 
-def _indexing_outcome(replicas: Sequence[IncarnationReport]) -> SwitchoverOutcome:
-    is_stalled = all(each.data and each.data.backfill and each.data.backfill.is_stalled for each in replicas)
+def _unprepared_outcome(
+    replicas: Sequence[IncarnationReport], primary: IncarnationReport
+) -> SwitchoverOutcome:
+    indexing = [each for each in replicas if not _lacks_compression(each, primary)]
+    if not indexing:
+        return SwitchoverOutcome.LACKS_COMPRESSION
+    is_stalled = all(each.data and each.data.backfill and each.data.backfill.is_stalled for each in indexing)
     return SwitchoverOutcome.INDEXING_STALLED if is_stalled else SwitchoverOutcome.INDEXING
+
+
+def _lacks_compression(replica: IncarnationReport, primary: IncarnationReport) -> bool:
+    """Whether the replica would evict keys or refuse writes as primary, because it does not compress."""
+    return bool(primary.data and primary.data.compresses and replica.data and replica.data.is_oversized)
 
 
 def _refuses_writes(report: IncarnationReport) -> bool:

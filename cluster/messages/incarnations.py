@@ -87,6 +87,9 @@ class ReplicationState:
         is_syncing: It is receiving a full sync.
         probe: The result of its latest probe round; None if it has not probed.
         backfill: Its incomplete search indexes; None if there are none.
+        compresses: `value-compression` is on.
+        is_oversized: It does not compress, and its data far exceeds its `maxmemory`. Measured only while it
+            is fenced.
     """
 
     upstream_run_id: RunId | None = None
@@ -107,6 +110,8 @@ class ReplicationState:
     is_syncing: bool = attrs.field(default=False, metadata={LATER: True})
     probe: ProbeReport | None = attrs.field(default=None, metadata={LATER: True})
     backfill: Backfill | None = attrs.field(default=None, metadata={LATER: True})
+    compresses: bool = attrs.field(default=False, metadata={LATER: True})
+    is_oversized: bool = attrs.field(default=False, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:
@@ -192,7 +197,8 @@ class SwitchoverRequest:
     false.
 
     `is_forced` accepts the loss of acknowledged writes if there is no other way. With `needs_indexes`, the
-    switchover fails instead of promoting a replica that lacks a search index of the primary.
+    switchover fails instead of promoting a replica that lacks a search index of the primary, or the
+    compression that the data needs.
     """
 
     wire_name = "HandoverRequest"

@@ -8,7 +8,7 @@ when the cluster map has a later version of the shard's entry, never by a timeou
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import trio
 
@@ -25,14 +25,13 @@ from pycluster.node.replication.backfill_monitor import BackfillMonitor
 from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.misconf import write_rejection_reason
 from pycluster.node.replication.reachability import ReachabilityProber
+from pycluster.node.replication.replica_memory import is_oversized
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.runtime import clock
 
-if TYPE_CHECKING:
-    pass
-
 log = logging.getLogger(__name__)
 
+COMPRESSION_SETTING = "value-compression"
 NO_FAILOVER_SETTING = "cluster-replica-no-failover"
 DISK_CHECK_INTERVAL_S = 1.0
 """How often a node checks for disk write errors. If the node has such errors, another node is soon
@@ -146,6 +145,8 @@ class ShardState:
             is_syncing=is_syncing,
             probe=probe,
             backfill=self.backfills.read(),
+            compresses=self._engine.config_get(COMPRESSION_SETTING)[COMPRESSION_SETTING] == "yes",
+            is_oversized=self.is_fenced and is_oversized(self._engine),
         )
 
     def report_state_change(self) -> None:

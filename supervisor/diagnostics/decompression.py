@@ -127,15 +127,18 @@ def predict_decompression(
     return losses
 
 
-def describe_oversized_replicas(directory: ClusterDirectory, plans: Sequence[NodePlan]) -> list[str]:
-    """Describe the harm if the local nodes `plans` switch over to replicas that do not compress. Blocks."""
+def describe_oversized_replicas(directory: ClusterDirectory, plans: Sequence[NodePlan] | None) -> list[str]:
+    """Describe the harm if primaries switch over to replicas that do not compress. Blocks.
+
+    `plans` are the local nodes that switch over, or None for the primaries of all hosts.
+    """
     collector = Collector(directory, _MEMORY_QUERY, timeout_s=PROBE_TIMEOUT_S, include_remote=True)
     sample = trio.run(collector.collect)
-    local_ids = {plan.node_id for plan in plans}
     shards = {
         shard_id
         for shard_id, primary in sample.primaries.items()
-        if primary.node_id in local_ids and sample.replies.get(primary.node_id, NodeInfo(info={})).compresses
+        if (plans is None or any(plan.node_id == primary.node_id for plan in plans))
+        and sample.replies.get(primary.node_id, NodeInfo(info={})).compresses
     }
     losses = []
     for node in sample.nodes:

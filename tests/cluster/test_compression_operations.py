@@ -327,6 +327,13 @@ def test_every_host_checks_its_own_nodes_before_switching_off(
         for options in ([str(port)], [str(port), "--force"], ["--rolling"]):
             refused = command_line.run("restart", *options)
             assert (refused.returncode, "could take over" in refused.stderr) == (2, True), refused.stderr
+        refused = other.run("restart", "--rolling", "--all-hosts")
+        assert (refused.returncode, "could take over" in refused.stderr) == (2, True), refused.stderr
+        with (
+            redis.Redis(port=other_port) as replica,
+            pytest.raises(redis.ResponseError, match=f"{SETTING} is off"),
+        ):
+            replica.execute_command("CLUSTER", "FAILOVER")
         assert_intact(port)
     finally:
         other.run("down")

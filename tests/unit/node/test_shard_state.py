@@ -21,6 +21,7 @@ from pycluster.runtime import clock
 
 SHARD, OTHER_SHARD = "5" * 40, "6" * 40
 PRIMARY_RUN_ID, REPLICA_RUN_ID = "f" * 40, "a" * 40
+MEMORY_INFO = {"maxmemory": "0", "used_memory": "1000", "mem_not_counted_for_evict": "0"}
 
 
 class FakeEngine(EngineStandIn):
@@ -32,13 +33,14 @@ class FakeEngine(EngineStandIn):
         self.offset = 7
         self.data_version, self.shard_id = 0, ""
         self.settings = {"save": "3600 1", "stop-writes-on-bgsave-error": "yes", NO_FAILOVER_SETTING: "no"}
+        self.settings["value-compression"] = "no"
         self.persistence_info = {"rdb_last_bgsave_status": "ok", "aof_last_write_status": "ok"}
 
     def config_get(self, pattern: str) -> dict[str, str]:
         return self.settings
 
     def info(self, *sections: str) -> dict[str, str]:
-        return self.persistence_info
+        return {**MEMORY_INFO, **self.persistence_info}
 
     def replication(self) -> dict[str, Any]:
         position = (self.data_version, "history", self.offset, self.shard_id)
