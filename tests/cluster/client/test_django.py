@@ -3,20 +3,16 @@
 import asyncio
 import datetime
 import gc
-import hashlib
 import pickle
-import random
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import anyio
-import django
 import pytest
-from django.conf import settings
+from client_servers.django_backend import BACKEND, PICKLE, about, url
+from client_servers.django_backend import cache as cache
 from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import cache as default_cache
 from django.http import HttpRequest, HttpResponse
@@ -27,33 +23,9 @@ from django.views.decorators.cache import cache_page
 from support.ports import free_port
 
 from pycluster.client import Cluster
-from pycluster.client.errors import ClusterError, ResponseError, TryAgainError, UsageError
-from pycluster.client.patterns import Cache, LockTimeoutError, SerializationError
-from pycluster.client.patterns.django import ClusterCache, deletion
-from pycluster.client.patterns.steps.steps import Sleep
-from pycluster.supervisor.testing.local_cluster import LocalCluster
-
-BACKEND = "pycluster.client.patterns.django.ClusterCache"
-PICKLE = {"OPTIONS": {"serializer": "pickle"}}
-
-settings.configure(USE_TZ=True, ALLOWED_HOSTS=["testserver"])
-django.setup()
-
-
-@pytest.fixture
-def cache(scripted: tuple[str, int]) -> Iterator[ClusterCache]:
-    backend = ClusterCache(url(scripted), {"KEY_PREFIX": "site[1]", **PICKLE})
-    yield backend
-    backend.clear()
-
-
-def url(address: tuple[str, int]) -> str:
-    return f"redis://{address[0]}:{address[1]}"
-
-
-def about(ttl_s: int) -> object:
-    """Match a TTL that was set to `ttl_s` at most 20 seconds ago."""
-    return pytest.approx(ttl_s - 10, abs=10)
+from pycluster.client.errors import ClusterError, ResponseError, UsageError
+from pycluster.client.patterns import LockTimeoutError, SerializationError
+from pycluster.client.patterns.django import ClusterCache
 
 
 def test_basic_operations_follow_the_django_cache_api(cache: ClusterCache) -> None:
@@ -124,195 +96,6 @@ def test_versions_and_prefixes_isolate_keys(cache: ClusterCache, scripted: tuple
     cache.clear()
     assert [cache.get("a", version=2), other.get("a")] == [None, "other"]
     other.clear()
-
-
-def digest(text: str) -> str:
-    return hashlib.sha256(text.encode()).hexdigest()
-
-
-KEY_FUNCTIONS = {
-    "default": None,
-    "separator": lambda key, prefix, version: f"app/{prefix}/{version:d}/{key}",
-    "suffix": lambda key, prefix, version: f"{key}|{version}|{prefix}",
-    "hashed": lambda key, prefix, version: f"{prefix}#{version}#{digest(key)}",
-    "long keys hashed": lambda key, prefix, version: (
-        f"{prefix}={version}={key}" if len(key) < 200 else f"{prefix}={digest(f'{version}{key}')}"
-    ),
-    "long keys hashed without the prefix": lambda key, prefix, version: (
-        f"{prefix}:{version}:{key}" if len(key) < 60 else f"h:{digest(f'{version}{key}')}"
-    ),
-    "long keys truncated": lambda key, prefix, version: (
-        f"{prefix}:{version}:{key if len(key) < 100 else key[:60] + digest(key)}"
-    ),
-    "all hashed": lambda key, prefix, version: digest(f"{prefix}:{version}:{key}"),
-}
-UNRECOGNIZABLE_KEY_FUNCTIONS = {"identity": lambda key, prefix, version: key}
-
-
-@pytest.fixture(scope="module")
-def with_plain_port() -> Iterator[LocalCluster]:
-    """A private cluster, as these tests compare the whole keyspace."""
-    with LocalCluster(nodes=2, replicas=0, plain_port=0) as cluster:
-        yield cluster
-
-
-@pytest.mark.parametrize("prefix", ["", "site[1]"])
-@pytest.mark.parametrize("function", [*KEY_FUNCTIONS, *UNRECOGNIZABLE_KEY_FUNCTIONS])
-@pytest.mark.parametrize("port", ["plain", "cluster"])
-def test_clear_deletes_only_the_keys_of_the_cache(
-    with_plain_port: LocalCluster, port: str, function: str, prefix: str
-) -> None:
-    other_database = with_plain_port.plain_url
-    location = other_database.removesuffix("/0") + "/2" if port == "plain" else with_plain_port.url
-    key_function = (KEY_FUNCTIONS | UNRECOGNIZABLE_KEY_FUNCTIONS)[function]
-    cache = ClusterCache(location, {"KEY_PREFIX": prefix, "KEY_FUNCTION": key_function})
-    with Cluster.from_url(location) as client, Cluster.from_url(other_database) as other:
-        client.flushall()
-        other.set(cache.make_key("a"), "other database")
-        client.rpush("celery", "job")
-        client.set("rq:result:7", "done")
-        client.set(f"{prefix}:admin:1:a", "of a cache with a longer prefix")
-        Cache(client).set("of a cache pattern", 1, 600)
-        foreign = set(client.keys())
-        for clear in (cache.clear, lambda: asyncio.run(cache.aclear())):
-            cache.set_many(
-                {"a": 1, "b": "text", "long" * 50: 2, "large": random.Random(0).randbytes(1_100_000)}
-            )
-            cache.set("a", 2, version=25)
-            clear()
-            assert set(client.keys()) == foreign
-            assert other.get(cache.make_key("a")) == b"other database"
-
-
-@pytest.mark.parametrize("name", ["job", "{tagged}job"])
-@pytest.mark.parametrize("function", ["default", "suffix", "all hashed", "identity"])
-def test_clear_and_delete_pattern_keep_locks(with_plain_port: LocalCluster, function: str, name: str) -> None:
-    key_function = (KEY_FUNCTIONS | UNRECOGNIZABLE_KEY_FUNCTIONS)[function]
-    cache = ClusterCache(with_plain_port.url, {"KEY_FUNCTION": key_function})
-    deletions: list[Callable[[], object]] = [cache.clear, lambda: asyncio.run(cache.aclear())]
-    if function == "default":
-        deletions.append(lambda: cache.delete_pattern("*"))
-    with Cluster.from_url(with_plain_port.url) as client:
-        client.flushall()
-        with cache.lock(name, timeout=600), client.lock(cache.make_key("plain"), timeout=600):
-            lock_keys = set(client.keys())
-            for delete in deletions:
-                cache.set_many({"text": "lock:", "sixteen-digits": 10**15})
-                delete()
-                assert set(client.keys()) == lock_keys
-                assert not cache.lock(name).acquire(blocking=False)
-
-
-@pytest.mark.parametrize("name", ["job", "{tagged}job"])
-@pytest.mark.parametrize("token", ["worker-7", "7"])
-def test_clear_and_delete_pattern_keep_locks_with_a_custom_token(
-    with_plain_port: LocalCluster, name: str, token: str
-) -> None:
-    cache = ClusterCache(with_plain_port.url, {})
-    with Cluster.from_url(with_plain_port.url) as client:
-        client.flushall()
-        lock = client.lock(cache.make_key(name), timeout=600)
-        assert lock.acquire(token=token)
-        lock_keys = set(client.keys())
-        for delete in (cache.clear, lambda: asyncio.run(cache.adelete_pattern("*"))):
-            cache.set("count", 7)
-            client.set(cache.make_key("foreign"), token)
-            delete()
-            assert set(client.keys()) == lock_keys
-        cache.set(name, 8)
-        cache.clear()
-        assert cache.get(name) is None
-
-
-def test_clear_without_a_prefix_keeps_the_other_configured_caches(with_plain_port: LocalCluster) -> None:
-    url = with_plain_port.url
-    params: dict[str, dict[str, Any]] = {
-        "default": {"LOCATION": url, "KEY_FUNCTION": UNRECOGNIZABLE_KEY_FUNCTIONS["identity"]},
-        "sessions": {"LOCATION": [url], "KEY_PREFIX": "session"},
-        "elsewhere": {"LOCATION": Path("/var/cache"), "KEY_PREFIX": "user"},
-    }
-    raw, sessions = ClusterCache(url, params["default"]), ClusterCache(url, params["sessions"])
-    sessions.set_many({"name": "ada", "visits": 3})
-    raw.set_many({"page": "text", "user:7:visits": 1})
-    with override_settings(CACHES={alias: {"BACKEND": BACKEND, **one} for alias, one in params.items()}):
-        raw.clear()
-    assert raw.get_many(["page", "user:7:visits"]) == {}
-    assert sessions.get_many(["name", "visits"]) == {"name": "ada", "visits": 3}
-
-
-def test_clear_waits_a_limited_time_for_a_key_by_key_migration(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(deletion, "clock", SimpleNamespace(monotonic_ms=lambda: 0))
-    steps = deletion._find_custom_locks([b"counter", b"migrating"])
-    next(steps)
-    assert isinstance(steps.send([1, TryAgainError("TRYAGAIN")]), Sleep)
-    next(steps)
-    with pytest.raises(StopIteration) as finished:
-        steps.send([0])
-    assert finished.value.value == {b"migrating"}
-
-    monkeypatch.setattr(deletion, "MIGRATION_WAIT_MS", 0)
-    steps = deletion._find_custom_locks([b"migrating"])
-    next(steps)
-    with pytest.raises(TryAgainError):
-        steps.send([TryAgainError("TRYAGAIN")])
-
-
-def test_clear_raises_if_an_integer_may_be_foreign(with_plain_port: LocalCluster) -> None:
-    cache = ClusterCache(
-        with_plain_port.url, {"KEY_FUNCTION": lambda key, prefix, version: key[::-1].upper()}
-    )
-    with Cluster.from_url(with_plain_port.url) as client:
-        client.flushall()
-        client.set("orders", 7)
-        cache.set("page", "text")
-        with pytest.raises(UsageError, match="'orders'"):
-            cache.clear()
-        assert client.keys() == [b"orders"]
-
-
-def test_keys_are_deleted_by_pattern_on_all_nodes(cache: ClusterCache) -> None:
-    cache.set_many({f"user:{number}:mail": number for number in range(1_500)})
-    cache.set("other*", 1)
-    assert cache.delete_pattern("user:1?:*") == 10
-    assert cache.delete_pattern("user:*") == 1_490
-    assert cache.get("other*") == 1
-
-
-def test_patterns_follow_the_key_function_or_raise(with_plain_port: LocalCluster) -> None:
-    suffixed, hashed = (
-        ClusterCache(with_plain_port.url, {"KEY_PREFIX": "patterns", "KEY_FUNCTION": KEY_FUNCTIONS[name]})
-        for name in ("suffix", "hashed")
-    )
-    suffixed.set("user:1", 1)
-    assert suffixed.keys("user:*") == ["user:1"]
-    assert suffixed.delete_pattern("user:*") == 1
-    for method in (hashed.keys, hashed.delete_pattern):
-        with pytest.raises(UsageError, match="KEY_FUNCTION"):
-            method("user:*")
-
-
-@pytest.mark.parametrize("function", [name for name in KEY_FUNCTIONS if name.startswith("long keys")])
-def test_patterns_raise_while_a_long_key_is_hashed(with_plain_port: LocalCluster, function: str) -> None:
-    cache = ClusterCache(with_plain_port.url, {"KEY_PREFIX": "long", "KEY_FUNCTION": KEY_FUNCTIONS[function]})
-    cache.clear()
-    long_key = "user:" + "x" * 200
-    cache.set_many({"user:1": 1, long_key: 2})
-    for method in (
-        cache.keys,
-        cache.delete_pattern,
-        lambda pattern: asyncio.run(cache.adelete_pattern(pattern)),
-        lambda pattern: asyncio.run(_first_key(cache, pattern)),
-    ):
-        with pytest.raises(UsageError, match="hashed this long key"):
-            method("user:?")
-    assert cache.get("user:1") is None
-    cache.delete(long_key)
-    cache.set("user:2", 2)
-    assert (cache.keys("user:*"), cache.delete_pattern("user:*")) == (["user:2"], 1)
-
-
-async def _first_key(cache: ClusterCache, pattern: str) -> str:
-    return await anext(cache.aiter_keys(pattern))
 
 
 def test_cache_lock_is_exclusive(cache: ClusterCache) -> None:
@@ -530,105 +313,3 @@ def test_value_in_a_foreign_format_is_treated_as_a_miss(
         assert not plain.add("before", "newer")
         assert cluster.lrange(plain.make_key("list"), 0, -1) == [b"job"]
     plain.clear()
-
-
-@pytest.mark.parametrize("value", [5, "text", random.Random(1).randbytes(3_000_000)], ids=type)
-def test_value_with_an_invalidated_tag_is_missing_for_every_method(cache: ClusterCache, value: Any) -> None:
-    for key in "abc":
-        cache.set(key, value, None, tags=["red", "blue"])
-    assert cache.incr_version("c") == 2
-    assert (cache.get("a"), cache.get("c", version=2), cache.has_key("a")) == (value, value, True)
-    assert not cache.add("a", "other")
-    cache.invalidate("blue")
-    assert (cache.get("a"), cache.get("c", version=2), cache.get_many(["a", "b"])) == (None, None, {})
-    assert (cache.has_key("a"), cache.ttl("a"), cache.touch("a")) == (False, 0, False)
-    assert not cache.set("a", "other", xx=True)
-    assert cache.add("a", "other")
-    assert cache.get("a") == "other"
-
-
-def test_persist_extends_the_lifetime_of_the_tags(cache: ClusterCache) -> None:
-    cache.set("a", "text", 10, tags=["short"])
-    assert cache.persist("a")
-    assert cache._client.ttl("site[1]:tag:short") > 10 * 365 * 86_400
-
-
-def test_get_or_set_does_not_keep_a_value_whose_tag_was_invalidated_meanwhile(cache: ClusterCache) -> None:
-    def compute() -> str:
-        cache.invalidate("red")
-        return "old"
-
-    assert cache.get_or_set("a", compute, tags=["red"]) == "old"
-    assert asyncio.run(cache.aget_or_set("a", "new", tags=["red"])) == "new"
-    assert cache.get_or_set("a", "newer", tags=["red"]) == "new"
-    asyncio.run(cache.ainvalidate("red"))
-    assert cache.get("a") is None
-
-
-@pytest.mark.parametrize("is_async", [False, True])
-def test_cached_results_are_ordinary_keys_of_the_cache(cache: ClusterCache, is_async: bool) -> None:
-    numbers = iter(range(100))
-
-    async def load_async(user: int) -> int:
-        return next(numbers)
-
-    decorate = cache.cached(60, key="user:{user}", tags=["user:{user}"])
-    function: Any = decorate(load_async) if is_async else decorate(lambda user: next(numbers))
-
-    def call() -> Any:
-        return asyncio.run(function(7)) if is_async else function(7)
-
-    assert asyncio.iscoroutinefunction(function) == is_async
-    assert (call(), call(), cache.get("user:7"), cache.keys("*")) == (0, 0, 0, [function.key(7)])
-    removals: list[Callable[[], object]] = [
-        lambda: cache.delete("user:7"),
-        lambda: cache.invalidate("user:7"),
-        lambda: function.invalidate(7),
-        lambda: asyncio.run(function.ainvalidate(7)),
-        lambda: cache.delete_pattern("user:*"),
-        cache.clear,
-    ]
-    for number, remove in enumerate(removals, 1):
-        remove()
-        assert (call(), call()) == (number, number)
-
-
-def test_cached_methods_are_separate_per_version_and_cleared_without_a_key_prefix(
-    scripted: tuple[str, int],
-) -> None:
-    def define(version: int, result: str) -> tuple[ClusterCache, Any]:
-        params = {"VERSION": version, "KEY_FUNCTION": lambda key, _prefix, version: f"{key}/{version}"[::-1]}
-        backend = ClusterCache(url(scripted), params)
-
-        class Shop:
-            number = 3
-
-            @backend.cached(60, key="shop:{self.number}")
-            def name(self) -> str:
-                return result
-
-        return backend, Shop()
-
-    assert [define(*one)[1].name() for one in ((1, "a"), (1, "b"), (2, "c"))] == ["a", "a", "c"]
-    backend, shop = define(1, "d")
-    backend.clear()
-    assert shop.name() == "d"
-
-
-def test_cached_function_runs_during_an_outage_only_with_ignore_exceptions() -> None:
-    def define(ignore: bool) -> Any:
-        options = {"ignore_exceptions": ignore, "timeout_s": 0.2}
-        return ClusterCache(location, {"OPTIONS": options}).cached(60, key="one")(lambda: 1)
-
-    location = f"redis://127.0.0.1:{free_port()}"
-    assert define(True)() == 1
-    with pytest.raises(ClusterError):
-        define(False)()
-
-
-def test_cached_rejects_views(cache: ClusterCache) -> None:
-    with pytest.raises(UsageError, match="cannot cache the view"):
-        cache.cached(60)(lambda request: HttpResponse())
-    view = cache.cached(60, key="page")(lambda request: HttpResponse())
-    with pytest.raises(UsageError, match="cannot cache the view"):
-        view(RequestFactory().post("/"))
