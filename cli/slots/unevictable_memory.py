@@ -20,9 +20,9 @@ from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.runtime.redis_conf import split_args
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.diagnostics.shards import Shard, query_primary
+from pycluster.supervisor.settings.eviction import PROTECT_SETTING
 
 SAMPLE_KEYS = 200
-PROTECT_SETTING = "eviction-protect"
 
 
 @attrs.frozen(kw_only=True)

@@ -16,6 +16,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.settings.eviction import EVICTION_SETTINGS
 from pycluster.supervisor.settings.port_entries import names_at_port
 from pycluster.supervisor.settings.settings import setting_default
 from pycluster.supervisor.settings.user_rules import apply_user_rules
@@ -26,7 +27,6 @@ from pycluster.supervisor.wording import group_by_problem
 _IMMUTABLE_CONFIG_ERROR = "can't set immutable config"
 # The error prefix of a node that is running a script.
 _BUSY_ERROR = "BUSY"
-_EVICTION_SETTINGS = ("maxmemory", "maxmemory-policy", "eviction-protect")
 
 
 @attrs.frozen
@@ -246,7 +246,7 @@ def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
     # A certificate and its key must change together. So must the eviction settings, or a lower limit would
     # evict keys under the old policy.
     tls = [name for name in changes if name.startswith("tls-")]
-    eviction = [name for name in changes if name in _EVICTION_SETTINGS]
+    eviction = [name for name in changes if name in EVICTION_SETTINGS]
     groups = [[name] for name in changes if name not in (*tls, *eviction, COMPRESSION_SETTING)]
     groups += filter(None, (eviction, tls))
     commands = [

@@ -2,9 +2,8 @@
 
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.node_settings import eviction_policy, shard_settings
+from pycluster.supervisor.settings.eviction import EVICTION_SETTINGS, PROTECT_SETTING
 from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
-
-PROTECT_SETTING = "eviction-protect"
 
 
 def eviction_exposure_error(
@@ -50,7 +49,7 @@ def changes_eviction_settings(before: ClusterConfig, after: ClusterConfig, port:
     keyspace).
     """
     old, new = shard_settings(before, port).values, shard_settings(after, port).values
-    return any(old.get(name) != new.get(name) for name in ("maxmemory", POLICY_SETTING, PROTECT_SETTING))
+    return any(old.get(name) != new.get(name) for name in EVICTION_SETTINGS)
 
 
 def _eviction_scope(policy: str) -> int:
