@@ -350,6 +350,21 @@ def test_script_error_that_resembles_a_redirect_is_returned_after_one_execution(
     pair.check([(b"EVAL", script, b"1", b"runs", error.encode()) for error in errors])
 
 
+def test_pipeline_renews_all_its_tokens_after_one_rejection(cluster: ProxiedCluster) -> None:
+    with Wire(cluster.single_shard_port) as wire, connect(cluster.plain_primary().port) as node:
+        # The node drops the proxy's token session, because it has no memory for it.
+        node.config_set("maxmemory", 1)
+        try:
+            assert wire.call(b"DEL", b"renewed").raw == b":0\r\n"
+        finally:
+            node.config_set("maxmemory", 0)
+        node.config_resetstat()
+        replies = wire.exchange([*commands("INCR renewed") * 50, (b"DEL", b"renewed")])
+        assert [int(reply.text) for reply in replies] == [*range(1, 51), 1]
+        # There is no rejection if the session has just been replaced because of its age.
+        assert node.info("errorstats").get("errorstat_TOKENEXPIRED") in ({"count": 1}, None)
+
+
 @both_protocols
 def test_loaded_function_runs_on_every_shard(cluster: ProxiedCluster, pair: Pair, resp: int) -> None:
     calls = commands(*(f"FCALL add 1 {key} 5" for key in cluster.key_per_shard("k")), "FCALL echo 0 x")

@@ -178,10 +178,13 @@ def test_killed_busy_client_is_disconnected_and_runs_no_further_command(port: in
 def test_monitor_shows_every_command_of_a_busy_client_with_its_address(port: int) -> None:
     with Wire(port) as busy, Wire(port) as monitor, connect(port) as observer:
         address = client_fields(busy)["addr"]
+        # This write renews the token session, which another test may have made the node drop. Without a
+        # session, the writes on the link that MONITOR closes would have an unknown outcome.
+        assert call(busy, "DEL monitored") == b":0\r\n"
         make_busy(busy, observer)
         assert call(monitor, "MONITOR") == b"+OK\r\n"
-        for _ in range(3):
-            busy.exchange(commands("INCR monitored") * 100)
+        for total in (100, 200, 300):
+            assert busy.exchange(commands("INCR monitored") * 100)[-1].raw == b":%d\r\n" % total
         lines: list[bytes] = []
         while len(lines) < 300:
             lines += [frame.text for frame in monitor.frames(1) if b"monitored" in frame.text]

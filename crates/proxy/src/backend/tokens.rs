@@ -3,7 +3,7 @@
 //! A blocking command uses a session of its own client, because it would hold back the acknowledgements of a
 //! shared session.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -20,11 +20,14 @@ pub(crate) struct Token {
     sequence: u64,
 }
 
+#[derive(Default)]
 struct Session {
     /// A version 7 UUID.
     id: [u8; 16],
     created_ms: i64,
     window: RefCell<Window>,
+    /// A node has rejected one of the session's tokens.
+    is_rejected: Cell<bool>,
 }
 
 /// The sequence numbers from the lowest one that is in use.
@@ -49,6 +52,7 @@ impl TokenSource {
 
     /// Ends the current session if it issued `rejected`.
     pub(crate) fn abandon(&mut self, rejected: &Token) {
+        rejected.session.is_rejected.set(true);
         self.0.take_if(|session| Rc::ptr_eq(session, &rejected.session));
     }
 }
@@ -61,7 +65,7 @@ impl Session {
         id[..6].copy_from_slice(&created_ms.to_be_bytes()[2..]);
         id[6] = 0x70 | id[6] & 0x0f;
         id[8] = 0x80 | id[8] & 0x3f;
-        Self { id, created_ms, window: RefCell::default() }
+        Self { id, created_ms, ..Self::default() }
     }
 }
 
@@ -73,7 +77,12 @@ impl Token {
 
     /// Recreates an exported token. It acknowledges nothing, because the session may have other open tokens.
     pub(crate) fn import((id, sequence): ([u8; 16], u64)) -> Self {
-        Self { session: Rc::new(Session { id, created_ms: 0, window: RefCell::default() }), sequence }
+        Self { session: Rc::new(Session { id, ..Session::default() }), sequence }
+    }
+
+    /// Returns whether a node has rejected a token of the same session, and would probably reject this one too.
+    pub(crate) fn has_rejected_session(&self) -> bool {
+        self.session.is_rejected.get()
     }
 
     /// Writes the arguments `ONCE session sequence acknowledged`.

@@ -249,7 +249,12 @@ impl Client {
                 return false;
             }
         };
-        if kind == Kind::Write && self.batch.operations[index].token.is_none() {
+        let operation = &mut self.batch.operations[index];
+        // Each rejection closes the link, so a pipeline would otherwise renew only one token per reconnection.
+        if has_details && !operation.may_have_run {
+            operation.token.take_if(|token| token.has_rejected_session());
+        }
+        if kind == Kind::Write && operation.token.is_none() {
             self.assign_token(backend, index, node);
         }
         if has_details {
