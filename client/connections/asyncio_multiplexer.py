@@ -20,6 +20,7 @@ class AsyncioMultiplexer(Multiplexer):
         self._loop = asyncio.get_running_loop()
         super().__init__(connection, timeout_ms)
         self._sending = False
+        self._writable_ms = 0
         self._completed: deque[tuple[asyncio.Future[Any], Any]] = deque()
         self._descriptor = connection.fileno()
         self._watch_readable()
@@ -76,10 +77,11 @@ class AsyncioMultiplexer(Multiplexer):
         if self.closed and not self._queue:
             return
         if not self._send() and not self.closed:
-            self._sending = True
+            self._sending, self._writable_ms = True, self._now_ms()
             self._watch_writable()
 
     def _send_remaining(self) -> None:
+        self._writable_ms = self._now_ms()
         if self._send() and not self.closed:
             self._unwatch_writable()
             self._sending = False
@@ -117,6 +119,9 @@ class AsyncioMultiplexer(Multiplexer):
             call.waiter.set_exception(error)
 
     def _on_timer(self) -> None:
+        # Otherwise the commands of tasks that no longer wait would pile up in the queue.
+        if self._unsent and self._now_ms() - self._writable_ms >= self._timeout_ms:
+            self.abort(self._connection_lost_error("the node stopped reading from the connection"))
         if not self.closed or self._in_flight:  # keep checking until the last reply arrives
             self._timer = self._loop.call_later(self._check_timeouts() / 1_000, self._on_timer)
         if self._queue and not self._unsent:

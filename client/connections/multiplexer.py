@@ -237,14 +237,16 @@ class Multiplexer(ABC):
         limit_ms = self._timeout_ms
         half_ms = limit_ms // 2
         self._check_reachable()
-        first = next((call for call in self._in_flight if self._is_awaited(call)), None)
+        # Commands stay in the queue while the socket's send buffer is full.
+        calls = [*self._in_flight, *self._queue] if self._queue else self._in_flight
+        first = next((call for call in calls if self._is_awaited(call)), None)
         if first is None:
             return min(half_ms, TIMEOUT_CHECK_INTERVAL_MS)
         now_ms = self._now_ms()
         waited_ms = now_ms - first.sent_ms
         self.unresponsive = self._receive_count == first.receive_count
         if self.unresponsive:
-            for call in self._in_flight:
+            for call in calls:
                 if call.limit_ms and now_ms - call.sent_ms >= call.limit_ms:
                     self._fail(call, self._timeout_error())
         if waited_ms >= limit_ms:
@@ -255,7 +257,7 @@ class Multiplexer(ABC):
         if waited_ms < half_ms:
             return min(half_ms - waited_ms, TIMEOUT_CHECK_INTERVAL_MS)
         if self.unresponsive:
-            for call in self._in_flight:
+            for call in calls:
                 if call.is_retry_safe():
                     self._fail(call, self._connection_lost_error("the node is not responding"))
         return min(limit_ms - waited_ms, TIMEOUT_CHECK_INTERVAL_MS)

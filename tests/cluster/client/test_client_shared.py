@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import os
+import threading
 from typing import Any
 
 import anyio
 import pytest
 from client_servers.scripted import ScriptedServer, echo, reply_sequence, slots_reply
+from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster
 from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.multiplexer import Call
 from pycluster.client.errors import (
     ConnectionLostError,
     DeadlineExceededError,
     UsageError,
 )
+from pycluster.client.protocol.resp import pack
 
 BACKENDS = pytest.mark.parametrize("backend", ["asyncio", "trio"])
 
@@ -78,6 +82,40 @@ def test_closing_while_connecting_leaks_no_connection(backend: str, monkeypatch:
 
     with ScriptedServer(echo) as server:
         anyio.run(main, backend=backend)
+
+
+@pytest.mark.parametrize("is_awaited", [True, False])
+def test_asyncio_commands_behind_a_full_send_buffer_time_out(is_awaited: bool) -> None:
+    resumed = threading.Event()
+
+    def hang(command: list[bytes]) -> bytes:
+        resumed.wait()
+        return b""
+
+    async def main() -> None:
+        async with AsyncCluster(*server.address) as client:
+            assert await client.get("a") == b"a"
+            server.script = hang
+            multiplexer = client._executor.connections.multiplexers.get(server.address)
+            assert multiplexer is not None
+            # The first payload is larger than the socket's buffers, so the second one stays in the queue.
+            for payload in (pack(("GET", "a")) + pack(("GET", bytes(64 << 20))), pack(("GET", "a"))):
+                multiplexer.submit(abandoned := Call(payload, False, True))
+                multiplexer.cancel(abandoned)
+            assert multiplexer._queue
+            if is_awaited:
+                with pytest.raises(DeadlineExceededError):
+                    await asyncio.wait_for(multiplexer.request(Call(pack(("GET", "b")), False, True, 10)), 20)
+            else:
+                multiplexer._timeout_ms = 10
+                await asyncio.to_thread(wait_until, lambda: multiplexer.closed, "the connection to close")
+                assert not multiplexer._queue
+
+    with ScriptedServer(echo) as server:
+        try:
+            asyncio.run(main())
+        finally:
+            resumed.set()
 
 
 @BACKENDS
