@@ -31,4 +31,6 @@ def warn_if_replica_exceeds_limit(engine: Engine) -> None:
 
 
 def _used_bytes(info: Mapping[str, str]) -> int:
-    return int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
+    """Return the memory that counts towards the limit once all values have been decompressed."""
+    saved_bytes = int(info.get("value_compression_saved_bytes", "0"))
+    return int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) + saved_bytes

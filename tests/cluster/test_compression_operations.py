@@ -323,18 +323,18 @@ def test_every_host_checks_its_own_nodes_before_switching_off(
 
         with redis.Redis(port=other_port) as replica:
             replica.execute_command("CONFIG", "SET", SETTING, "no", "FORCE")
+            # The replica has not decompressed its values yet.
+            with pytest.raises(redis.ResponseError, match=f"{SETTING} is off"):
+                replica.execute_command("CLUSTER", "FAILOVER")
         assert "on at the primary but not at this replica" in command_line.run("doctor").stdout
         for options in ([str(port)], [str(port), "--force"], ["--rolling"]):
             refused = command_line.run("restart", *options)
             assert (refused.returncode, "could take over" in refused.stderr) == (2, True), refused.stderr
         refused = other.run("restart", "--rolling", "--all-hosts")
         assert (refused.returncode, "could take over" in refused.stderr) == (2, True), refused.stderr
-        with (
-            redis.Redis(port=other_port) as replica,
-            pytest.raises(redis.ResponseError, match=f"{SETTING} is off"),
-        ):
-            replica.execute_command("CLUSTER", "FAILOVER")
         assert_intact(port)
+        stopped = command_line.run("down")
+        assert (stopped.returncode, "could take over" in stopped.stderr) == (0, True), stopped.stderr
     finally:
         other.run("down")
 
