@@ -58,7 +58,8 @@ def _switchover_impact(directory: ClusterDirectory, config: ClusterConfig) -> Im
     from pycluster.supervisor.diagnostics.decompression import describe_oversized_replicas
 
     command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
-    losses = describe_oversized_replicas(directory, compressing)
+    if (losses := describe_oversized_replicas(directory, compressing)) is None:
+        return Impact(notes=[f"cannot check the replicas' {COMPRESSION_SETTING}: the bus does not respond"])
     return Impact(
         losses=[f"a replica without {COMPRESSION_SETTING} could take over: {loss}" for loss in losses],
         remedy=f"To keep the data, first run `{command}`.",

@@ -127,18 +127,28 @@ def predict_decompression(
     return losses
 
 
-def describe_oversized_replicas(directory: ClusterDirectory, plans: Sequence[NodePlan] | None) -> list[str]:
+def describe_oversized_replicas(
+    directory: ClusterDirectory, plans: Sequence[NodePlan] | None
+) -> list[str] | None:
     """Describe the harm if primaries switch over to replicas that do not compress. Blocks.
 
-    `plans` are the local nodes that switch over, or None for the primaries of all hosts.
+    Args:
+        directory: The cluster directory.
+        plans: The local nodes that switch over, or None for the primaries of all hosts. A local node is
+            assumed to compress if it does not respond.
+
+    Returns:
+        One line per replica, or None if the replicas are unknown because the bus does not respond.
     """
     collector = Collector(directory, _MEMORY_QUERY, timeout_s=PROBE_TIMEOUT_S, include_remote=True)
     sample = trio.run(collector.collect)
+    if sample.bus is None:
+        return None
     shards = {
         shard_id
         for shard_id, primary in sample.primaries.items()
         if (plans is None or any(plan.node_id == primary.node_id for plan in plans))
-        and sample.replies.get(primary.node_id, NodeInfo(info={})).compresses
+        and (info.compresses if (info := sample.replies.get(primary.node_id)) else plans is not None)
     }
     losses = []
     for node in sample.nodes:

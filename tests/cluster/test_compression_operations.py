@@ -305,7 +305,8 @@ def test_every_host_checks_its_own_nodes_before_switching_off(
     command_line: CommandLine, tmp_path: Path
 ) -> None:
     bus_port = free_port()
-    port = start(command_line, "--maxmemory", "64mb", "--bus-port", str(bus_port))
+    keeps_suspended_node = ("--cluster-node-timeout", "240000")
+    port = start(command_line, "--maxmemory", "64mb", "--bus-port", str(bus_port), *keeps_suspended_node)
     other, other_port = CommandLine(tmp_path / "other"), find_free_port_range(2)
     try:
         other.succeed(
@@ -333,6 +334,8 @@ def test_every_host_checks_its_own_nodes_before_switching_off(
         refused = other.run("restart", "--rolling", "--all-hosts")
         assert (refused.returncode, "could take over" in refused.stderr) == (2, True), refused.stderr
         assert_intact(port)
+        # The check must not depend on a reply from the primary.
+        os.kill(command_line.pids()[str(port)], signal.SIGSTOP)
         stopped = command_line.run("down")
         assert (stopped.returncode, "could take over" in stopped.stderr) == (0, True), stopped.stderr
     finally:
