@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from hosts.machines import Host
+from hosts.runbook import Runbook
 from support.command_line import CommandLine
 
 from pycluster.chaos.namespaces import Lan
@@ -29,4 +30,12 @@ def hosts(lan: Lan, tmp_path: Path) -> Iterator[tuple[Host, ...]]:
         for number, machine in enumerate(lan.machines[:3])
     )
     for machine in lan.machines[:3]:
+        machine.kill_all()
+
+
+@pytest.fixture
+def runbook(lan: Lan, tmp_path: Path) -> Iterator[Runbook]:
+    """Four hosts that have not been started, for the procedures of the guides."""
+    yield Runbook(lan, tmp_path)
+    for machine in lan.machines:
         machine.kill_all()

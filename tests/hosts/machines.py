@@ -4,6 +4,8 @@ import signal
 import subprocess
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import attrs
@@ -14,6 +16,7 @@ from support.waiting import wait_until
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.chaos.namespaces import Machine
 from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.placement_changes import is_placement_pending
 
 PORT, BUS_PORT = 7000, 17000
 
@@ -34,6 +37,11 @@ class Host:
         """Start the host and join the cluster of `other`."""
         secret = str(other.cli.path / "secret")
         self.up("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *args)
+
+    @property
+    def folder(self) -> Path:
+        """The working directory of `cli.shell`."""
+        return self.cli.path.parent
 
     @property
     def cluster_map(self) -> ClusterMap:
@@ -120,3 +128,22 @@ def wait_for_replicas(host: Host, count: int) -> None:
         ),
         f"{count} in-sync replicas of each shard",
     )
+
+
+def wait_for_placement(*hosts: Host) -> None:
+    """Wait until all `hosts` have the same cluster map, in which no placement plan is pending."""
+
+    def is_complete() -> bool:
+        maps = [host.cluster_map for host in hosts]
+        return len({each.version for each in maps}) == 1 and not is_placement_pending(maps[0])
+
+    def has_advanced(version: int) -> bool:
+        return is_complete() or hosts[0].cluster_map.version > version
+
+    # A plan has many steps, so the timeout applies to each.
+    while not is_complete():
+        try:
+            wait_until(partial(has_advanced, hosts[0].cluster_map.version), "the plan's next step")
+        except AssertionError as exc:
+            exc.add_note(hosts[0].cli.run("status").stdout)
+            raise

@@ -1,6 +1,9 @@
 """Runs the pycluster CLI as a user would."""
 
 import json
+import os
+import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -54,6 +57,33 @@ class CommandLine:
         result = self.run(*args, timeout_s=timeout_s)
         assert result.returncode == 0, result.stderr + result.stdout
         return result.stdout
+
+    def shell(self, line: str, *, stdin: str = "", status: int = 0) -> str:
+        """Run a shell line in the parent of the cluster directory, and assert its exit status.
+
+        Return its standard output, followed by its standard error. No `--dir` is added.
+        """
+        program, *args = shlex.split(line, comments=True)
+        network = re.fullmatch(r"(?:nsenter --net=(\S+))?", " ".join(self.command_prefix))
+        if program == "pycluster" and network and not re.search(r"[|&;<>$\n]", line):
+            namespace = Path(network[1]) if network[1] else None
+            result = run_command(
+                args, timeout_s=COMMAND_TIMEOUT_S, network=namespace, cwd=self.path.parent, stdin=stdin
+            )
+        else:
+            result = subprocess.run(
+                [*self.command_prefix, "bash", "-eo", "pipefail", "-c", line],
+                cwd=self.path.parent,
+                env={**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"},
+                input=stdin,
+                capture_output=True,
+                text=True,
+                timeout=COMMAND_TIMEOUT_S,
+                check=False,
+            )
+        output = result.stdout + result.stderr
+        assert result.returncode == status, f"`{line}` exited with status {result.returncode}:\n{output}"
+        return output
 
     def status(self) -> dict[str, Any]:
         """Return the parsed output of `status --json`, even if the cluster is unhealthy."""

@@ -119,7 +119,7 @@ class ForkedCommand:
 
 
 def run_command(
-    args: Sequence[str], *, timeout_s: float, network: Path | None = None
+    args: Sequence[str], *, timeout_s: float, network: Path | None = None, cwd: Path = Path(), stdin: str = ""
 ) -> subprocess.CompletedProcess[str]:
     """Run a command and capture its output, like `subprocess.run(["pycluster", *args], ...)`.
 
@@ -128,7 +128,9 @@ def run_command(
     """
     with tempfile.TemporaryDirectory() as folder:
         outputs = Path(folder) / "stdout", Path(folder) / "stderr"
-        command = ForkedCommand(args, outputs, cwd=Path.cwd(), network=network)
+        source = Path(folder) / "stdin"
+        source.write_text(stdin)
+        command = ForkedCommand(args, outputs, cwd=cwd, network=network, stdin=source)
         try:
             status = command.wait(timeout_s)
         finally:

@@ -23,6 +23,24 @@ def shell_lines(document: Path, *, samples: bool = False) -> list[str]:
     return lines
 
 
+def guide_commands(section: str) -> list[str]:
+    """Return the commands of a guide's section, such as `hosts.md#add-a-host`, in order and without prompts.
+
+    Inline code counts if it starts with `pycluster`. A page without an anchor stands for its introduction.
+    """
+    page, _separator, anchor = section.partition("#")
+    introduction, *parts = re.split(r"(?m)^##+ (.*)\n", (CHECKOUT / "docs/guides" / page).read_text())
+    anchors = [re.sub(r"[^\w -]", "", title).lower().replace(" ", "-") for title in parts[::2]]
+    text = dict(zip(anchors, parts[1::2], strict=True))[anchor] if anchor else introduction
+    commands: list[str] = []
+    for kind, block, inline in re.findall(r"(?s)```(\w*)\n(.*?)```|`([^`]+)`", text.replace("\\\n", "")):
+        if re.match(r"pycluster\s", inline):
+            commands.append(" ".join(inline.split()))
+        else:
+            commands += re.findall(r"(?m)^ *(\S.*)" if kind == "sh" else r"(?m)^ *\w*\$ (.*)", block)
+    return commands
+
+
 def run_shell_lines(lines: list[str], folder: Path, *, timeout_s: float) -> str:
     """Run the lines in `folder`, stopping at the first failure, and return their output.
 

@@ -1,0 +1,201 @@
+"""The cluster on which the procedures of the guides run, and the checks that end each procedure."""
+
+import os
+import random
+import re
+import shutil
+import signal
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+import pytest
+import redis
+from hosts.machines import Host, wait_for_placement
+from support.advice import wait_for_report
+from support.command_line import CommandLine
+from support.retries import NO_RETRY
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.chaos.namespaces import SUBNET, Lan
+from pycluster.supervisor.hints import DIRECTORY_DEFAULT
+
+Test = TypeVar("Test", bound=Callable[..., None])
+
+REDIS_PORT, CACHE_PORT = 6379, 6380
+PORTS_AND_CACHE = f"--redis-port {REDIS_PORT} --cache-port {CACHE_PORT} --cache 64mb"
+"""The options of `up` that every runbook's cluster has, in addition to a password."""
+AUTO_PLACEMENT = "--nodes 2 --placement auto --replicas 1"
+
+VALUE_BYTES = 8_000
+BATCH_KEYS_COUNT = 25
+JOBS_COUNT = 100
+EVICTED_SHARE_MAX = 0.05
+"""A full node evicts a few keys whenever its buffers grow. A lost shard is a far larger share."""
+
+SAMPLE_SEED = os.environ.get("PYCLUSTER_RUNBOOK_SEED", "0")
+SAMPLE_SHARE = 1 / 3
+
+
+def sampled(test: Test) -> Test:
+    """Mark a runbook as `extended`, unless it is in the seeded sample."""
+    if random.Random(f"{SAMPLE_SEED} {test.__name__}").random() >= SAMPLE_SHARE:
+        test = pytest.mark.extended("the runbooks of the seeded sample")(test)
+    return pytest.mark.timeout(900)(test)
+
+
+class Runbook:
+    """Hosts with a Redis port, a cache port, a password and a full cache.
+
+    Each host has a working directory with the files `password` and `secret`, and the default cluster
+    directory. A procedure that changes the password or gives up data must update the attributes.
+
+    Attributes:
+        password: The password that must work.
+        revoked_passwords: The passwords that must not work.
+        keys: The keys that each port must have, with the values of `value_of`.
+        client_options: Further arguments for redis-py, such as those for TLS.
+    """
+
+    def __init__(self, lan: Lan, folder: Path) -> None:
+        self.hosts = tuple(
+            Host(each, CommandLine(folder / f"host{number}" / DIRECTORY_DEFAULT, tuple(each.command_prefix)))
+            for number, each in enumerate(lan.machines, start=1)
+        )
+        self.password = "the-first-password-of-this-cluster"
+        self.revoked_passwords: list[str] = []
+        self.keys: dict[int, list[str]] = {REDIS_PORT: [], CACHE_PORT: []}
+        self.client_options: dict[str, Any] = {}
+        for host in self.hosts:
+            host.folder.mkdir()
+            (host.folder / "password").touch(0o600)
+            (host.folder / "password").write_text(f"{self.password}\n")
+
+    def create(self, count: int = 3, options: str = AUTO_PLACEMENT) -> tuple[Host, ...]:
+        """Start a cluster on the first `count` hosts, fill it, and return those hosts."""
+        first, *others = hosts = self.hosts[:count]
+        first.up(*f"{PORTS_AND_CACHE} {options}".split(), "--requirepass-file", f"{first.folder}/password")
+        self.copy_secret(first)
+        for host in others:
+            host.join(first)
+        self.fill(*hosts)
+        return hosts
+
+    def copy_secret(self, source: Host) -> None:
+        """Copy the cluster's secret to the working directory of every host."""
+        for host in self.hosts:
+            shutil.copy(source.cli.path / "secret", host.folder)
+
+    def run(self, host: Host, line: str, *, stdin: str = "", status: int = 0) -> str:
+        """Run a guide's command on `host`. The addresses 10.0.0.N and 10.0.N.1 stand for the Nth host."""
+        line = re.sub(r"\b10\.0\.(?:0\.(\d)|(\d)\.1)\b", rf"{SUBNET}.\1\2", line)
+        return host.cli.shell(line, stdin=stdin, status=status)
+
+    @contextmanager
+    def client(self, host: Host, port: int, **options: Any) -> Iterator[Any]:
+        """Yield a client that runs on `host` and has the current password."""
+        defaults = {"password": self.password, "socket_timeout": WAIT_TIMEOUT_S, "retry": NO_RETRY}
+        options = defaults | self.client_options | options
+        with host.machine.in_namespace(), redis.Redis(host.machine.address, port, **options) as client:
+            yield client
+
+    def fill(self, *hosts: Host) -> None:
+        """Write to the Redis port, fill the cache until it evicts, and save a snapshot on every node."""
+        wait_for_placement(*hosts)
+        self.keys[REDIS_PORT] = [f"job:{number}" for number in range(JOBS_COUNT)]
+        with self.client(hosts[0], REDIS_PORT) as client:
+            client.mset({key: value_of(key) for key in self.keys[REDIS_PORT]})
+        with self.client(hosts[0], CACHE_PORT) as client:
+            count = 0
+            # The margin fills the other shards after the first has begun to evict.
+            while client.dbsize() >= 0.9 * count:
+                keys = [f"user:{count + index}" for index in range(BATCH_KEYS_COUNT)]
+                client.mset({key: value_of(key) for key in keys})
+                count += len(keys)
+            self.keys[CACHE_PORT] = sorted({key.decode() for key in client.scan_iter(count=1_000)})
+        self.save(*hosts)
+
+    def save(self, *hosts: Host) -> None:
+        """Save a snapshot on every node, as a save point eventually would."""
+        for host in hosts:
+            for plan in host.cli.config.active_nodes:
+                with self.client(host, plan.port) as client:
+                    wait_until(partial(_try_save, client), f"a snapshot of {plan.name}")
+
+    def finish(self, *hosts: Host) -> None:
+        """Cut the power, start `hosts`, and check `doctor`, the data and the credentials."""
+        wait_for_placement(*hosts)
+        self.power_cut()
+        self.start(*hosts)
+        self.check(*hosts)
+
+    def power_cut(self) -> None:
+        """Kill the processes of all hosts. They are suspended first, so that none can react."""
+        for process in [process for host in self.hosts for process in host.machine.processes()]:
+            process.send_signal(signal.SIGSTOP)
+        for host in self.hosts:
+            host.machine.kill_all()
+
+    def start(self, *hosts: Host) -> None:
+        """Start `hosts` concurrently, with their stored options."""
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda host: self.run(host, "pycluster up --detach"), hosts))
+
+    def check(self, *hosts: Host) -> None:
+        """Check `doctor`, the data and the credentials, and that both ports accept writes on every host."""
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(_wait_for_clean_report, hosts))
+        self.check_data(hosts[-1])
+        for host in hosts:
+            self.check_credentials(host)
+            for port in self.keys:
+                with self.client(host, port) as client:
+                    assert client.set("probe", "value")
+                    client.delete("probe")
+
+    def check_data(self, host: Host) -> None:
+        """Check that the Redis port has every key, that the cache has nearly all, and every value."""
+        for port, keys in self.keys.items():
+            missing_count = 0
+            with self.client(host, port) as client:
+                for start in range(0, len(keys), BATCH_KEYS_COUNT):
+                    batch = keys[start : start + BATCH_KEYS_COUNT]
+                    for key, value in zip(batch, client.mget(batch), strict=True):
+                        assert value in (None, value_of(key)), f"{key} has a wrong value"
+                        missing_count += value is None
+            allowed = EVICTED_SHARE_MAX * len(keys) if port == CACHE_PORT else 0
+            assert missing_count <= allowed, f"port {port} has lost {missing_count} of {len(keys)} keys"
+
+    def check_credentials(self, host: Host) -> None:
+        """Check that every port of `host` requires the current password."""
+        for port in (*self.keys, *(plan.port for plan in host.cli.config.active_nodes)):
+            with self.client(host, port) as client:
+                assert client.ping()
+            for password in (None, *self.revoked_passwords):
+                with (
+                    self.client(host, port, password=password) as client,
+                    pytest.raises(redis.AuthenticationError),
+                ):
+                    client.ping()
+
+
+def value_of(key: str) -> bytes:
+    """Return the value that `Runbook.fill` stores under `key`. It is incompressible."""
+    return random.Random(key).randbytes(VALUE_BYTES)
+
+
+def _try_save(node: Any) -> bool:
+    """Save a snapshot, unless the node is loading or is already writing one."""
+    try:
+        return bool(node.save())
+    except (redis.BusyLoadingError, redis.ResponseError) as exc:
+        if isinstance(exc, redis.ResponseError) and "in progress" not in str(exc):
+            raise
+        return False
+
+
+def _wait_for_clean_report(host: Host) -> None:
+    wait_for_report(host.cli, "doctor", lambda output: output.startswith("no problems found"))
