@@ -50,6 +50,8 @@ auth:
     default:
       permissions: "~* &* +@all"
       # password: secret
+      # A second password that is also accepted, for a rotation. In an existing Secret, its key is KEY.additional.
+      # additionalPassword: other
   # An existing Secret with the passwords. Each key is a user's name, or that user's `passwordKey`.
   usersExistingSecret: ""
   # Additional users, as ACL file lines, for example: user guest on nopass ~public:* +@read

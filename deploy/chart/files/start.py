@@ -123,7 +123,7 @@ def proxy_options(cluster_file: Path) -> list[str]:
 
 
 def user_lines(config: Path) -> Iterator[str]:
-    """Yield a `user` configuration line for each user, with the password as a SHA-256 hash."""
+    """Yield a `user` configuration line for each user, with the passwords as SHA-256 hashes."""
     for user in json.loads((config / "users.json").read_text()):
         login = "nopass"
         if key := user["key"]:
@@ -132,6 +132,9 @@ def user_lines(config: Path) -> Iterator[str]:
             except FileNotFoundError:
                 sys.exit(f"auth.aclUsers.{user['name']}: the password Secret has no key {key}")
             login = f"#{hashlib.sha256(password).hexdigest()}"
+            path = Path(os.environ["USERS"]) / f"{key}.additional"
+            if path.exists() and (additional := path.read_bytes().rstrip(b"\n")):
+                login += f" #{hashlib.sha256(additional).hexdigest()}"
         yield f"user {user['name']} on {login} {user['permissions']}"
     yield from filter(None, (config / "acl.conf").read_text().split("\n"))
 

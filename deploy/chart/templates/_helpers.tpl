@@ -94,6 +94,8 @@ upgrades. The result is cached for the render, because the pods' checksum annota
     {{- $key := $user.passwordKey | default $name -}}
     {{- $password := $user.password | default (get $found $key | b64dec) | default (randAlphaNum 32) -}}
     {{- $_ := set $passwords $key $password -}}
+    {{- /* Always present, because Kubernetes keeps a key that is removed from stringData. */ -}}
+    {{- $_ := set $passwords (printf "%s.additional" $key) ($user.additionalPassword | default "") -}}
     {{- if eq $name "default" -}}
       {{- $login := printf ":%s@" (urlquery $password | replace "+" "%20") -}}
       {{- $_ := set $passwords "REDIS_URL" (printf "%s://%s%s:%v" (include "pycluster.scheme" $) $login (include "pycluster.address" $) $.Values.service.port) -}}
