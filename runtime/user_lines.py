@@ -74,7 +74,7 @@ def users_in_setting_names(names: Iterable[str]) -> frozenset[str]:
 def with_rules(lines: str, rules: Mapping[str, str]) -> str:
     """Add or replace the rules of the given users. A user with empty rules is removed."""
     new_rules = {_quote_arg(name): each for name, each in rules.items()}
-    unchanged = [line for line in each_line(lines) if user_name(line) not in new_rules]
+    unchanged = [line for line in each_line(lines) if unquote_name(user_name(line)) not in rules]
     return "\n".join([*unchanged, *(f"{name} {each}" for name, each in new_rules.items() if each)])
 
 

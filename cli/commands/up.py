@@ -367,7 +367,6 @@ def up(
         rebuild_state=rebuild_state,
         is_replacement=is_successor,
         assume_yes=yes or lifeline is not None,
-        is_detached=detach,
     )
     config = directory.load_config() if claimed is None else claimed.config
     if _is_stdout_redirected_to(directory.supervisor_log):
@@ -383,7 +382,7 @@ def up(
         if claimed is not None or settings.keys() & {"consistency", "ack-replicas"}:
             notes += ack_replicas_warnings(config, min_replica_count(directory, config))
         if settings.get("requirepass"):
-            notes += password_warnings(config)
+            notes += password_warnings(config, settings)
         if memcached.ports or memcached.proxied or settings.keys() & {"requirepass", "aclfile", USERS}:
             notes += memcached_auth_notes(config)
         if up_options.cache_ports.opened:
@@ -492,7 +491,6 @@ def supervise(
         credentials=client_credentials(config),
         maxclients=int(config.settings.get("maxclients", MAXCLIENTS_DEFAULT)),
         origin=claimed.describe_origin(),
-        is_password_ignored=claimed.is_password_ignored and claimed.new_password is None,
         is_foreground=not detach,
     )
     try:

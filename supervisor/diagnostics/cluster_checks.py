@@ -80,7 +80,7 @@ def check_users(cluster: CheckContext, configured_users: Callable[[str], Users])
     users_by_node = cluster.users
     if len(set(users_by_node.values())) < 2:
         if local := next((node_id for node_id in cluster.names if node_id in users_by_node), None):
-            yield from _check_missing_users(
+            yield from _check_configured_users(
                 cluster, users_by_node[local], configured_users(cluster.names[local])
             )
         return
@@ -114,9 +114,18 @@ def _user_names(users: Users) -> set[str]:
     return {line.split(" ", 2)[1] for line in users if line.startswith("user ")}
 
 
-def _check_missing_users(cluster: CheckContext, running: Users, configured: Users) -> Iterator[Finding]:
-    """Report configured users that all nodes lack, as after a change that every node refused."""
-    if missing := sorted(_user_names(configured) - _user_names(running)):
+def _check_configured_users(cluster: CheckContext, running: Users, configured: Users) -> Iterator[Finding]:
+    """Report an ACL file that no node has loaded, or configured users that all nodes lack."""
+    if (path := cluster.config.settings.get("aclfile")) and configured and configured != running:
+        names = join_truncated(sorted(_user_names(configured ^ running)))
+        command = cluster.format_cmd(f"up --aclfile {shlex.quote(path)}")
+        yield Finding(
+            kind="users",
+            where="all nodes",
+            problem=f"the password or rules of {names} differ from those in the ACL file",
+            remedy=Remedy("load the file on each host", command, needs_supervisor=True),
+        )
+    elif missing := sorted(_user_names(configured) - _user_names(running)):
         yield Finding(
             kind="users",
             where="all nodes",

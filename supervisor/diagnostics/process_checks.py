@@ -61,8 +61,8 @@ def check_processes(host: HostState, format_cmd: CommandFormatter) -> list[Findi
             )
     if report.password_problem:
         action = (
-            f"apply it with `{format_cmd('up --requirepass-file FILE')}`; if it is outdated, correct the "
-            f"start command and run `{format_cmd('restart --rolling')}`"
+            "once the cluster is healthy, put the intended password into the start command's file and run "
+            f"`{format_cmd('up --requirepass-file FILE')}`; for other users, pass --user or --config instead"
         )
         findings.append(
             Finding(

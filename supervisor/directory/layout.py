@@ -91,6 +91,11 @@ class ClusterDirectory:
         return self.path / "cluster.json"
 
     @property
+    def user_history_file(self) -> Path:
+        """The users that the host was started with, and the rules that have been replaced since then."""
+        return self.path / "user-history.json"
+
+    @property
     def supervisor_lock_path(self) -> Path:
         """Locked by the running supervisor; contains its pid."""
         return self.path / "supervisor.lock"

@@ -23,7 +23,6 @@ from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
 from pycluster.supervisor.provisioning.cluster_wide_change import (
     PartiallyAppliedError,
-    UnresponsiveHostsError,
     change_cluster_settings,
 )
 from pycluster.supervisor.provisioning.settings_validation import check_nodes, cluster_wide_restriction
@@ -48,7 +47,7 @@ def apply_to_all_hosts(
 
     Raises:
         SupervisorError: an existing cluster-wide value cannot be changed, a node of this host cannot apply
-            a setting, or users would change while a host is unresponsive. Nothing has been changed.
+            a setting, or users cannot be changed on all hosts. Nothing has been changed.
     """
     cluster_map = load_cluster_map(directory)
     others = {name: value for name, value in given.items() if name not in (USERS, "requirepass")}
@@ -70,7 +69,7 @@ def apply_to_all_hosts(
     except SupervisorError as exc:
         # Do not fall back to a local change: a returning host would never receive the change and would accept
         # revoked credentials indefinitely.
-        if config.common.keys() & {*settings, *users} or (users and isinstance(exc, UnresponsiveHostsError)):
+        if config.common.keys() & {*settings, *users} or (users and not config.settings.get("aclfile")):
             raise
         if COMPRESSION_SETTING in settings:
             raise
@@ -150,11 +149,12 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
         for name, each in users.items()
         if name not in {*existing, DEFAULT_USER} or each != _merged_rules(config, name, [])
     }
-    if USERS in given and has_hosts:
+    if USERS in given:
         # `up --user` lists all users that `up` manages, so omitted users are deleted. The default user
         # changes only if it is listed.
         before = {name for name, *_rules in _parse_users(config.given.get(USERS, ""))}
-        changed |= dict.fromkeys(before & existing - users.keys() - {DEFAULT_USER}, "")
+        omitted = before & existing - users.keys() - {DEFAULT_USER}
+        changed |= {name: "" for name in omitted if has_hosts or USER_SETTING_PREFIX + name in config.common}
     return {USER_SETTING_PREFIX + name: each for name, each in changed.items()}
 
 

@@ -1,5 +1,6 @@
 """Security warnings, such as for nodes that are open to the network without a password."""
 
+from collections.abc import Mapping
 from contextlib import suppress
 
 from pycluster.runtime.member_login import secrets_of
@@ -18,6 +19,8 @@ from pycluster.supervisor.settings.open_users import (
     open_access_warning,
     passwordless_users,
 )
+from pycluster.supervisor.settings.settings import hash_passwords
+from pycluster.supervisor.settings.users import accepts_password, find_default_user_line
 from pycluster.supervisor.wording import join_truncated, join_with_and
 
 LEGACY_SECRET_WARNING = (
@@ -26,8 +29,13 @@ LEGACY_SECRET_WARNING = (
 )
 
 
-def password_warnings(config: ClusterConfig) -> list[str]:
-    """Return a warning if a password is set for a disabled default user."""
+def password_warnings(config: ClusterConfig, options: Mapping[str, str]) -> list[str]:
+    """Return a warning if the `requirepass` in `options` is overridden or is for a disabled default user."""
+    password = options["requirepass"]
+    if find_default_user_line(options) and not any(
+        accepts_password(each, password) for each in (hash_passwords(options), config.settings)
+    ):
+        return ["the given password has no effect, because the `user default` line overrides it"]
     rules = [split_on_spaces(line) for line in acl_lines(config.settings) if user_name(line) == DEFAULT_USER]
     states = [rule for line in rules for rule in line if rule in ("on", "off")]
     return (

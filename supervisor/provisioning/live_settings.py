@@ -9,7 +9,7 @@ from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, users_in_setting_names
-from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -252,6 +252,9 @@ def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
     commands = [
         ("CONFIG", "SET", *(arg for name in names for arg in (name, changes[name]))) for names in groups
     ]
+    if changes.get("aclfile") and changes["aclfile"] == _acl_file_of(target):
+        # Only the file's contents can have changed, which needs no restart.
+        commands[groups.index(["aclfile"])] = ("ACL", "LOAD")
     if COMPRESSION_SETTING in changes:
         # Last, so that a higher limit is in effect before values grow. The user has confirmed any loss.
         force = () if is_compression_on(changes) else ("FORCE",)
@@ -263,3 +266,8 @@ def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
         if isinstance(reply, hiredis.ReplyError)
         for name in names
     }
+
+
+def _acl_file_of(target: Target) -> object:
+    [reply] = execute(target, [("CONFIG", "GET", "aclfile")])
+    return reply_to_dict(reply).get("aclfile")

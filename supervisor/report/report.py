@@ -180,7 +180,7 @@ class ClusterReport:
         hosts_away: The unreachable hosts.
         outage: Why this host cannot serve: it has no lease, or it was removed. Empty otherwise.
         backup_problem: The error of the last scheduled backup, if it failed.
-        password_problem: Reports a new password that the start of this host could not apply.
+        password_problem: Reports the changed passwords and users that this host's start has not applied.
         memcached_ports: The ports for memcached clients, except those of the proxy.
         proxy_ports: The ports that the proxy serves.
         proxy: The proxy process; None without proxy ports, and in the supervisor's own report.

@@ -6,7 +6,7 @@ from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, join_args, lines_of_file, user_name
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.settings import hash_passwords, trial_engine
-from pycluster.supervisor.settings.users import default_user_rules
+from pycluster.supervisor.settings.users import default_user_rules, lines_by_name
 
 RULE_SYNTAX_HINT = (
     "use '>PASSWORD' for a password, '~PATTERN' for keys, '&PATTERN' for channels, and +NAME or "
@@ -37,8 +37,8 @@ def apply_user_rules(settings: Mapping[str, str], name: str, rules: Sequence[str
     """Return a user's ACL file line after applying `rules`. Raises `InputError` for an invalid rule."""
     if not name or any(each.isspace() or each == "\0" for each in name):
         raise InputError("Usernames can't contain spaces or null characters")
-    quoted, existing = join_args([name]), each_line(settings.get(USERS, ""))
-    before = next((line for line in existing if user_name(line) == quoted), quoted)
+    quoted = join_args([name])
+    before = lines_by_name(settings).get(name, quoted)
     if name == DEFAULT_USER and before == quoted:
         before = join_args([name, *default_user_rules(settings.get("requirepass", ""))])
     after, problem = _try_rules(name, before, rules)

@@ -2,7 +2,15 @@
 
 from collections.abc import Mapping
 
-from pycluster.runtime.user_lines import DEFAULT_USER, USERS, add_user, each_line, user_name, with_password
+from pycluster.runtime.user_lines import (
+    DEFAULT_USER,
+    USERS,
+    add_user,
+    each_line,
+    unquote_name,
+    user_name,
+    with_password,
+)
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.open_users import acl_lines
 
@@ -37,6 +45,11 @@ def find_default_user_line(settings: Mapping[str, str]) -> str:
     return next((line for line in acl_lines(settings) if user_name(line) == DEFAULT_USER), "")
 
 
+def lines_by_name(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the line of each user that the `user` setting defines."""
+    return {unquote_name(user_name(line)): line for line in each_line(settings.get(USERS, ""))}
+
+
 def login_rule(password: str) -> str:
     """Return the ACL rule that sets a password. An empty password means `nopass`."""
     return f">{password}" if password else "nopass"
@@ -52,7 +65,7 @@ def check_password(settings: Mapping[str, str], up_options: Mapping[str, str]) -
     if "requirepass" in up_options and settings.get("aclfile") and find_default_user_line(settings):
         raise InputError(
             f"the default user is defined in {settings['aclfile']}; change its password there and "
-            "run `ACL LOAD` on the nodes"
+            "run `up --aclfile FILE` on each host, or `ACL LOAD` on the nodes"
         )
 
 

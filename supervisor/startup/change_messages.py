@@ -5,10 +5,9 @@ from collections.abc import Mapping, Sequence
 import click
 
 from pycluster.bus.spec import spec_fields_from_settings
-from pycluster.runtime.user_lines import USERS, each_line, user_name, users_in_setting_names
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import describe_share_change, effective_settings
 from pycluster.supervisor.hints import (
@@ -110,17 +109,10 @@ def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after:
     return advice if advice and has_other_hosts(directory) else []
 
 
-def describe_overridden_options(
-    config: ClusterConfig, up_options: UpOptions, common_before: Mapping[str, ClusterWideValue]
-) -> list[str]:
-    """Return a line for each option that is ignored because a cluster-wide setting overrides it.
-
-    `common_before` holds the cluster-wide settings from when this `up` started.
-    """
-    unchanged = {name: each for name, each in config.common.items() if common_before.get(name) == each}
+def describe_overridden_options(config: ClusterConfig, up_options: UpOptions) -> list[str]:
+    """Return a line for each option that is ignored because a cluster-wide setting overrides it."""
     given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
     cluster_values = {name: config.common[name].value for name in given if name in config.common}
-    named = {user_name(line) for line in each_line(up_options.settings.get(USERS, ""))}
     kept_at_ports = [
         f"{each.setting} of {each.scope} keeps its value from CONFIG SET; remove that override with "
         f"`{program_name()} config unset {each.setting}`"
@@ -133,30 +125,7 @@ def describe_overridden_options(
         for name, value in cluster_values.items()
         if value != given[name]
     ]
-    kept_users = [
-        f"user {name} is unchanged, because it is defined cluster-wide; change it with `{program_name()} "
-        f"acl set {name}`"
-        for name in sorted(named & users_in_setting_names(unchanged))
-    ]
-    return [*kept_at_ports, *kept_settings, *kept_users]
-
-
-def ignored_password_warning(directory: ClusterDirectory) -> str:
-    """Return the warning for a start whose password differs from the cluster-wide one."""
-    return (
-        "warning: the password was NOT changed, and the previous password still works. It was set "
-        "cluster-wide, so a start ignores the given password, which may be outdated. To change it, run "
-        f"`{format_command('up --requirepass-file FILE', directory.path)}` while the cluster is running"
-    )
-
-
-def refused_password_error(directory: ClusterDirectory) -> str:
-    """Return the error for a start with a new password that cannot replace the cluster-wide one."""
-    return (
-        "the given password differs from the cluster-wide one, which only a running cluster can change. "
-        f"Nothing was started. Run `{format_command('up --detach', directory.path)}` without a password, and "
-        "then repeat this command"
-    )
+    return [*kept_at_ports, *kept_settings]
 
 
 def describe_dropped_overrides(names: Mapping[str, str]) -> list[str]:

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Literal
 
 import attrs
 
-from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor
 from pycluster.supervisor.diagnostics.versions import check_process_versions, check_running_processes
@@ -25,6 +24,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
+from pycluster.supervisor.directory.user_history_file import load_user_history, store_user_history
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import save_points_hint
 from pycluster.supervisor.processes.process import stop_all
@@ -40,20 +40,18 @@ from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noev
 from pycluster.supervisor.provisioning.placement_options import PlacementOptions
 from pycluster.supervisor.provisioning.ports import check_ports
 from pycluster.supervisor.provisioning.secrets import without_weak_secrets
-from pycluster.supervisor.provisioning.start_users import without_user_changes
+from pycluster.supervisor.provisioning.start_users import join_user_notes, plan_start_users
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REEXEC_ERROR
 from pycluster.supervisor.settings.tls_settings import check_tls
-from pycluster.supervisor.settings.users import accepts_password
+from pycluster.supervisor.settings.user_history import UserHistory, declarations
 from pycluster.supervisor.startup.change_messages import (
     already_running_message,
     describe_config_changes,
     describe_dropped_overrides,
     describe_overridden_options,
-    ignored_password_warning,
     multi_host_advice,
     print_notes,
-    refused_password_error,
 )
 from pycluster.supervisor.startup.checks import (
     check_membership,
@@ -80,8 +78,7 @@ class DirectoryClaim:
         origin: How this process obtained the cluster.
         applied: The result of applying changed settings to the nodes that were already running.
         initial_files: The initial persistence files that running nodes are writing for the new settings.
-        is_password_ignored: `up` was given a password that differs from the cluster-wide one.
-        new_password: That password, unless it is the one that this host has stored from an earlier `up`.
+        named_users: The users whose password or rules the options of this start state.
         placement: The placement to change to once the cluster serves; None to keep it.
     """
 
@@ -91,8 +88,7 @@ class DirectoryClaim:
     origin: Origin = "loaded"
     applied: ApplyResult = attrs.field(factory=ApplyResult)
     initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
-    is_password_ignored: bool = False
-    new_password: str | None = attrs.field(default=None, repr=False)
+    named_users: tuple[str, ...] = ()
     placement: PlacementOptions | None = None
 
     def describe_origin(self) -> str:
@@ -115,7 +111,6 @@ def claim_directory(
     rebuild_state: bool = False,
     is_replacement: bool = False,
     assume_yes: bool = True,
-    is_detached: bool = False,
 ) -> DirectoryClaim | None:
     """Become the supervisor of a directory by creating a cluster, joining a remote one, or loading the
     existing one.
@@ -125,8 +120,7 @@ def claim_directory(
 
     `is_replacement` means that this process replaces a supervisor and inherits its bus and nodes. If the bus
     and nodes have all exited in the meantime, this process starts nothing. Without `assume_yes`, a user at a
-    terminal must confirm a change that evicts or deletes data. With `is_detached`, a start fails if it is
-    known not to apply a new password. A service in the foreground always starts.
+    terminal must confirm a change that evicts or deletes data.
 
     Raises:
         InputError: the options are invalid for this cluster, or a supervisor is already running.
@@ -150,7 +144,6 @@ def claim_directory(
             rebuild_state=rebuild_state,
             is_replacement=is_replacement,
             assume_yes=assume_yes,
-            is_detached=is_detached,
         )
 
 
@@ -162,7 +155,6 @@ def _claim_existing(
     rebuild_state: bool,
     is_replacement: bool,
     assume_yes: bool,
-    is_detached: bool,
 ) -> DirectoryClaim | None:
     """Implement `claim_directory` for a directory that already contains a cluster."""
     before = directory.load_config()
@@ -174,22 +166,18 @@ def _claim_existing(
     check_running_nodes(directory, before, config)
     confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)
     is_start = adoption.running_supervisor(directory) is None
-    common = before.common
     if allow_running and not is_start:
         before = apply_cluster_wide_options(directory, before, up_options)
-    password = up_options.settings.get("requirepass")
-    up_options, is_password_ignored = _without_overridden_password(before, up_options)
-    is_new_password = is_password_ignored and password != before.given.get("requirepass")
-    # Another host may have set this password while this host was down.
-    if is_new_password and is_start and is_detached and not has_other_hosts(directory):
-        raise SupervisorError(refused_password_error(directory))
-    # The supervisor reports a new password once it has the cluster's current settings.
-    if is_password_ignored and not (is_new_password and is_start):
-        print_notes([ignored_password_warning(directory)])
-    override_notes = describe_overridden_options(before, up_options, common)
-    if is_start and USERS in up_options.settings and has_other_hosts(directory):
-        settings, notes = without_user_changes(directory.path, before, up_options.settings)
-        up_options, override_notes = attrs.evolve(up_options, settings=settings), [*override_notes, *notes]
+    override_notes = describe_overridden_options(before, up_options)
+    named_users, new_history = tuple(declarations(up_options.settings, before.settings)), None
+    if is_start:
+        history = load_user_history(directory, before)
+        users = plan_start_users(
+            directory.path, before, history, up_options.settings, has_hosts=has_other_hosts(directory)
+        )
+        up_options = attrs.evolve(up_options, settings=users.settings)
+        new_history = None if users.history == history else users.history
+        override_notes += users.notes
     config = validated_config(directory, before, up_options)
     print_notes([*override_notes, *describe_noeviction_overrides(kept)])
     lock = _lock_directory(directory, config, is_new=before.settings != config.settings)
@@ -218,9 +206,8 @@ def _claim_existing(
                     f"{join_truncated([plan.name for plan in missing_nodes])}"
                 ]
             )
-        claim = _resume_cluster(directory, before, config, lock, up_options)
-        new_password = password if is_new_password else None
-        return attrs.evolve(claim, is_password_ignored=is_password_ignored, new_password=new_password)
+        claim = _resume_cluster(directory, before, config, lock, up_options, new_history)
+        return attrs.evolve(claim, named_users=named_users if is_start else ())
 
 
 def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> DirectoryClaim:
@@ -234,6 +221,7 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> Director
         config, notes = preserve_noeviction_on_join(config, joiner.cluster)
         plain_advice = "; it is a {kind} port of the cluster, so it must be free on every host"
     check_new_ports(directory, config, plain_advice=plain_advice)
+    history = UserHistory(declared=declarations(up_options.settings, config.settings))
     lock = _lock_directory(directory, config, is_new=True)
     if lock is None:
         raise InputError(already_running_message(directory))
@@ -243,12 +231,20 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> Director
                 directory, config, has_slots=up_options.has_slots, is_auto=up_options.placement.is_auto
             )
             directory.create_cluster_files(config)
+            store_user_history(directory, history)
             return DirectoryClaim(directory=directory, config=config, lock=lock, origin="created")
         cluster_map, config = joiner.join(config)
         config = config.with_cluster_wide_settings(cluster_map.settings)
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
-        print_notes(notes)
-        return DirectoryClaim(directory=directory, config=config, lock=lock, origin="joined")
+        store_user_history(directory, history)
+        print_notes([*notes, *join_user_notes(config, joiner.cluster.settings, history)])
+        return DirectoryClaim(
+            directory=directory,
+            config=config,
+            lock=lock,
+            origin="joined",
+            named_users=tuple(history.declared),
+        )
 
 
 def _lock_directory(directory: ClusterDirectory, config: ClusterConfig, *, is_new: bool) -> FileLock | None:
@@ -286,6 +282,7 @@ def _resume_cluster(
     config: ClusterConfig,
     lock: FileLock,
     up_options: UpOptions,
+    new_history: UserHistory | None,
 ) -> DirectoryClaim:
     """Resume an existing cluster, some of whose nodes may still be running."""
     from pycluster.supervisor.provisioning.initial_persistence import start_initial_files
@@ -307,15 +304,20 @@ def _resume_cluster(
         )
     check_ports(directory, config)
     config = without_weak_secrets(directory, before, config, takes_guests=up_options.hosts.takes_guests)
+    if new_history is not None:
+        # Before the config, so that a crash cannot leave a changed user on this host only.
+        store_user_history(directory, new_history)
     dropped = drop_node_overrides(directory, before, up_options.settings_for)
     outcome = ApplyResult()
     initial_files: Mapping[NodePlan, InitialFile] = {}
-    if config != before or dropped:
+    # Adopted nodes have not read the ACL file's current contents.
+    reloaded = ["aclfile"] if up_options.settings.get("aclfile") else []
+    if config != before or dropped or reloaded:
         directory.write_config(config)
         if ack_replicas_delta(before, config) < 0 and (bus := adoption.running_bus(directory)) is not None:
             # Stop the bus so that its replacement loads the new settings. Nodes keep serving meanwhile.
             stop_all([bus])
-        outcome = apply_to_running_nodes(directory, before, config, dropped=dropped)
+        outcome = apply_to_running_nodes(directory, before, config, dropped=[*dropped, *reloaded])
         # The nodes are not supervised yet, so the supervisor waits for these files later.
         initial_files = start_initial_files(directory, before, config, dropped=dropped)
         print_notes(
@@ -336,19 +338,6 @@ def _resume_cluster(
         applied=outcome,
         initial_files=initial_files,
     )
-
-
-def _without_overridden_password(before: ClusterConfig, up_options: UpOptions) -> tuple[UpOptions, bool]:
-    """Drop `requirepass` from the options if the default user is defined cluster-wide.
-
-    Also returns whether the dropped password differs from the cluster's. A starting host cannot distinguish a
-    new password from a revoked one that a start script still passes, so it never applies the password.
-    """
-    password = up_options.settings.get("requirepass")
-    if password is None or USER_SETTING_PREFIX + DEFAULT_USER not in before.common:
-        return up_options, False
-    remaining = {name: value for name, value in up_options.settings.items() if name != "requirepass"}
-    return attrs.evolve(up_options, settings=remaining), not accepts_password(before.settings, password)
 
 
 def _print_lock_wait_note() -> None:

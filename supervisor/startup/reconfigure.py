@@ -33,8 +33,12 @@ def reconfigure_running_cluster(
     from pycluster.supervisor.provisioning.initial_persistence import write_initial_files
 
     dropped = drop_node_overrides(directory, before, up_options.settings_for)
-    # The certificate files may have been replaced even though their paths are unchanged.
+    # The certificate and ACL files may have been replaced even though their paths are unchanged.
     reloaded_files = [name for name in TLS_FILE_SETTINGS if name in up_options.settings]
+    reloads = ["the nodes have reloaded their certificate"] if reloaded_files else []
+    if up_options.settings.get("aclfile"):
+        reloaded_files.append("aclfile")
+        reloads.append("the nodes of this host have reloaded the ACL file")
     is_new = config != before or dropped or reloaded_files
     if not (is_new or up_options.has_settings):
         _print_already_running(directory, up_options)
@@ -70,7 +74,7 @@ def reconfigure_running_cluster(
             *describe_dropped_overrides(dropped),
             *reply["problems"],
         ]
-        print_notes(changes or (["the nodes have reloaded their certificate"] if reloaded_files else []))
+        print_notes(changes or reloads)
         if restarted := reply.get("restarted"):
             # The proxy keeps its clients' connections open.
             clients = (

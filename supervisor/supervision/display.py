@@ -40,7 +40,6 @@ class DisplayOptions:
         credentials: What clients need in order to connect.
         maxclients: The number of clients that each node should accept; 0 skips the check.
         origin: Whether the cluster was created or loaded, and where; empty to omit the line.
-        is_password_ignored: Whether the cluster kept its password although `up` was given an earlier one.
         is_foreground: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is
             dropped, because it would go to the log, which already contains the same information.
     """
@@ -53,7 +52,6 @@ class DisplayOptions:
     credentials: Credentials = attrs.field(factory=Credentials)
     maxclients: int = 0
     origin: str = ""
-    is_password_ignored: bool = False
     is_foreground: bool
 
 
@@ -116,10 +114,6 @@ class Display(ABC):
             f"status    {self._options.status_command}\n{console}stop      "
             f"{self._options.stop_command}{ctrl_c_hint}"
         )
-        if self._options.is_password_ignored or report.password_problem:
-            self._print(
-                "password  NOT changed; repeat `up` with the new password while the cluster is running"
-            )
         for line in unwritten:
             self._print(line)
         wanted = self._options.maxclients

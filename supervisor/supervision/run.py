@@ -51,6 +51,7 @@ from pycluster.supervisor.settings.redis_cache_ports import PortRequests
 from pycluster.supervisor.startup.claim import DirectoryClaim
 from pycluster.supervisor.supervision.children import Child, ChildEvent
 from pycluster.supervisor.supervision.cluster_meet import meet
+from pycluster.supervisor.supervision.declared_users import STARTUP_TIMEOUT_S, DeclaredUsers
 from pycluster.supervisor.supervision.display import Display
 from pycluster.supervisor.supervision.join_password import current_join_password
 from pycluster.supervisor.supervision.membership import Membership
@@ -64,7 +65,6 @@ from pycluster.supervisor.supervision.secret_rotation import SecretRotation
 from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
 from pycluster.supervisor.supervision.settings_sync import SettingsSync
 from pycluster.supervisor.supervision.startup_monitor import StartupMonitor, start_timeout_s
-from pycluster.supervisor.supervision.unapplied_password import UnappliedPassword
 from pycluster.supervisor.supervision.unapplied_settings import UnappliedSettings
 
 log = logging.getLogger(__name__)
@@ -113,7 +113,10 @@ class SupervisorRun:
         self._settings_retrier = SettingsRetrier(
             self._tree, self._unapplied, self._restarter.restart_each, self._change_lock
         )
-        self._settings_sync = SettingsSync(self._tree, self._settings_retrier, self._change_lock)
+        self._users = DeclaredUsers(directory, lambda: self._config)
+        self._settings_sync = SettingsSync(
+            self._tree, self._settings_retrier, self._change_lock, self._users.record_change
+        )
         self._may_sync_settings = trio.Event()
         self._port_changes = PortChanges(self._tree, self._settings_sync)
         self._redis_port_marks = RedisPortMarks(self._tree)
@@ -121,7 +124,6 @@ class SupervisorRun:
         self._stopped = trio.Event()
         self._problems: list[str] = []
         self._is_interrupted = False
-        self._password = UnappliedPassword(claimed.new_password, directory.bus_socket)
         self._token = clock.new_token()
         self.replacement: ReexecCommand | None = None
         """The program that takes over the bus and the nodes after `run` returns; None if they were
@@ -169,6 +171,7 @@ class SupervisorRun:
                 self._settings_retrier.record(self._claimed.applied)
                 tasks.start_soon(self._settings_retrier.run)
                 self._may_sync_settings.set()
+                tasks.start_soon(self._users.commit)
                 tasks.start_soon(self._redis_port_marks.run)
                 tasks.start_soon(self._backups.run)
                 tasks.start_soon(self._placement.start_port_replicas)
@@ -235,15 +238,19 @@ class SupervisorRun:
         if not (self._keep_on_failure or problem or self._startup.awaited_hosts):
             # The nodes already serve clients, so changes of settings must not wait for the replicas.
             self._may_sync_settings.set()
+            await self._commit_users()
             await self._startup.wait_for_replicas(self._stop_requested)
         await self._startup.wait_for_lease(self._stop_requested)
-        await self._password.check_at_bus(self._config)
+        await self._commit_users()
         report = await self.report()
         if self._startup.awaited_hosts:
             report = Outage(self._startup.awaited_hosts).applied_to(report)
         self._display.show_ready(
             report, problem=problem, awaited_hosts=self._startup.awaited_hosts, unwritten=unwritten
         )
+        if warning := self._users.warning(self._claimed.named_users):
+            log.warning("%s", warning)
+            self._display.show_note(f"password  NOT changed: {warning}")
         follower = await self._start_follower()
         if self._lifeline is not None:
             line = json.dumps({"report": report.to_plain()}) + "\n"
@@ -251,6 +258,13 @@ class SupervisorRun:
                 os.write(self._lifeline, line.encode())
         has_failed = self._claimed.applied.settings_rejected or follower.has_failed
         self._on_serving(not (unwritten or has_failed or report.password_problem))
+
+    async def _commit_users(self) -> None:
+        """Wait for a limited time until the users that this start has changed are in effect on all hosts."""
+        if self._users.has_pending and not (self._startup.awaited_hosts or self._stop_requested.is_set()):
+            self._may_sync_settings.set()
+            with trio.move_on_after(STARTUP_TIMEOUT_S):
+                await self._users.commit()
 
     async def _start_follower(self) -> StartResult:
         """Start this host's follower, if it has one, and show the result. A stop request ends the wait."""
@@ -455,7 +469,9 @@ class SupervisorRun:
                     each for each in after.proxy_ports if each.plain_port in (0, *after.plain_ports)
                 ),
             )
+            self._users.record_change(before, after)
             self._commit_config(after)
+            self._users.dismiss_refusals(given.settings)
             # A repeated `up` must not succeed without applying what a node has rejected.
             rejected = {
                 name for plan in before.nodes for name in self._unapplied.rejected_names(plan.node_id)
@@ -525,4 +541,4 @@ class SupervisorRun:
     async def report(self) -> ClusterReport:
         """Return a report on the current state of the cluster."""
         report = await self._reporter.report(measures_usage=self._serving)
-        return attrs.evolve(report, password_problem=self._password.problem(self._config))
+        return attrs.evolve(report, password_problem=self._users.problem)

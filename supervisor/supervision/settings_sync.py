@@ -1,7 +1,7 @@
 """Applies cluster-wide settings to this host's nodes as the bus receives them."""
 
 import logging
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import partial
 
 import trio
@@ -45,13 +45,21 @@ class SettingsSync:
         tree: The cluster's processes.
         retrier: Retries the nodes that do not respond.
         change_lock: The lock that is held while settings change.
+        on_change: Called with the old and the new config, before the new one is stored.
     """
 
-    def __init__(self, tree: ProcessTree, retrier: SettingsRetrier, change_lock: trio.Lock) -> None:
+    def __init__(
+        self,
+        tree: ProcessTree,
+        retrier: SettingsRetrier,
+        change_lock: trio.Lock,
+        on_change: Callable[[ClusterConfig, ClusterConfig], None],
+    ) -> None:
         self._directory = tree.directory
         self._tree = tree
         self._retrier = retrier
         self._change_lock = change_lock
+        self._on_change = on_change
         self._version = -1
         self._problems: list[str] = []
         self._settings_rejected = False
@@ -175,6 +183,7 @@ class SettingsSync:
             self._missed_versions |= dict.fromkeys(outcome.unapplied_settings, version)
             start_files = partial(start_initial_files, self._directory, before, after, dropped=names)
             await trio.to_thread.run_sync(start_files)
+            self._on_change(before, after)
             await trio.to_thread.run_sync(self._directory.write_config, after)
         except BaseException:
             self._tree.apply_config(before)

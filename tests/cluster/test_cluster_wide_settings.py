@@ -4,7 +4,6 @@ import json
 import os
 import resource
 import signal
-import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -12,12 +11,11 @@ from typing import Any
 
 import pytest
 import redis
-from support.command_line import CommandLine, pycluster
-from support.processes import running
+from support.advice import follow_advice
+from support.command_line import CommandLine
 from support.retries import NO_RETRY
 from support.waiting import wait_until
 
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 Up = Callable[..., int]
@@ -243,33 +241,37 @@ def test_default_user_password_applies_to_all_nodes(up: Up, command_line: Comman
         assert _node(each, password="other").acl_users() == ["default"]
 
 
-def test_start_does_not_succeed_with_a_password_that_it_cannot_apply(command_line: CommandLine) -> None:
-    port = find_free_port_range(1)
-    start = ("up", "--detach", "--requirepass")
-    command_line.succeed(*start, "original", "--nodes", "1", "--replicas", "0", "--port", str(port))
-    command_line.succeed("acl", "set", "default", "resetpass", ">current")
-    command_line.succeed("down")
-    assert "Nothing was started" in _expect_error(command_line, *start, "new", status=1)
-    assert not adoption.is_up(command_line.directory, command_line.config)
-    # A start script that still passes the original password keeps working.
-    started = command_line.run(*start, "original")
-    assert (started.returncode, "the password was NOT changed" in started.stderr) == (0, True)
-    assert "password  NOT changed" in started.stdout
-    assert _node(port, password="current").ping()
-    assert not command_line.status()["password_problem"]
-    command_line.succeed("down")
-    # A service starts with any password, and the mismatch is reported until it is resolved.
-    service = [*pycluster(), "up", "--dir", str(command_line.path), "--requirepass", "new"]
-    with running(service, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
-        wait_until(lambda: command_line.run("status").returncode == 0, "the start")
-        assert _node(port, password="current").ping()
-        assert "is not in effect" in command_line.succeed("status")
-        done = command_line.run("doctor")
-        assert (done.returncode, "is not in effect" in done.stdout) == (1, True)
-        command_line.succeed("up", "--requirepass", "new")
-        assert _node(port, password="new").ping()
-        assert not command_line.status()["password_problem"]
+def test_start_applies_a_changed_password_but_no_revoked_one(
+    command_line: CommandLine, tmp_path: Path
+) -> None:
+    port, file = find_free_port_range(1), tmp_path / "password"
+    start = ("up", "--detach", "--requirepass-file", str(file))
+
+    def restart_with(password: str) -> tuple[int, bool]:
         command_line.succeed("down")
+        file.write_text(password)
+        started = command_line.run(*start)
+        return started.returncode, "password  NOT changed" in started.stdout
+
+    def assert_only_password(password: str) -> None:
+        user = _node(port, password=password, retry=NO_RETRY).acl_getuser("default")
+        assert len(user["passwords"]) == 1
+
+    file.write_text("original")
+    command_line.succeed(*start, "--nodes", "1", "--replicas", "0", "--port", str(port))
+    command_line.succeed("up", "--requirepass", "second")
+    # A start script that still passes the original password keeps working.
+    assert restart_with("original") == (0, True)
+    assert_only_password("second")
+    assert not command_line.status()["password_problem"]
+    command_line.succeed("acl", "set", "default", "resetpass", ">third")
+    assert restart_with("second") == (1, True)
+    assert_only_password("third")
+    assert "is not in effect" in command_line.succeed("status")
+    file.write_text("third")
+    follow_advice(command_line, "is not in effect", FILE=str(file))
+    assert restart_with("fourth") == (0, False)
+    assert_only_password("fourth")
 
 
 def _can_raise_hard_limits() -> bool:

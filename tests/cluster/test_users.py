@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import redis
+from support.advice import follow_advice
 from support.command_line import CommandLine
 from support.retries import NO_RETRY
 from support.waiting import wait_until
@@ -68,6 +69,10 @@ def test_up_user_option_replaces_the_configured_users(up: Up, command_line: Comm
     assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
     assert "Syntax error" in refused.stderr
     assert "secret" not in refused.stderr
+    # An omitted user is deleted even if it has become cluster-wide.
+    command_line.succeed("acl", "set", "ada", ">additional")
+    command_line.succeed("up", "--user", "bob off")
+    assert _node(port).acl_users() == ["bob", "default"]
 
 
 def test_last_given_user_or_aclfile_option_wins(up: Up, command_line: CommandLine, tmp_path: Path) -> None:
@@ -90,6 +95,22 @@ def test_last_given_user_or_aclfile_option_wins(up: Up, command_line: CommandLin
         refused = command_line.run(*args)
         assert (refused.returncode, refused.stderr.count("\n")) == (2, 1)
         assert _node(port).acl_users() == ["bob", "default"]
+
+
+def test_changed_acl_file_is_reported_and_loaded_without_a_restart(
+    up: Up, command_line: CommandLine, tmp_path: Path
+) -> None:
+    port, users = up(nodes=1), tmp_path / "users.acl"
+    users.write_text("user ada on >old +@all\n")
+    command_line.succeed("up", "--aclfile", str(users))
+    pids = command_line.pids()
+    users.write_text("user ada on >secret +@all\n")
+    follow_advice(command_line, "ada differ from those in the ACL file")
+    assert _ada(port).ping()
+    users.write_text("user bob on >secret +@all\n")
+    command_line.kill_supervisor()
+    command_line.succeed("up", "--detach", "--aclfile", str(users))
+    assert (_node(port).acl_users(), command_line.pids()) == (["bob", "default"], pids)
 
 
 def test_config_rewrite_persists_users_until_up_replaces_them(up: Up, command_line: CommandLine) -> None:

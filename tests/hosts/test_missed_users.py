@@ -3,6 +3,7 @@
 import socket
 
 from hosts.machines import PORT, Host, wait_for_replicas
+from support.advice import wait_for_report, wait_until_resolved
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -75,7 +76,9 @@ def _has_caught_up(unchanged: Session, revoked: list[Session]) -> bool:
     return has_data
 
 
-def test_start_succeeds_only_with_the_password_of_the_cluster(hosts: tuple[Host, ...]) -> None:
+def test_start_commits_a_changed_password_unless_it_conflicts_with_a_missed_change(
+    lan: Lan, hosts: tuple[Host, ...]
+) -> None:
     first, second, _third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--requirepass", "one")
     second.join(first)
@@ -88,6 +91,18 @@ def test_start_succeeds_only_with_the_password_of_the_cluster(hosts: tuple[Host,
     started = second.cli.run("up", "--detach", "--requirepass", "four")
     assert (started.returncode, "password  NOT changed" in started.stdout) == (1, True), started.stderr
     assert not Session(second, "four").is_authenticated
+    wait_for_report(second.cli, "status", lambda output: "could undo a newer change" in output)
+
+    # Without a quorum, the change remains pending, even if the supervisor is replaced.
+    second.cli.succeed("down")
+    with lan.isolate(second.machine):
+        started = second.cli.run("up", "--detach", "--requirepass", "five")
+        assert (started.returncode, "on all hosts yet" in started.stdout) == (1, True), started.stderr
+        second.cli.kill_supervisor()
+    second.cli.run("up", "--detach")
+    wait_until_resolved(second.cli, "is not in effect", source="status")
+    wait_until(lambda: Session(first, "five").is_authenticated, "the new password on the other host")
+    assert not any(Session(host, "three").is_authenticated for host in (first, second))
 
 
 def test_partitioned_host_closes_sessions_of_changed_users_when_it_reconnects(

@@ -91,6 +91,8 @@ def test_follower_is_restarted_resumed_adopted_and_remembered(host: Host, dsn: s
     host.wait_until_following()
     first = host.follower
     assert first is not None
+    # The follower does not depend on the password.
+    host.cli.succeed("acl", "set", "default", "resetpass", ">rotated")
     first.send_signal(signal.SIGKILL)
     host.wait_until_following(instead_of=first)
     second = host.follower

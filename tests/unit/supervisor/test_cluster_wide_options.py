@@ -111,14 +111,15 @@ def test_change_that_a_local_node_refuses_has_no_local_fallback(
         apply_options(config_with(), maxmemory="14mb")
 
 
-def test_password_change_has_no_local_fallback_if_a_host_is_unresponsive(
-    monkeypatch: pytest.MonkeyPatch, requested: Any
+@pytest.mark.parametrize("error", [UnresponsiveHostsError, SupervisorError])
+def test_password_change_has_no_local_fallback(
+    monkeypatch: pytest.MonkeyPatch, requested: Any, error: type[SupervisorError]
 ) -> None:
     def time_out(*_: object) -> list[str]:
-        raise UnresponsiveHostsError("no answer from host two")
+        raise error("no answer from host two")
 
     monkeypatch.setattr(cluster_wide_options, "change_cluster_settings", time_out)
-    with pytest.raises(UnresponsiveHostsError):
+    with pytest.raises(error):
         apply_options(config_with(requirepass="old"), requirepass="new")
 
 

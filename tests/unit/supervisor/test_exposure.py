@@ -64,7 +64,14 @@ def test_password_for_disabled_default_user_causes_warning(tmp_path: Path, users
     file.write_text(f"user {users}\n" if users else "")
     for settings in ({"user": users}, {"aclfile": str(file)}):
         config = UpOptions(nodes=1, replicas=0, settings={"requirepass": "secret", **settings}).new_config()
-        assert bool(password_warnings(config)) is warns
+        assert bool(password_warnings(config, {"requirepass": "secret"})) is warns
+
+
+@pytest.mark.parametrize(("password", "warns"), [("same", False), ("other", True)])
+def test_password_that_a_user_line_overrides_causes_warning(password: str, warns: bool) -> None:
+    options = {"requirepass": password, "user": "default on >same"}
+    config = UpOptions(nodes=1, replicas=0, settings=options).new_config()
+    assert bool(password_warnings(config, options)) is warns
 
 
 @pytest.mark.parametrize(

@@ -1,30 +1,182 @@
-"""How `--user` options are handled when one host of a multi-host cluster starts."""
+"""A start applies the passwords and users that have changed since the previous start."""
 
 from pathlib import Path
 
-from pycluster.supervisor.provisioning.start_users import without_user_changes
+import attrs
+import pytest
+
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.user_history_file import load_user_history, store_user_history
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning.start_users import join_user_notes, plan_start_users, user_version
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.user_history import (
+    SUPERSEDED_RULES_MAX,
+    UserHistory,
+    declarations,
+    effective_users,
+    resolve,
+)
+from pycluster.supervisor.settings.user_rules import apply_user_rules
+from pycluster.supervisor.supervision import declared_users
+from pycluster.supervisor.supervision.declared_users import DeclaredUsers
 
-LINES = "bob on >b +@all\ncy on >c +@all"
-CONFIG = UpOptions(nodes=1, replicas=0, settings={"user": LINES}).new_config()
-PATH = Path("here")
-
-
-def test_unchanged_users_produce_no_notes() -> None:
-    assert without_user_changes(PATH, CONFIG, {"user": LINES, "hz": "20"}) == ({"hz": "20"}, [])
-
-
-def test_existing_users_are_neither_changed_nor_removed() -> None:
-    settings, [changed, omitted] = without_user_changes(PATH, CONFIG, {"user": "bob on >other"})
-    assert settings == {}
-    assert "bob is unchanged" in changed
-    assert "cy stays until you run `pycluster acl delete cy --dir here`" in omitted
-    assert without_user_changes(PATH, CONFIG, {"user": ""})[0] == {}
+BOB, CY = "bob on >b ~* +@all", "cy on >c ~* +@all"
 
 
-def test_startup_adds_new_users_but_does_not_restore_deleted_ones() -> None:
-    config = CONFIG.with_cluster_wide_change({"user bob": ""})
-    settings, [note] = without_user_changes(PATH, config, {"user": f"{LINES}\neve on nopass"})
-    assert note.startswith("added eve on this host only")
-    lines = config.with_settings(settings).settings["user"].split("\n")
-    assert [line.split(" ")[0] for line in lines] == ["cy", "eve"]
+class Host:
+    """The config and the history of a host, without processes."""
+
+    def __init__(self, path: Path, *, has_hosts: bool) -> None:
+        self.directory, self.has_hosts = ClusterDirectory(path), has_hosts
+
+    def create(self, **options: str) -> None:
+        self.config = UpOptions(nodes=1, replicas=0, settings=options).new_config()
+        store_user_history(self.directory, UserHistory(declared=declarations(options, {})))
+        self.supervisor = DeclaredUsers(self.directory, lambda: self.config)
+
+    @property
+    def history(self) -> UserHistory:
+        return load_user_history(self.directory, self.config)
+
+    def start(self, *, has_quorum: bool = True, **options: str) -> str:
+        plan = plan_start_users(Path("here"), self.config, self.history, options, has_hosts=self.has_hosts)
+        store_user_history(self.directory, plan.history)
+        self.config = self.config.with_settings(plan.settings)
+        self.supervisor = DeclaredUsers(self.directory, lambda: self.config)
+        for name in self.history.pending if has_quorum else ():
+            current = effective_users(self.config.settings).get(name, "")
+            self.commit(name, resolve(self.history.declared[name], current))
+        return "\n".join(plan.notes)
+
+    def acl_set(self, name: str, rules: str) -> None:
+        self.commit(name, apply_user_rules(self.config.settings, name, rules.split()).partition(" ")[2])
+
+    def commit(self, name: str, rules: str) -> None:
+        entry = ClusterWideValue(value=rules, version=user_version(self.config, name) + 1)
+        self.change(attrs.evolve(self.config, common={**self.config.common, f"user {name}": entry}))
+
+    def change(self, after: ClusterConfig) -> None:
+        self.supervisor.record_change(self.config, after)
+        self.config = after
+
+    def assert_users(self, *, is_refused: bool = False, **settings: str) -> None:
+        assert effective_users(self.config.settings) == effective_users(settings)
+        assert not self.supervisor.has_pending
+        assert bool(self.supervisor.problem) is is_refused
+
+
+@pytest.fixture(params=[False, True], ids=["one host", "several hosts"])
+def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
+    monkeypatch.setattr(declared_users, "has_other_hosts", lambda _directory: request.param)
+    return Host(tmp_path, has_hosts=request.param)
+
+
+def test_unchanged_options_change_nothing(host: Host) -> None:
+    host.create(requirepass="a", user=f"{BOB}\n{CY}")
+    before = host.config, host.history
+    assert host.start(requirepass="a", user=f"{BOB}\n{CY}") == ""
+    assert (host.config, host.history) == before
+
+
+def test_changed_added_and_removed_users_are_applied_and_can_be_rolled_back(host: Host) -> None:
+    old = {"requirepass": "a", "user": f"{BOB}\n{CY}"}
+    new = {"requirepass": "b", "user": "bob on >other ~b* +get (+set ~x)\nzoë on nopass"}
+    host.create(**old)
+    for options in (new, old, new):
+        host.start(has_quorum=True, **options)
+        host.assert_users(is_refused=False, **options)
+    assert len(host.config.common) == (4 if host.has_hosts else 0)
+
+
+def test_unchanged_options_restore_neither_a_password_nor_a_deleted_user(host: Host) -> None:
+    host.create(requirepass="a", user=f"{BOB}\n{CY}")
+    host.change(host.config.with_settings({"requirepass": "b", "user": CY}))
+    host.commit("cy", "")
+    host.start()
+    for _ in range(2):
+        host.start(requirepass="a", user=f"{BOB}\n{CY}")
+        host.assert_users(requirepass="b")
+
+
+def test_skipping_all_listed_users_does_not_reset_the_default_user(host: Host) -> None:
+    host.create(user=BOB)
+    host.change(host.config.with_settings({"user": "default off"}))
+    host.start(user=BOB)
+    host.assert_users(user="default off")
+
+
+def test_restart_keeps_both_passwords_until_the_file_changes(host: Host) -> None:
+    host.create(requirepass="a")
+    host.acl_set("default", ">b -flushall")
+    host.start(requirepass="a")
+    host.assert_users(user="default on >a >b ~* &* +@all -flushall")
+    host.start(requirepass="b")
+    host.assert_users(user="default on >b ~* &* +@all -flushall")
+
+
+def test_file_from_an_earlier_rotation_is_refused_until_it_is_corrected(host: Host) -> None:
+    host.create(requirepass="a")
+    host.acl_set("default", ">b")
+    host.acl_set("default", "resetpass >c")
+    for _ in range(2):
+        host.start(requirepass="b")
+        host.assert_users(requirepass="c", is_refused=True)
+    host.start(requirepass="c")
+    host.assert_users(requirepass="c")
+
+
+def test_revoked_permissions_are_refused_while_other_changes_apply(host: Host) -> None:
+    host.create(user="bob on >b")
+    host.acl_set("bob", "~* +@all")
+    host.acl_set("bob", "off")
+    host.start(user=f"{BOB}\n{CY}")
+    host.assert_users(user=f"{BOB} off\n{CY}", is_refused=True)
+
+
+@pytest.mark.parametrize(("missed", "is_refused"), [("new", False), ("other", True)])
+def test_pending_change_yields_to_a_missed_change(host: Host, missed: str, is_refused: bool) -> None:
+    host.create()
+    host.acl_set("default", ">a")
+    for _ in range(2):
+        host.start(requirepass="new", has_quorum=False)
+        assert "on all hosts yet" in host.supervisor.problem
+    host.acl_set("default", f"resetpass >{missed}")
+    host.assert_users(requirepass=missed, is_refused=is_refused)
+
+
+def test_start_keeps_cluster_wide_users_that_no_start_has_defined(host: Host) -> None:
+    host.create(user=BOB)
+    host.change(host.config.with_settings({"user": f"{BOB}\n{CY}"}))
+    host.acl_set("cy", "on")
+    assert "cy stays until you run `pycluster acl delete cy --dir here`" in host.start(user=BOB)
+    host.assert_users(user=f"{BOB}\n{CY}")
+
+
+def test_directory_of_an_earlier_release_changes_only_users_without_an_unknown_past(host: Host) -> None:
+    host.create(requirepass="a", user=BOB)
+    host.acl_set("default", "resetpass >c")
+    host.directory.user_history_file.unlink()
+    host.start(requirepass="b", user="bob on >new")
+    host.assert_users(requirepass="c", user="bob on >new", is_refused=True)
+
+
+def test_corrupt_history_is_an_error(host: Host) -> None:
+    host.create()
+    host.directory.user_history_file.write_text("[]")
+    with pytest.raises(InputError, match="is corrupt"):
+        host.start()
+
+
+def test_history_is_bounded() -> None:
+    history = UserHistory()
+    for number in range(2 * SUPERSEDED_RULES_MAX):
+        history = history.after_change({"bob": f"on ~{number}"}, {})
+    assert len(history.superseded["bob"]) == SUPERSEDED_RULES_MAX
+
+
+def test_joining_with_another_password_causes_a_warning(host: Host) -> None:
+    host.create(requirepass="a")
+    assert not join_user_notes(host.config, {"requirepass": "a"}, host.history)
+    assert join_user_notes(host.config, {"requirepass": "b"}, host.history)
