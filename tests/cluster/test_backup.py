@@ -23,11 +23,14 @@ from support.real_server import server
 from support.tiers import LOAD_PAUSE_S
 from support.waiting import wait_until
 
+from pycluster.client import Address
+from pycluster.client.options import ClientOptions
 from pycluster.node._engine import check_rdb
 from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup.reader import Backup, open_backup
 from pycluster.transfer.backup.restore_run import RestorePlan, RestoreRun
+from pycluster.transfer.backup.snapshot_link import SnapshotLink
 from pycluster.transfer.endpoints import cluster_endpoint
 
 LIBRARY = "#!lua name=greetings\nredis.register_function('greet', function() return 'hello' end)"
@@ -354,6 +357,20 @@ def test_backup_reconnects_after_a_disconnect_mid_transfer(tmp_path: Path) -> No
         succeed("backup", str(tmp_path / "backup"), "--from", f"127.0.0.1:{proxy.port}")
         assert proxy.bytes_to_client > 3_000_000
         assert check_rdb(tmp_path / "backup" / "server.rdb")["types"]["string"] == 1
+
+
+def test_keepalives_do_not_reset_a_snapshot_that_is_read_slowly() -> None:
+    with LocalCluster(nodes=1, replicas=0) as cluster, redis.Redis(*cluster.address) as client:
+        client.set("large", random.Random(0).randbytes(20_000_000))
+        with SnapshotLink(Address(*cluster.address), ClientOptions()) as link:
+
+            def write_slowly(_chunk: memoryview) -> None:
+                # The round trip lets the server fill the socket buffers, and finally close its socket.
+                client.ping()
+                link.keep_alive()
+
+            link.begin()
+            assert link.copy_to(write_slowly) == 1
 
 
 def test_interrupted_backup_leaves_no_files(tmp_path: Path) -> None:

@@ -37,6 +37,7 @@ class SnapshotLink:
         self.position = Position("", 0)
         self._options = options
         self._received = b""
+        self._has_progress = True
         try:
             self._socket = socket.create_connection(address, timeout=options.connect_timeout_s)
             self._socket.settimeout(READ_TIMEOUT_S)
@@ -97,9 +98,14 @@ class SnapshotLink:
             data = self._receive()
 
     def keep_alive(self) -> None:
-        """Send a keepalive so that the server does not time out the link while the output is slow."""
+        """Send a keepalive if nothing has been read since the previous call, to prevent a server timeout.
+
+        A link that makes progress must send nothing. The server closes its socket once the rest of the
+        snapshot is in the kernel's buffer, and a keepalive then causes a TCP reset that discards that rest.
+        """
+        is_stalled, self._has_progress = not self._has_progress, False
         # Skipped with TLS: a TLS socket must not be written to while another thread is reading from it.
-        if self._options.ssl_context is None:
+        if is_stalled and self._options.ssl_context is None:
             with contextlib.suppress(OSError):
                 self._socket.send(b"\n", socket.MSG_DONTWAIT)
 
@@ -125,6 +131,7 @@ class SnapshotLink:
             raise self._error(exc.strerror or str(exc)) from exc
         if not received:
             raise self._error("the server closed the connection before the snapshot was complete")
+        self._has_progress = True
         return received
 
     def _error(self, reason: str) -> SourceError:
