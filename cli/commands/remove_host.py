@@ -15,6 +15,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.placement.messages import DrainHosts
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.backups.host_removal import check_backups_continue
 from pycluster.supervisor.connections.placement_requests import local_client
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.host_names import find_host, matching_hosts
@@ -92,6 +93,8 @@ def remove_host(
     else:
         state = complete_state(client)
         preview = preview_drain(state, hosts, is_forced=force)
+        for warning in check_backups_continue(client, state.cluster_map, hosts):
+            click.echo(escape_line(warning), err=True)
         if warning := quorum_warning(state.cluster_map, hosts):
             click.echo(warning, err=True)
         if preview.obstacle:

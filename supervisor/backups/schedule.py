@@ -10,9 +10,9 @@ import attrs
 from pycluster.runtime import clock
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.parsing.units import SECOND_US, parse_duration_us
+from pycluster.shared_state.backup_schedule import SCHEDULE_FILE_NAME
 from pycluster.supervisor.errors import InputError
 
-SCHEDULE_FILE_NAME = "backups.json"
 INTERVAL_DEFAULT = "24h"
 KEEP_COUNT_DEFAULT = 7
 INTERVAL_S_MIN = 60

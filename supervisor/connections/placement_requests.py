@@ -6,6 +6,7 @@ from functools import partial
 import attrs
 import trio
 
+from pycluster.cluster.messages.host_requests import BackupScheduleRequest
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.placement.messages import ChangePlacement, DrainHosts, PlacementQuery, PlacementState
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
@@ -15,7 +16,8 @@ from pycluster.supervisor.errors import SupervisorError
 REPLY_TIMEOUT_S = 20.0
 """Longer than the bus needs to report that there is no coordinator."""
 
-PlacementRequest = ChangePlacement | DrainHosts | PlacementQuery
+PlacementRequest = ChangePlacement | DrainHosts | PlacementQuery | BackupScheduleRequest
+"""The coordinator handles all of these, except `BackupScheduleRequest`, which names its host."""
 
 
 @attrs.frozen
