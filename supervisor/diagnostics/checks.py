@@ -14,6 +14,7 @@ from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view
 from pycluster.supervisor.diagnostics.auto_placement import check_auto_placement
+from pycluster.supervisor.diagnostics.backup_checks import check_backups
 from pycluster.supervisor.diagnostics.cluster_checks import (
     check_open_slots,
     check_replies,
@@ -112,6 +113,7 @@ def run_checks(
         findings += _check_running_cluster(host, cluster, supervisor)
         findings += check_proxy(host, format_cmd, supervisor)
         findings += check_refused_clients(host.proxy_stats, format_cmd)
+        findings += check_backups(directory.path, config.cluster_id, format_cmd)
         findings += check_followers(followed_databases(host), format_cmd)
     else:
         findings += check_stopped_compression(directory, config, format_cmd)

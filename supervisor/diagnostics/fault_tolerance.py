@@ -174,7 +174,7 @@ def _check_labels_and_acks(cluster_map: ClusterMap, ack_replicas: int) -> Iterat
 
 
 def _quorum_remedy(cluster_map: ClusterMap, is_zone: bool) -> Remedy:
-    witness = f"{program_name()} witness --join HOST:BUSPORT --secret-file FILE"
+    witness = f"{program_name()} witness --join HOST:BUSPORT --secret-file FILE --bind ADDRESS"
     if is_zone and len(hosts_by_zone(cluster_map)) < ZONES_MIN:
         return Remedy(f"run `{witness} --zone NAME` in a third zone")
     if len(cluster_map.hosts) < ZONES_MIN:

@@ -1,5 +1,6 @@
 """The `Finding` type of `doctor`, and the checks of the files in a cluster directory. No I/O."""
 
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -152,10 +153,14 @@ def _rebuild_remedy(files: ClusterFiles, format_cmd: CommandFormatter) -> Remedy
     brain.
     """
     if files.config.bus_port:
+        config, down = files.config, format_cmd("down")
+        recover = f"{program_name()} recover --lost {config.public_host}:{config.bus_port}"
+        join = f"--join HOST:BUSPORT --secret-file FILE --bind {shlex.quote(config.bind)}"
+        start = format_cmd(f"{'up --detach' if config.nodes else 'witness'} {join}")
         return Remedy(
-            f"if other hosts are running without this one, run `{format_cmd('down')}`, delete this "
-            f"host's directory and rejoin with `{program_name()} up --join HOST`; only if this is the "
-            f"sole host, run `{format_cmd('down')}` and `{format_cmd('up --detach --rebuild-state')}`"
+            f"if other hosts are running without this one, run `{down}`, move this host's directory away, "
+            f"run `{recover}` on another host, and rejoin with `{start}` and this host's other options; only "
+            f"if this is the sole host, run `{down}` and `{format_cmd('up --detach --rebuild-state')}`"
         )
     stop = [format_cmd("down")] if files.is_up else []
     action = "rebuild it from the nodes' files"

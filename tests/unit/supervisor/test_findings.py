@@ -70,7 +70,7 @@ def test_missing_state_is_not_rebuilt_if_other_hosts_may_be_running(
     directory.write_config(config)
     (directory.path / STATE_FILE_NAME).unlink()
     [finding] = run_checks(directory, config, format_command)
-    assert (finding.command, "up --join HOST" in finding.remedy.action) == ("", True)
+    assert (finding.command, "--join HOST" in finding.remedy.action) == ("", True)
     assert repair(directory, config, [finding]) == []
     assert "not rebuilt" in capsys.readouterr().err
     assert not (directory.path / STATE_FILE_NAME).exists()
