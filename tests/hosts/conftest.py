@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from hosts.machines import Host
-from hosts.runbook import Runbook
+from hosts.machines import Host, wait_for_replicas
+from hosts.runbook import PORTS_AND_CACHE, Runbook
 from support.command_line import CommandLine
 
 from pycluster.chaos.namespaces import Lan
@@ -39,3 +39,14 @@ def runbook(lan: Lan, tmp_path: Path) -> Iterator[Runbook]:
     yield Runbook(lan, tmp_path)
     for machine in lan.machines:
         machine.kill_all()
+
+
+@pytest.fixture
+def single_host(runbook: Runbook) -> Host:
+    """The first host of `runbook`, filled, with one replica per shard and without a bus port."""
+    host = runbook.hosts[0]
+    options = f"--nodes 2 --replicas 1 --requirepass-file password {PORTS_AND_CACHE}"
+    runbook.run(host, f"pycluster up --detach --bind 10.0.0.1 {options}")
+    wait_for_replicas(host, 1)
+    runbook.fill(host)
+    return host

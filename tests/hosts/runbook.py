@@ -42,7 +42,7 @@ SAMPLE_SHARE = 1 / 3
 
 def sampled(test: Test) -> Test:
     """Mark a runbook as `extended`, unless it is in the seeded sample."""
-    if random.Random(f"{SAMPLE_SEED} {test.__name__}").random() >= SAMPLE_SHARE:
+    if SAMPLE_SEED != "all" and random.Random(f"{SAMPLE_SEED} {test.__name__}").random() >= SAMPLE_SHARE:
         test = pytest.mark.extended("the runbooks of the seeded sample")(test)
     return pytest.mark.timeout(900)(test)
 
@@ -94,6 +94,10 @@ class Runbook:
         line = re.sub(r"\b10\.0\.(?:0\.(\d)|(\d)\.1)\b", rf"{SUBNET}.\1\2", line)
         return host.cli.shell(line, stdin=stdin, status=status)
 
+    def run_in_background(self, host: Host, line: str) -> None:
+        """Start a command that stays in the foreground, such as `witness`. It runs until a power cut."""
+        self.run(host, f"setsid {line} >> background.log 2>&1 &")
+
     @contextmanager
     def client(self, host: Host, port: int, **options: Any) -> Iterator[Any]:
         """Yield a client that runs on `host` and has the current password."""
@@ -141,13 +145,21 @@ class Runbook:
 
     def start(self, *hosts: Host) -> None:
         """Start `hosts` concurrently, with their stored options."""
+
+        def start_host(host: Host) -> None:
+            if host.cli.config.nodes:
+                self.run(host, "pycluster up --detach")
+            else:
+                self.run_in_background(host, "pycluster witness")
+
         with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda host: self.run(host, "pycluster up --detach"), hosts))
+            list(pool.map(start_host, hosts))
 
     def check(self, *hosts: Host) -> None:
         """Check `doctor`, the data and the credentials, and that both ports accept writes on every host."""
         with ThreadPoolExecutor() as pool:
             list(pool.map(_wait_for_clean_report, hosts))
+        hosts = tuple(host for host in hosts if host.cli.config.nodes)
         self.check_data(hosts[-1])
         for host in hosts:
             self.check_credentials(host)
