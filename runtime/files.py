@@ -25,6 +25,23 @@ def make_private(path: Path) -> None:
             path.chmod(mode & ~GROUP_OTHER_BITS)
 
 
+def owner_of_new_files(directory: Path) -> int:
+    """Return the uid that this process's files get, which a network file system may map. Raises OSError."""
+    import tempfile
+
+    with tempfile.TemporaryFile(dir=directory) as file:
+        return os.fstat(file.fileno()).st_uid
+
+
+def copy_owner(source: Path, descriptor: int) -> None:
+    """As root, give a newly created file to the owner of `source`, who could otherwise not open it."""
+    if os.geteuid() == 0:
+        # A container or a network file system may deny the change.
+        with contextlib.suppress(FileNotFoundError, PermissionError):
+            if (status := source.lstat()).st_uid:
+                os.fchown(descriptor, status.st_uid, status.st_gid)
+
+
 def replace_file(path: Path, data: bytes, *, mode: int | None = None) -> None:
     """Atomically replace a file's contents with ``data``. After a crash, it has either the old or the new
     contents.
@@ -42,6 +59,7 @@ def replace_file(path: Path, data: bytes, *, mode: int | None = None) -> None:
         with os.fdopen(descriptor, "wb") as file:
             if mode is not None:
                 os.fchmod(file.fileno(), mode)
+            copy_owner(path, descriptor)
             file.write(data)
             file.flush()
             os.fsync(file.fileno())

@@ -23,6 +23,7 @@ from pycluster.supervisor.directory.bus_state import prepare_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.directory.ownership import switch_to_owner
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
@@ -168,6 +169,8 @@ def _rebuild_state(directory: ClusterDirectory, config: ClusterConfig) -> bool:
         # The rebuilt state would contain only this host, which could cause a split brain.
         click.echo("bus.state: not rebuilt, because other hosts may be running without this one", err=True)
         return False
+    for note in switch_to_owner(directory):
+        click.echo(note, err=True)
     lock = FileLock(directory.supervisor_lock_path)
     if not lock.acquire():
         click.echo("bus.state: not rebuilt, because the cluster is running; stop it first", err=True)

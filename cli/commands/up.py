@@ -40,6 +40,7 @@ from pycluster.supervisor.diagnostics.outage import find_outage
 from pycluster.supervisor.directory.adoption import is_supervised
 from pycluster.supervisor.directory.bus_state import load_cluster_map, min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.ownership import files_in, switch_to_owner
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
@@ -52,7 +53,6 @@ from pycluster.supervisor.provisioning.host_options import HostOptions, read_sec
 from pycluster.supervisor.provisioning.machine import (
     check_open_file_limit,
     memory_warnings,
-    ownership_warnings,
 )
 from pycluster.supervisor.provisioning.placement_options import PlacementOptions
 from pycluster.supervisor.provisioning.ports import console_url, parse_console_port
@@ -354,7 +354,7 @@ def up(
     set_private_umask()
     print_notes(process.notes)
     check_open_file_limit()
-    print_notes(ownership_warnings(directory.path))
+    print_notes(switch_to_owner(directory, [backup_dir, *files_in(settings)]))
     is_applied = backups.any_given and backups.apply_to_running(directory)
     if up_options == UpOptions() and (is_applied or (follow.any_given and is_supervised(directory))):
         if follow.any_given:

@@ -1,6 +1,7 @@
 """Options that several commands share."""
 
 import os
+import shlex
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
@@ -51,6 +52,12 @@ def _access_denied_message(path: Path) -> str:
 
     try:
         name = owner_of(path)
+        if _can_read(path) and (creator := owner_of(path / "cluster.json")) != name:
+            command = shlex.join(["sudo", "chown", "-R", str(os.geteuid()), str(path)])
+            return (
+                f"cannot access the cluster in {path}, whose files belong to {creator}: run this command as "
+                f"{creator}, or stop the cluster and run `{command}`"
+            )
     except OSError as exc:
         return f"cannot use {path}: {exc.strerror}"
     return (

@@ -4,9 +4,10 @@ import fcntl
 import os
 import shutil
 import stat
-import tempfile
 from pathlib import Path
 from typing import Self
+
+from pycluster.runtime.files import owner_of_new_files
 
 _METADATA_FILES = ("backup.json", "SHA256SUMS")
 
@@ -84,13 +85,5 @@ def is_owned_directory(path: Path) -> bool:
 def _check_owner(path: Path, status: os.stat_result) -> None:
     if not stat.S_ISDIR(status.st_mode):
         raise ForeignDirectoryError(f"{path} is a symlink or not a directory")
-    if status.st_uid != os.geteuid() and status.st_uid != _owner_of_new_files(path.parent):
+    if status.st_uid != os.geteuid() and status.st_uid != owner_of_new_files(path.parent):
         raise ForeignDirectoryError(f"{path} belongs to another user")
-
-
-def _owner_of_new_files(directory: Path) -> int:
-    """Return the uid that this process's files get. Network file systems may map the process's uid to a
-    different uid.
-    """
-    with tempfile.TemporaryFile(dir=directory) as file:
-        return os.fstat(file.fileno()).st_uid

@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+from pycluster.runtime.files import copy_owner
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 # After this many failed attempts, the lock is really held and not just being probed.
@@ -23,7 +24,12 @@ class FileLock:
 
     def acquire(self) -> bool:
         """Acquire the lock. Return False if another process holds it. Raises `OSError`."""
-        descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
+        try:
+            descriptor = os.open(self.path, flags | os.O_EXCL, 0o600)
+            copy_owner(self.path.with_name("cluster.json"), descriptor)
+        except FileExistsError:
+            descriptor = os.open(self.path, flags, 0o600)
         for _ in range(LOCK_ATTEMPTS_MAX):
             if _try_lock(descriptor, fcntl.LOCK_EX):
                 # Discard the stale record of a killed process.

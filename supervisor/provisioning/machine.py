@@ -1,6 +1,5 @@
 """Checks on the machine or container: memory, the open file limit and file ownership."""
 
-import os
 import pwd
 import resource
 from collections.abc import Mapping, Sequence
@@ -49,17 +48,6 @@ def owner_of(path: Path) -> str:
         return pwd.getpwuid(owner).pw_name
     except KeyError:
         return f"user {owner}"
-
-
-def ownership_warnings(path: Path) -> list[str]:
-    """Warn if root runs in another user's directory, because that user could not access the new files."""
-    if os.geteuid() or not path.exists() or not path.stat().st_uid:
-        return []
-    name = owner_of(path)
-    return [
-        f"{path} belongs to {name}, who cannot access the files that root creates there; run `up` "
-        f"as {name} instead"
-    ]
 
 
 def memory_warnings(config: ClusterConfig) -> list[str]:

@@ -57,15 +57,3 @@ def test_inaccessible_directory_error_names_its_owner(
     assert str(refused.value).startswith(
         f"cannot access {tmp_path}, which belongs to {name}: run this command as {name}"
     )
-
-
-def test_root_is_warned_about_another_users_directory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(os, "geteuid", lambda: 0)
-    assert machine.ownership_warnings(tmp_path / "new") == []
-    monkeypatch.setattr(
-        Path, "stat", lambda _path, **_options: os.stat_result([0o700, 0, 0, 0, 99_999, *[0] * 5])
-    )
-    [note] = machine.ownership_warnings(tmp_path)
-    assert note.startswith(f"{tmp_path} belongs to user 99999, who cannot access the files that root creates")

@@ -1,0 +1,86 @@
+"""Commands that root runs in another user's cluster directory."""
+
+import os
+import pwd
+import shutil
+import subprocess
+import sysconfig
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import redis
+from support.command_line import COMMAND_TIMEOUT_S, CommandLine
+
+from pycluster.supervisor.provisioning.ports import find_free_port_range
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+
+OWNER = "nobody"
+UID_WITHOUT_ACCOUNT = 54_321
+
+
+@pytest.fixture
+def cluster() -> Iterator[CommandLine]:
+    """An empty cluster directory whose parent every user can enter."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder).chmod(0o755)
+        command_line = CommandLine(Path(folder, "data"))
+        command_line.path.mkdir()
+        yield command_line
+        command_line.run("down")
+
+
+@pytest.fixture
+def program(cluster: CommandLine) -> list[str]:
+    """The command line on the system's interpreter, because the tests' own may be private to root."""
+    python, venv = f"python{sysconfig.get_python_version()}", cluster.path.with_name("venv")
+    if not (system := shutil.which(python, path="/usr/bin:/usr/local/bin")):
+        pytest.skip(f"the system has no {python}")
+    subprocess.run([system, "-m", "venv", "--without-pip", venv], check=True, umask=0o022)
+    link = venv / "lib" / python / "site-packages" / "tests.pth"
+    link.write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
+    link.chmod(0o644)
+    command = [str(venv / "bin" / "python"), "-m", "pycluster.supervisor"]
+    if subprocess.run([*command, "--version"], user=OWNER, capture_output=True, check=False).returncode:
+        pytest.skip(f"{OWNER} cannot read this checkout")
+    return command
+
+
+def test_root_leaves_only_files_of_the_directorys_owner(cluster: CommandLine, program: list[str]) -> None:
+    def run(*args: str, user: str | None = None, status: int = 0) -> str:
+        command = [*program, *args, "--dir", str(cluster.path)]
+        done = subprocess.run(
+            command, user=user, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, check=False
+        )
+        assert done.returncode == status, done.stderr
+        return done.stderr
+
+    port, uid = find_free_port_range(1), pwd.getpwnam(OWNER).pw_uid
+    os.chown(cluster.path, uid, -1)
+    assert f"running as {OWNER}" in run(
+        "up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port)
+    )
+    redis.Redis(port=port).set("key", "value")
+    run("config", "set", "timeout", "500")
+    run("restart", "--rolling")
+    run("down")
+    run("config", "unset", "timeout")
+    private = cluster.path.with_name("users.acl")
+    private.touch(0o600)
+    assert f"who cannot read {private}" in run("up", "--detach", "--aclfile", str(private), status=2)
+    assert [path for path in cluster.path.rglob("*") if path.lstat().st_uid != uid] == []
+    run("up", "--detach", user=OWNER)
+    assert redis.Redis(port=port).get("key") == b"value"
+
+
+def test_cluster_runs_as_root_on_a_volume_whose_owner_has_no_account(cluster: CommandLine) -> None:
+    os.chown(cluster.path, UID_WITHOUT_ACCOUNT, -1)
+    port = find_free_port_range(1)
+    for count in (1, 2):
+        started = cluster.run("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port))
+        assert started.returncode == 0, started.stderr
+        assert f"chown -R {UID_WITHOUT_ACCOUNT}" in started.stderr
+        assert redis.Redis(port=port).incr("starts") == count
+        cluster.succeed("down")
