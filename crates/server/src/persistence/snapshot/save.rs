@@ -41,6 +41,10 @@ pub struct SaveState {
     pub count: u64,
     /// The sequence number of the last save that succeeded or failed.
     pub(crate) ended_count: u64,
+    /// The sequence number of the last save that succeeded.
+    pub(crate) succeeded_count: u64,
+    /// True if a full sync has replaced the data, and neither a snapshot nor an AOF base has the new data.
+    pub(crate) is_sync_unsaved: bool,
     /// The value of the change counter that the last successful save covers.
     dirty: u64,
 }
@@ -68,6 +72,8 @@ impl SaveState {
             last_duration_s: None,
             count: 0,
             ended_count: 0,
+            succeeded_count: 0,
+            is_sync_unsaved: false,
             dirty: 0,
         }
     }
@@ -150,6 +156,8 @@ impl SaveState {
         self.ended_count = self.count;
         if succeeded {
             self.last_saved_at = now;
+            self.succeeded_count = self.count;
+            self.is_sync_unsaved = false;
             self.was_preempted = false;
             self.dirty = current.dirty;
         }

@@ -102,9 +102,12 @@ impl Server {
 
     /// Restarts the AOF after a full sync has replaced the keyspace.
     pub(crate) fn resume_aof(&mut self, keyspace: &mut Keyspace) {
-        if self.config.aof.enabled && !self.persistence.aof.is_enabled() {
-            // On error, the cause has been logged and `appendonly` has been reset.
-            let _ = self.enable_aof(keyspace);
+        if self.config.aof.enabled && !self.persistence.aof.is_enabled() && self.enable_aof(keyspace).is_err()
+        {
+            // The cause has been logged. Keep the setting, and retry as after a failed rewrite.
+            self.config.aof.enabled = true;
+            self.persistence.aof.rewrites.begin(self.now);
+            self.persistence.aof.rewrites.end(false, self.now);
         }
     }
 }

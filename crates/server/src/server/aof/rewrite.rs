@@ -1,6 +1,7 @@
 //! BGREWRITEAOF: writes a snapshot as the new AOF base.
 
 use std::io;
+use std::path::Path;
 
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::log_lines;
@@ -18,7 +19,10 @@ impl Core {
         let can_begin =
             self.server.persistence.snapshots.running.is_none() && !self.server.scripting.scripts.is_busy();
         if self.server.persistence.aof.rewrites.scheduled && can_begin {
-            begin_rewrite(&mut self.keyspace, &mut self.server);
+            self.server.resume_aof(&mut self.keyspace);
+            if self.server.persistence.aof.rewrites.scheduled {
+                begin_rewrite(&mut self.keyspace, &mut self.server);
+            }
         }
     }
 
@@ -27,8 +31,12 @@ impl Core {
     pub fn schedule_rewrite_if_due(&mut self) {
         let Server { persistence, config, now, .. } = &mut self.server;
         let aof = &mut persistence.aof;
-        if !aof.is_enabled() || aof.rewrites.scheduled || aof.rewrites.is_running() || aof.failure().is_some()
-        {
+        if aof.rewrites.scheduled || aof.rewrites.is_running() || aof.failure().is_some() {
+            return;
+        }
+        if !aof.is_enabled() {
+            let failed_to_resume = config.aof.enabled && !aof.rewrites.last_succeeded;
+            aof.rewrites.scheduled = failed_to_resume && aof.rewrites.backoff_elapsed(*now);
             return;
         }
         let sizes = aof.stats();
@@ -71,8 +79,9 @@ impl Core {
 
 fn begin_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
     let (path, folder) = match server.persistence.aof.temporary_base_path() {
-        Some(path) => (path, Ok(())),
-        None => {
+        // The directory may have been deleted while the AOF was enabled.
+        Some(path) if path.parent().is_some_and(Path::is_dir) => (path, Ok(())),
+        _ => {
             let directory = Directory::open_unchecked(aof_paths(&server.config));
             (directory.temporary_base_path(), directory.create_directory())
         }
@@ -120,6 +129,7 @@ fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
         Ok(base_bytes) => {
             server.persistence.aof.rewrites.base_bytes = base_bytes;
             server.persistence.aof.rewrites.end(true, server.now);
+            server.persistence.saves.is_sync_unsaved &= !server.persistence.aof.is_enabled();
             server.persistence.aof.finish_first_rewrite();
         }
         Err(error) => {

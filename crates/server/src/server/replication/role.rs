@@ -7,10 +7,12 @@ use pycluster_store::keyspace::{ExpiryMode, Keyspace};
 use crate::acl::superuser;
 use crate::changes::UnblockReason;
 use crate::clients::{ClientKey, Session, SessionFlags, WaitReason};
+use crate::persistence::snapshot::Purpose;
 use crate::replication::{
     DataVersion, FullSync, Handshake, History, INDEXING_OPTION, LinkState, Log, ReplicationEvent, Upstream,
     free_in_background, new_replication_id, write_command,
 };
+use crate::server::snapshots::cancel_snapshot;
 use crate::server::{Core, Server};
 
 impl Server {
@@ -116,6 +118,7 @@ impl Core {
 
     /// Replaces the keyspace with the data received in a full sync.
     pub fn complete_sync(&mut self, session: &mut Session, mut sync: FullSync) {
+        let had_data = self.has_data();
         self.server.scripting.libraries = sync.take_libraries();
         self.server.load_disconnects(sync.loader());
         if !sync.is_from_pycluster && sync.keyspace.dialect == Dialect::Pycluster {
@@ -126,7 +129,9 @@ impl Core {
         let (stream_db, version, shard) = (sync.stream_db, sync.version, sync.shard);
         self.server.invalidate_history_offsets(offset);
         self.server.pause_aof(&mut self.keyspace);
+        cancel_snapshot(&mut self.keyspace, &mut self.server, Purpose::Save);
         let old = std::mem::replace(&mut self.keyspace, keyspace);
+        self.server.persistence.saves.is_sync_unsaved |= had_data || self.has_data();
         free_in_background(old);
         self.keyspace.expiry_mode = ExpiryMode::Hide;
         let server = &mut self.server;
@@ -144,6 +149,13 @@ impl Core {
         }
         server.resume_aof(&mut self.keyspace);
         server.replication.queue_event(ReplicationEvent::Synced);
+    }
+
+    /// Returns whether the node has keys, function libraries or search indexes.
+    fn has_data(&self) -> bool {
+        self.keyspace.total_len() > 0
+            || self.server.scripting.libraries.iter().next().is_some()
+            || !self.keyspace.search.catalog().is_unused()
     }
 }
 

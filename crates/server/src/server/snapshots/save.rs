@@ -49,7 +49,7 @@ pub fn begin_bgsave_as(
     Ok(())
 }
 
-/// Starts a save if one is scheduled or a save point has been reached.
+/// Starts a save if one is scheduled, a save point has been reached, or a full sync has outdated the file.
 pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     let saves = &server.persistence.saves;
     if server.persistence.snapshots.running.is_some() || !saves.backoff_elapsed(server.now) {
@@ -59,7 +59,9 @@ pub(super) fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     let changes = saves.unsaved_changes(keyspace.stats.dirty);
     let elapsed_us = server.now.monotonic_us.saturating_sub(saves.last_saved_at.monotonic_us);
     let is_reached = || server.config.save.is_any_reached(elapsed_us, changes, server.stagger_phase());
-    if !is_scheduled && !is_reached() {
+    // With an AOF, the rewrite after a full sync stores the data.
+    let is_outdated = saves.is_sync_unsaved && !server.config.save.is_empty() && !server.config.aof.enabled;
+    if !is_scheduled && !is_outdated && !is_reached() {
         return;
     }
     match begin_bgsave(keyspace, server) {

@@ -32,8 +32,20 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     write_aof_status(subject.server, fields);
     fields.add_all(&["module_fork_in_progress", "module_fork_last_cow_size"], 0);
     write_aof_sizes(subject.server, fields);
+    write_durability(subject.server, fields);
     if let Some(started) = loading.start_time() {
         write_loading(subject, fields, started);
+    }
+}
+
+/// Adds the fields that show which data is on disk. Redis does not have them.
+fn write_durability(server: &Server, fields: &mut Fields) {
+    let (saves, aof) = (&server.persistence.saves, &server.persistence.aof);
+    let has_persistence = server.config.aof.enabled || !server.config.save.is_empty();
+    fields.add("full_sync_unsaved", u8::from(has_persistence && saves.is_sync_unsaved));
+    fields.add("rdb_last_successful_save", saves.succeeded_count);
+    if server.config.aof.enabled {
+        fields.add("aof_fsynced_offset", aof.loadable_offset().map_or(-1, |offset| offset as i64));
     }
 }
 
