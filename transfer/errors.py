@@ -26,3 +26,10 @@ class VerificationError(TransferError):
 
 class TargetFullError(TargetError):
     """The target's `maxmemory` is too low for the data, and the target cannot evict enough keys."""
+
+
+class NotPersistedError(TargetError):
+    """The target has the data in memory, but could not write it to disk."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"the target has the data in memory, but not on disk: {reason}")

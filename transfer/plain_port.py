@@ -19,6 +19,7 @@ from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.supervisor.connections.probe import Target, execute
 from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
+from pycluster.transfer.persistence import PAUSE_EXPIRED_ERROR, persist_target
 from pycluster.transfer.proxy_ports import reject_proxy_source
 from pycluster.transfer.replies import decode
 from pycluster.transfer.search.copier import MISSING_INDEX_HINT, IndexCopier
@@ -145,11 +146,24 @@ def import_into_plain_port(
                 raise VerificationError(
                     "indexing took longer than the write pause: try again with a longer --pause"
                 )
+            if plan.cut_over:
+                _persist(primary_node, report)
+                if time.monotonic() >= pause_end_s:
+                    raise VerificationError(PAUSE_EXPIRED_ERROR)
             is_verified = True
         finally:
             if not (plan.cut_over and is_verified):
                 source.call(("CLIENT", "UNPAUSE"))
+    if not plan.cut_over:
+        _persist(primary_node, report)
     return keys
+
+
+def _persist(primary_node: Server, report: Callable[[str], None]) -> None:
+    """Wait until the imported data is on disk. Raises TransferError."""
+    with primary_node.client() as client:
+        for warning in persist_target(client.options, [Address(primary_node.host, primary_node.port)]):
+            report(f"warning: {warning}")
 
 
 def _copy_indexes(source: Server, primary_node: Server, report: Callable[[str], None]) -> None:

@@ -17,6 +17,7 @@ from pycluster.transfer.errors import SourceError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier, verify, verify_primaries
 from pycluster.transfer.functions import copy_functions
 from pycluster.transfer.lag import LagTracker
+from pycluster.transfer.persistence import PAUSE_EXPIRED_ERROR, persist_target
 from pycluster.transfer.preflight import (
     PreflightResult,
     check_all_primaries_replicated,
@@ -112,6 +113,7 @@ class Import:
         self._clients = AsyncExitStack()
         self._indexes = IndexCopier(plan.replace, lambda text: progress.report(f"warning: {text}"))
         self._are_indexes_listed = False
+        self._pause_end_ms = 0
 
     async def run(self) -> VerificationResult:
         """Run the import and return the verification result.
@@ -157,7 +159,23 @@ class Import:
                 await self._sync_and_compare()
             await check_evictions(self._target, self._preflight)
             tasks.cancel_scope.cancel()
+        await self._persist()
         return result
+
+    async def _persist(self) -> None:
+        """Wait until the target has the data on disk. If that fails, end the pause of a cutover."""
+        keep_paused = False
+        try:
+            for warning in await trio.to_thread.run_sync(
+                persist_target, self._target.options, self._target.primaries, abandon_on_cancel=True
+            ):
+                self._progress.report(f"warning: {warning}")
+            if self._plan.cut_over and clock.monotonic_ms() >= self._pause_end_ms:
+                raise VerificationError(PAUSE_EXPIRED_ERROR)
+            keep_paused = True
+        finally:
+            if self._plan.cut_over and not keep_paused:
+                await self._resume_source_writes()
 
     def _report_source_event(self, text: str) -> None:
         # The snapshot's index definitions are skipped, but `_copy_indexes` reads them with commands.
@@ -278,6 +296,7 @@ class Import:
         """
         pause_s = self._plan.pause_ms / 1_000
         started_ms = clock.monotonic_ms()
+        self._pause_end_ms = started_ms + self._plan.pause_ms
         self._progress.report(f"pausing writes on the source for at most {pause_s:g} s")
         keep_paused = False
         try:
@@ -314,8 +333,7 @@ class Import:
             ) from exc
         finally:
             if not keep_paused:
-                with trio.CancelScope(shield=True), trio.move_on_after(1):
-                    await self._execute_on_sources("CLIENT", "UNPAUSE")
+                await self._resume_source_writes()
         if names := self._indexes.copied_names:
             self._progress.report(f"search indexes were copied: {names}")
         if aliases := self._indexes.alias_descriptions:
@@ -341,6 +359,10 @@ class Import:
             await self._execute_on_sources("CLIENT", "PAUSE", self._plan.pause_ms, "WRITE")
         except ClusterError as exc:
             raise SourceError(f"cannot pause writes on the source: {exc}") from exc
+
+    async def _resume_source_writes(self) -> None:
+        with trio.CancelScope(shield=True), trio.move_on_after(1):
+            await self._execute_on_sources("CLIENT", "UNPAUSE")
 
     async def _execute_on_sources(self, *args: str | int) -> None:
         for source in self._lag.sources:

@@ -245,7 +245,7 @@ def status_text(
         *report.new_indexes,
     ]
     problems += [
-        f"{node.name} {node.disk_problem}; see its log for the cause"
+        f"{node.name} {node.disk_problem}; `doctor` shows the fix"
         for node in report.nodes
         if node.disk_problem
     ]

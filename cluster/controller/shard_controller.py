@@ -296,7 +296,8 @@ class ShardController:
                 )
             )
         leaving = None
-        if self.move is not None:
+        save = self.move.advance_save(shard, cluster_map, incarnations, now_ms=now_ms) if self.move else None
+        if self.move is not None and save is None:
             if (change := self.move.decide(shard, cluster_map, incarnations, now_ms=now_ms)) is not None:
                 changes.append(change)
                 return Decision(wake_ms=now_ms + RESEND_INTERVAL_MS)
@@ -329,7 +330,7 @@ class ShardController:
             return Decision(directives=(action,), wake_ms=wake_ms)
         if action is not None:
             changes.append(action)
-        return Decision(wake_ms=wake_ms)
+        return Decision(directives=() if save is None else (save,), wake_ms=wake_ms)
 
 
 def _has_fenced_nodes(shard: ShardRecord, cluster_map: ClusterMap, incarnations: IncarnationTable) -> bool:

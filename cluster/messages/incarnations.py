@@ -48,6 +48,22 @@ class ProbeReport:
     unreachable: tuple[NodeId, ...] = ()
 
 
+@attrs.frozen(kw_only=True)
+class SaveRequest:
+    """A request that `nodes`, a primary followed by replicas, write the primary's current data to disk."""
+
+    request_id: int = attrs.field(validator=is_counter)
+    nodes: tuple[NodeId, ...] = attrs.field(validator=attrs.validators.min_len(1))
+
+
+@attrs.frozen(kw_only=True)
+class SaveReport:
+    """The outcome of the last `SaveRequest` that has ended. `problem` is empty on success."""
+
+    request_id: int = attrs.field(default=0, validator=is_counter)
+    problem: str = ""
+
+
 @wire_names(
     upstream_run_id="follows",
     replication_id="history",
@@ -90,6 +106,7 @@ class ReplicationState:
         compresses: `value-compression` is on.
         is_oversized: It does not compress, and its data far exceeds its `maxmemory`. Measured only while it
             is fenced.
+        save: The outcome of its last `SaveRequest`. None in releases before 0.6.0, which ignore the request.
     """
 
     upstream_run_id: RunId | None = None
@@ -112,6 +129,7 @@ class ReplicationState:
     backfill: Backfill | None = attrs.field(default=None, metadata={LATER: True})
     compresses: bool = attrs.field(default=False, metadata={LATER: True})
     is_oversized: bool = attrs.field(default=False, metadata={LATER: True})
+    save: SaveReport | None = attrs.field(default=None, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:
@@ -257,6 +275,7 @@ class NodeDirective:
             well, and report when they have every acknowledged write.
         probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 for
             no probe. A probe directive has no other field set.
+        save: Make the shard's data durable, and report the outcome. No other field is set.
     """
 
     wire_name = "Errand"
@@ -267,6 +286,7 @@ class NodeDirective:
     pause_version: int = attrs.field(default=0, validator=is_counter)
     proposed_in_sync_set: tuple[RunId, ...] = ()
     probe: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    save: SaveRequest | None = attrs.field(default=None, metadata={LATER: True})
 
 
 @message_class

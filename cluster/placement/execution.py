@@ -33,8 +33,8 @@ class RunningStep:
         return None if outcome is None else "" if outcome is SwitchoverOutcome.DONE else outcome.value
 
     def cancel(self) -> None:
-        """Cancel a migration. The other operations end within seconds anyway."""
-        if isinstance(self.operation, Migration):
+        """Cancel a migration or a replica move. The other operations end within seconds anyway."""
+        if isinstance(self.operation, Migration | ReplicaMove):
             self.operation.cancel()
 
 

@@ -159,6 +159,11 @@ class Member:
         )
         return {node.node_id: (reachable_host(node), node.port) for node in peers}
 
+    def address_in_shard(self, node_id: NodeId) -> PrimaryAddress | None:
+        """Return the replication address of a node, or None if it is not in this shard."""
+        nodes = self._view.shard_nodes(self._own_record.shard_id)
+        return next((self._replication_address(node) for node in nodes if node.node_id == node_id), None)
+
     def apply_settings(self) -> None:
         """Apply changed settings, which may affect the addresses advertised to clients."""
         self._settings_changes += 1
@@ -355,7 +360,15 @@ class Member:
         """Return the targets of this shard's outgoing slot migrations, by import number."""
         found = self._view.imports_from(self._own_record.shard_id)
         return {
-            each.import_id: MigrationTarget(node=self._replication_address(node), since=each.pause_version)
+            each.import_id: MigrationTarget(
+                node=self._replication_address(node),
+                since=each.pause_version,
+                replicas=tuple(
+                    self._replication_address(replica)
+                    for replica in self._view.shard_nodes(node.shard_id)
+                    if replica.role is Role.REPLICA and replica.is_in_sync
+                ),
+            )
             for each, node in found
         }
 

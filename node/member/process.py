@@ -219,6 +219,7 @@ async def serve_member(
             shard_state.report_engine_changes,
             partial(shard_state.backfills.run, shard_state.report_state_change),
             partial(shard_state.reachability.run, member.shard_peers, shard_state.report_state_change),
+            partial(shard_state.saver.run, member.address_in_shard, shard_state.report_state_change),
             restart_file.run,
             *(() if export is None else (export.run,)),
         ),

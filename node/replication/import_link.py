@@ -24,6 +24,8 @@ class MigrationTarget:
 
     node: PrimaryAddress
     since: int
+    replicas: tuple[PrimaryAddress, ...] = ()
+    """The in-sync replicas of `node`."""
 
 
 async def open_import_link(

@@ -1,4 +1,4 @@
-"""Authenticates to another cluster node and sends it commands that have single-line replies."""
+"""Authenticates to another cluster node and sends it commands."""
 
 from pycluster.node.replication.handshake import LOGIN_STEP_NAME, HandshakeError, encode_command
 from pycluster.node.replication.link_stream import LinkStream
@@ -30,14 +30,35 @@ async def send_as_member(stream: LinkStream, secret: str, command: Args) -> tupl
     return await read_line(stream, received)
 
 
+async def query_text(stream: LinkStream, command: Args) -> str:
+    """Send a command. Return a single-line reply with its type prefix, the text of a bulk string, or the last
+    bulk string of an array.
+    """
+    await stream.send_all(encode_command(command))
+    text, received, items_left = "", b"", 1
+    while items_left > 0:
+        text, received = await read_line(stream, received)
+        items_left += int(text[1:]) - 1 if text.startswith("*") else -1
+        if text.startswith("$"):
+            size = int(text[1:])
+            while len(received) < size + 2:
+                received += await _receive(stream)
+            text, received = received[:size].decode("utf-8", "replace"), received[size + 2 :]
+    return text
+
+
 async def read_line(stream: LinkStream, received: bytes) -> tuple[str, bytes]:
     """Read one line, and return it with the bytes that follow it."""
     while b"\r\n" not in received:
-        data = await stream.receive_unless_stalled(RECEIVE_BYTES)
-        if not data:
-            raise HandshakeError("the server closed the connection")
+        data = await _receive(stream)
         if len(received) > LINE_BYTES_MAX:
             raise HandshakeError("the server's reply is too long")
         received += data
     line, _, rest = received.partition(b"\r\n")
     return line.decode("utf-8", "replace"), rest
+
+
+async def _receive(stream: LinkStream) -> bytes:
+    if not (data := await stream.receive_unless_stalled(RECEIVE_BYTES)):
+        raise HandshakeError("the server closed the connection")
+    return data

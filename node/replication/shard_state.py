@@ -26,6 +26,7 @@ from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.misconf import write_rejection_reason
 from pycluster.node.replication.reachability import ReachabilityProber
 from pycluster.node.replication.replica_memory import is_oversized
+from pycluster.node.replication.shard_persistence import ShardSaver
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.runtime import clock
 
@@ -96,6 +97,7 @@ class ShardState:
         self._directive: NodeDirective | None = None
         self._directive_received = trio.Event()
         self.reachability = ReachabilityProber()
+        self.saver = ShardSaver(engine)
         self.backfills = BackfillMonitor(engine)
         self.changed = trio.Event()
         """Set, and then replaced, when the result of :meth:`replication_state` may have changed."""
@@ -147,6 +149,7 @@ class ShardState:
             backfill=self.backfills.read(),
             compresses=self._engine.config_get(COMPRESSION_SETTING)[COMPRESSION_SETTING] == "yes",
             is_oversized=self.is_fenced and is_oversized(self._engine),
+            save=self.saver.report,
         )
 
     def report_state_change(self) -> None:
@@ -179,6 +182,9 @@ class ShardState:
         if isinstance(directive, ExportDirective):
             if self._export is not None:
                 self._export.handle_directive(directive)
+            return
+        if directive.save is not None:
+            self.saver.handle_request(directive.save)
             return
         if directive.probe:
             self.reachability.request_probe_round(directive.probe)

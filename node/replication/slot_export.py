@@ -23,8 +23,8 @@ from pycluster.node.replication.handshake import HandshakeError, NotReadyError
 from pycluster.node.replication.import_link import MigrationTarget, open_import_link
 from pycluster.node.replication.link_stream import LinkStream, open_link
 from pycluster.node.replication.primary_link import PrimaryAddress, describe_error
+from pycluster.node.replication.shard_persistence import has_persistence, persist_shard
 from pycluster.node.replication.target_memory import TargetMemory
-from pycluster.node.replication.target_persistence import has_persistence, persist_target
 from pycluster.runtime.sockets.tcp_links import ATTEMPT_INTERVAL_S, root_cause
 
 log = logging.getLogger(__name__)
@@ -43,9 +43,6 @@ takes milliseconds.
 RETRY_INTERVAL_S = 0.01
 CONNECT_TIMEOUT_S = 10.0
 """How long to keep retrying while the target is unreachable or does not know about the import yet."""
-
-PERSIST_TIMEOUT_S = 3_600.0
-"""How long the target may take to write the keys to its disk, which can require a complete snapshot."""
 
 
 class _Persistence(enum.Enum):
@@ -211,7 +208,7 @@ class SlotExport:
                 self._handle_change()
                 if is_on_disk:
                     await self._wait_until_level()
-                    await self._persist_on(node)
+                    await self._persist_on_target(directive.import_id)
                 problem = await self._report_progress(memory)
         except (EngineError, HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
             self._fail(f"cannot migrate the slots to {node}: {describe_error(exc)}")
@@ -231,17 +228,17 @@ class SlotExport:
         state = self._engine.export_state()
         return self._pause_version > 0 and state is not None and state["is_level"]
 
-    async def _persist_on(self, node: PrimaryAddress) -> None:
-        """Resume writes while the target makes the keys durable.
+    async def _persist_on_target(self, import_id: int) -> None:
+        """Resume writes while the target shard makes the keys durable.
 
         This pause may end without a new map version, because it was never reported as caught up.
         """
+        target = self._destinations[import_id]
         self._engine.resume_slots()
         self._pause_version, self._persistence = 0, _Persistence.RUNNING
         self.on_change()
-        with trio.fail_after(PERSIST_TIMEOUT_S):
-            async with await self._open_link(node) as stream:
-                await persist_target(stream, self._engine.secret)
+        if problem := await persist_shard(self._engine, target.node, target.replicas, needs_replicas=False):
+            raise HandshakeError(problem)
         self._persistence = _Persistence.DONE
         if self._directive is not None and self._directive.import_id == self._number:
             # The backlog may have grown, so the coordinator must request the next pause.

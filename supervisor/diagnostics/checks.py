@@ -177,7 +177,7 @@ def _check_running_cluster(
         yield Finding(kind="host-away", where=f"host {name}", problem=problem, remedy=remedy)
     cluster = inspect_cluster(host, cluster)
     cluster = attrs.evolve(cluster, recovery_remedies=recovery_remedies(host, cluster, supervisor))
-    yield from check_resources(cluster)
+    yield from check_resources(cluster, host.directory.path)
     yield from check_compression(host.directory, cluster)
     yield from check_replication(cluster)
     yield from check_indexes(cluster)

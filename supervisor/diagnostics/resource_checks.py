@@ -1,7 +1,8 @@
-"""Finds nodes of this host that are out of memory or cannot write their files, for `doctor`. No I/O."""
+"""Finds nodes of this host that are out of memory or cannot write their files, for `doctor`."""
 
 import math
 from collections.abc import Iterator
+from pathlib import Path
 
 from pycluster.node.settings.layers import Source
 from pycluster.supervisor.diagnostics.context import CheckContext
@@ -19,6 +20,7 @@ from pycluster.supervisor.settings.memory import (
     SHARE_BYTES_MIN,
     cache_bytes,
 )
+from pycluster.supervisor.state.data_files import NO_FILE_PREFIX, describe_disk_problem
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.node_problems import COORDINATION_SETTING
 
@@ -27,13 +29,13 @@ MEMORY_GROWTH_FACTOR = 1.5
 _MIB = 1 << 20
 
 
-def check_resources(cluster: CheckContext) -> Iterator[Finding]:
-    """Report the disk and memory problems that the nodes themselves report. Works without a supervisor."""
+def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Finding]:
+    """Report the disk and memory problems of the nodes. Works without a supervisor."""
     config, format_cmd = cluster.config, cluster.format_cmd
     for plan in config.active_nodes:
         if (reply := cluster.replies.get(plan.node_id)) is None:
             continue
-        if problem := reply.problems.disk:
+        if problem := describe_disk_problem(cluster_path, config, plan, reply):
             remedy = _retry_write_remedy(config, plan, problem, format_cmd)
             yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
         if problem := reply.problems.memory:
@@ -52,7 +54,7 @@ def _retry_write_remedy(
         "the file"
     )
     return Remedy(
-        action,
+        "write the file" if problem.startswith(NO_FILE_PREFIX) else action,
         f"{redis_cli_for_node(config, plan)} {'bgrewriteaof' if 'append-only' in problem else 'bgsave'}",
     )
 

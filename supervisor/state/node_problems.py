@@ -36,6 +36,8 @@ class NodeProblems(NamedTuple):
 def find_problems(fields: Mapping[str, str]) -> NodeProblems:
     """Derive a node's problems from its INFO fields."""
     disk, link = " and ".join(_disk_problems(fields)), " and ".join(_link_problems(fields))
+    if disk and fields.get("full_sync_unsaved") == "1":
+        disk += ", so the data of its last full sync is not on disk"
     return NodeProblems(disk, _memory_problem(fields), link, memory_advice(fields))
 
 
@@ -107,7 +109,9 @@ def _disk_problems(fields: Mapping[str, str]) -> Iterator[str]:
         yield "could not save its RDB snapshot"
     if fields.get("aof_last_write_status") == "err":
         yield "cannot write its append-only file"
-    elif fields.get("aof_last_bgrewrite_status") == "err" and fields.get("aof_enabled") == "1":
+    elif fields.get("aof_last_bgrewrite_status") == "err" and (
+        fields.get("aof_enabled") == "1" or "aof_fsynced_offset" in fields
+    ):
         # Until the first rewrite succeeds, the AOF is unusable even if appends succeed.
         yield "could not rewrite its append-only file"
 

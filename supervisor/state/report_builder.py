@@ -1,4 +1,4 @@
-"""Builds the cluster report from a host's processes, its nodes' replies and its bus's view. No I/O."""
+"""Builds the cluster report from a host's processes, its nodes' replies and files, and its bus's view."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -16,6 +16,7 @@ from pycluster.supervisor.report.report import (
     NodeReport,
     ProcessReport,
 )
+from pycluster.supervisor.state.data_files import describe_disk_problem
 from pycluster.supervisor.state.meters import CommandRateMeter
 from pycluster.supervisor.state.node_info import ClusterNodesEntry, NodeInfo
 
@@ -66,6 +67,7 @@ def build_report(
         )
         if (reply := node_replies.get(plan.node_id)) is None:
             return node
+        node = attrs.evolve(node, disk_problem=describe_disk_problem(directory, config, plan, reply))
         return _with_reply(node, reply, node_replies.get(primary_id), loads or CommandRateMeter())
 
     local_ids = {plan.node_id for plan in config.active_nodes}
@@ -103,7 +105,6 @@ def _with_reply(
         link=reply.link,
         offset=reply.offset,
         lag_bytes=reply.lag_behind(primary) if primary and reply.link == "up" else None,
-        disk_problem=reply.problems.disk,
         memory_problem=reply.problems.memory,
         memory_advice=reply.problems.advice,
         link_problem=reply.problems.link,

@@ -22,6 +22,7 @@ from pycluster.cluster.messages.membership import (
     MoveReplica,
     RemoveNodesRequest,
 )
+from pycluster.runtime.durability import PERSIST_TIMEOUT_S
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus, query_bus_status
 from pycluster.supervisor.connections.probe import Target, execute
@@ -42,7 +43,7 @@ from pycluster.supervisor.wording import join_truncated, join_with_and
 log = logging.getLogger(__name__)
 
 DECISION_TIMEOUT_S = 30.0
-"""Timeout for the bus, which always replies sooner than this."""
+"""Timeout for the bus, which replies sooner than this unless a shard has to save its data."""
 REDIRECT_GRACE_S = 1.0
 START_TIMEOUT_S = 30.0
 """Timeout for new nodes to start serving."""
@@ -285,7 +286,9 @@ class Membership:
         self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica
     ) -> MembershipReply:
         socket = self._directory.bus_socket
-        return await query_bus(socket, request, MembershipReply, timeout_s=DECISION_TIMEOUT_S)
+        # The watchdog ends this wait if the bus hangs.
+        save_s = PERSIST_TIMEOUT_S if isinstance(request, RemoveNodesRequest) else 0
+        return await query_bus(socket, request, MembershipReply, timeout_s=DECISION_TIMEOUT_S + save_s)
 
 
 def reassign_replica(config: ClusterConfig, replica: MemberRecord, primary: MemberRecord) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import redis
 from redis.crc import key_slot
+from replication.servers import start as start_peer
 from support.cluster_state import suspended_cluster
 from support.command_line import CommandLine
 from support.waiting import wait_until
@@ -15,6 +16,8 @@ from support.waiting import wait_until
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 KEYS = 100
+DATA = {f"{{b}}{number}": "v" for number in range(KEYS)}
+AOF = ("--appendonly", "yes", "--save", "")
 
 
 def node(port: int) -> Any:
@@ -97,3 +100,120 @@ def test_migration_waits_for_the_fsync_of_the_target(command_line: CommandLine) 
     # WAITAOF does not block inside a transaction.
     assert target.pipeline().waitaof(1, 0, 0).execute() == [[1, 0]]
     assert target.info("persistence")["rdb_saves"] == 0
+
+
+def start(command_line: CommandLine, nodes: int, replicas: int, *args: str) -> int:
+    """Start a cluster, and return its first port."""
+    port = find_free_port_range(nodes + 4)
+    command_line.succeed(
+        "up", "--detach", "--nodes", str(nodes), "--replicas", str(replicas), "--port", str(port), *args
+    )
+    return port
+
+
+def cut_power(command_line: CommandLine, recovered: CommandLine) -> None:
+    with suspended_cluster(command_line.path):
+        copy(command_line.path, recovered.path)
+    command_line.succeed("down")
+    recovered.succeed("up", "--detach")
+
+
+def dump_of(command_line: CommandLine, port: int) -> Path:
+    return command_line.path / "nodes" / str(port) / "dump.rdb"
+
+
+def follow_doctor(command_line: CommandLine, port: int, problem: str, command: str) -> None:
+    """Check that `status` and `doctor` report a problem, and that the advised command resolves it."""
+    assert any(problem in each["disk_problem"] for each in command_line.complete_status()["nodes"])
+    advice = " ".join(command_line.run("doctor").stdout.split())
+    assert problem in advice
+    assert f"-p {port} {command}" in advice
+    node(port).execute_command(command)
+    busy = ("rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled")
+    wait_until(lambda: not any(map(node(port).info().get, busy)), "the new file")
+    assert not any(each["disk_problem"] for each in command_line.complete_status()["nodes"])
+
+
+def test_replica_with_the_only_snapshot_is_removed_only_after_the_primary_has_saved(
+    command_line: CommandLine, recovered: CommandLine
+) -> None:
+    port = start(command_line, 1, 0)
+    node(port).mset(DATA)
+    command_line.succeed("add-node", "--replica-of", str(port))
+    wait_until(lambda: node(port + 1).info()["rdb_last_successful_save"], "the snapshot after the full sync")
+    dump_of(command_line, port + 1).unlink()
+    follow_doctor(command_line, port + 1, "its RDB snapshot is missing", "bgsave")
+    # A directory in its place makes the snapshot fail.
+    dump_of(command_line, port).mkdir()
+    refused = command_line.run("remove-node", str(port + 1), "--force")
+    assert refused.returncode == 1
+    assert f"{port} cannot write its snapshot; free disk space" in refused.stderr
+    assert dump_of(command_line, port + 1).exists()
+    dump_of(command_line, port).rmdir()
+    command_line.succeed("remove-node", str(port + 1), "--force")
+    cut_power(command_line, recovered)
+    assert node(port).dbsize() == KEYS
+
+
+def test_missing_append_only_file_is_reported(command_line: CommandLine, recovered: CommandLine) -> None:
+    port = start(command_line, 1, 0, *AOF)
+    node(port).mset(DATA)
+    shutil.rmtree(dump_of(command_line, port).with_name("appendonlydir"))
+    follow_doctor(command_line, port, "its append-only file is missing", "bgrewriteaof")
+    cut_power(command_line, recovered)
+    assert node(port).dbsize() == KEYS
+
+
+def test_migrated_keys_are_on_the_disk_of_the_targets_replica(command_line: CommandLine) -> None:
+    port = start(command_line, 4, 1)
+    node(port).set("{b}migrated", "v")
+    command_line.succeed("move-slots", str(key_slot(b"b")), "--to", str(port + 1))
+    assert b"{b}migrated" in dump_of(command_line, node(port + 1).info()["slave0"]["port"]).read_bytes()
+
+
+def test_cluster_without_persistence_writes_no_data_files(command_line: CommandLine, tmp_path: Path) -> None:
+    port = start(command_line, 1, 0, "--save", "")
+    node(port).mset(DATA)
+    command_line.succeed("add-node", "--replica-of", str(port))
+    command_line.succeed("backup", str(tmp_path / "backup"))
+    command_line.succeed("restore", str(tmp_path / "backup"), "--replace")
+    assert node(port + 1).info()["rdb_saves"] == 0
+    command_line.succeed("remove-node", str(port + 1), "--force")
+    assert not [*command_line.path.rglob("*.rdb")]
+
+
+@pytest.mark.parametrize("args", [(), pytest.param(AOF, marks=pytest.mark.extended)], ids=["default", "aof"])
+@pytest.mark.parametrize("command", ["restore", "import"])
+def test_copied_keys_survive_a_power_failure_right_after_the_command(
+    command_line: CommandLine, recovered: CommandLine, tmp_path: Path, command: str, args: tuple[str, ...]
+) -> None:
+    redis_port = find_free_port_range(1)
+    port = start(command_line, 2, 1, "--redis-port", str(redis_port), *args)
+    source = start_peer("ours", tmp_path / "source")
+    try:
+        source.client.mset(DATA)
+        source.client.save()
+        origin = (
+            str(source.folder / "dump.rdb") if command == "restore" else f"redis://127.0.0.1:{source.port}"
+        )
+        for target in ((), ("--redis-port", str(redis_port))):
+            done = command_line.run(command, origin, *target)
+            assert done.returncode == 0, done.stderr
+            assert "may not be on" not in done.stdout + done.stderr
+        cut_power(command_line, recovered)
+    finally:
+        source.process.stop()
+    assert [node(each).dbsize() for each in (port, redis_port)] == [KEYS, KEYS]
+
+
+def test_restore_fails_if_a_replica_cannot_save(command_line: CommandLine, tmp_path: Path) -> None:
+    port = start(command_line, 2, 1)
+    node(port).mset(DATA)
+    command_line.succeed("backup", str(tmp_path / "backup"))
+    dump_of(command_line, port + 1).mkdir()
+    failed = command_line.run("restore", str(tmp_path / "backup"), "--replace")
+    assert failed.returncode == 1
+    assert f"not on disk: 127.0.0.1:{port + 1} cannot write its snapshot" in failed.stderr
+    dump_of(command_line, port + 1).rmdir()
+    command_line.succeed("restore", str(tmp_path / "backup"), "--missing")
+    assert dump_of(command_line, port + 1).is_file()

@@ -69,6 +69,34 @@ def test_cluster_grows_and_shrinks_without_a_client_error(lan: Lan, hosts: tuple
     machine.run(check)
 
 
+@pytest.mark.parametrize("options", [(), ("--appendonly", "yes", "--save", "")], ids=["default", "aof"])
+def test_keys_survive_a_power_failure_right_after_their_host_was_replaced(
+    lan: Lan, hosts: tuple[Host, ...], options: tuple[str, ...]
+) -> None:
+    old, new, _third = hosts
+    ports = ("--redis-port", str(REDIS_PORT), "--cache-port", str(REDIS_PORT + 1))
+    old.up("--nodes", "2", "--placement", "auto", "--replicas", "1", *ports, *options)
+    new.join(old)
+    wait_for_layout(new, hosts_count=2, shards_count=2)
+
+    def fill() -> None:
+        for port in (REDIS_PORT, REDIS_PORT + 1):
+            connect(old.machine.address, port).mset(KEYS)
+        for plan in old.cli.config.nodes:
+            connect(old.machine.address, plan.port).save()
+
+    def check() -> None:
+        for port in (REDIS_PORT, REDIS_PORT + 1):
+            assert connect(new.machine.address, port).exists(*KEYS) == len(KEYS)
+
+    lan.machines[3].run(fill)
+    new.cli.succeed("remove-host", old.machine.address, "--force")
+    new.machine.kill_all()
+    old.machine.kill_all()
+    new.cli.succeed("up", "--detach")
+    lan.machines[3].run(check)
+
+
 def test_replicas_of_a_lost_host_are_rebuilt(hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up("--nodes", "2", "--replicas", "0", "--consistency", "acknowledged")

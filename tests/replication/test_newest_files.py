@@ -9,6 +9,7 @@ from replication.servers import StartPeer, wait_in_sync
 from support.waiting import wait_until
 
 from pycluster.node._engine import check_aof, rdb_position
+from pycluster.supervisor.state.node_problems import find_problems
 
 MANIFEST = "appendonlydir/appendonly.aof.manifest"
 
@@ -130,3 +131,30 @@ def test_valkey_and_redis_ignore_replication_position_markers(start: StartPeer, 
     peer.kind, peer.options["appendonly"] = "ours", "yes"
     peer.restart()
     assert peer.client.get("other") == "1"
+
+
+@pytest.mark.parametrize(
+    ("settings", "obstacle", "status"),
+    [
+        ({"save": "3600 1"}, "dump.rdb", "rdb_last_bgsave_status"),
+        ({"appendonly": "yes"}, "appendonlydir/temp-appendonly.aof.incr", "aof_last_bgrewrite_status"),
+    ],
+)
+def test_failure_to_save_a_full_sync_is_reported_and_retried(
+    start: StartPeer, settings: dict[str, str], obstacle: str, status: str
+) -> None:
+    primary, replica = start(), start(**settings)
+    primary.client.set("key", 1)
+    (replica.folder / obstacle).mkdir()
+    replica.replicate_from(primary.port)
+    wait_until(
+        lambda: (info := replica.client.info())[status] == "err" and info["full_sync_unsaved"], "the error"
+    )
+    fields = {name: str(value) for name, value in replica.client.info("persistence").items()}
+    (replica.folder / obstacle).rmdir()
+    assert find_problems(fields).disk.endswith("the data of its last full sync is not on disk")
+    if "appendonly" in settings:
+        # The backoff of rewrites soon reaches a minute, so follow the advice of `doctor`.
+        replica.client.pipeline(transaction=False).bgrewriteaof().execute(raise_on_error=False)
+    wait_until(lambda: not replica.client.info()["full_sync_unsaved"], "the retry")
+    assert replica.client.info()["aof_enabled"] == ("appendonly" in settings)

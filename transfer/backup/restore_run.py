@@ -54,8 +54,9 @@ from pycluster.transfer.backup.target_state import (
 )
 from pycluster.transfer.copying import TARGET_FULL_MESSAGE
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint, endpoints_by_port
-from pycluster.transfer.errors import TargetError, TargetFullError, TransferError
+from pycluster.transfer.errors import NotPersistedError, TargetError, TargetFullError, TransferError
 from pycluster.transfer.freshness import verify_primaries
+from pycluster.transfer.persistence import persist_target
 from pycluster.transfer.replies import decode
 from pycluster.transfer.search.copier import IndexCopier
 from pycluster.transfer.search.definitions import Definitions
@@ -357,6 +358,9 @@ class RestoreRun:
         self._restorer.restore(target.data, target.endpoint)
         before, evicted = target.state, 0
         for _attempt in range(RETRY_ROUNDS_MAX):
+            retry_on(
+                (TransferError, ClusterError), partial(self._persist, target), TIMEOUT_S, RETRY_INTERVAL_S
+            )
             state = _wait_for_state(target.endpoint)
             evicted += state.evicted_since(before)
             if not (lost_slots := state.lost_slots(before)):
@@ -372,6 +376,14 @@ class RestoreRun:
             self._restorer.restore(target.data, target.endpoint, lost_slots=lost_slots)
             before = state
         raise TargetError("the target's servers keep restarting or failing over")
+
+    def _persist(self, target: RestoreTarget) -> None:
+        """Wait until the target has its data on disk. After a disk error, the restore continues and fails."""
+        with connect_endpoint("target", target.endpoint, timeout_s=TIMEOUT_S) as client:
+            try:
+                self.warnings += persist_target(client.options, client.primaries)
+            except NotPersistedError as exc:
+                self._failures.append(self._name_data_set(target, f"{exc}; then rerun with --missing"))
 
     def _inspect_target(self, clients: ExitStack, data: DataSet, endpoint: Endpoint) -> RestoreTarget:
         """Connect to the target, read its state, and check that `data` may be restored there."""

@@ -223,13 +223,21 @@ async def test_paused_writes_resume_only_when_the_cluster_map_allows_it(
     await harness.wait_for_calls("export", "pause", "resume", "end", "export")
 
 
-@pytest.mark.parametrize(("save_reply", "problem"), [(b"+OK\r\n", ""), (b"-ERR\r\n", "cannot save the keys")])
+@pytest.mark.parametrize(
+    ("save_reply", "problem"), [(b"+OK\r\n", ""), (b"-ERR\r\n", "cannot write its snapshot")]
+)
 async def test_cutover_waits_without_a_pause_until_the_target_has_saved_the_keys(
     target: FakeTarget, nursery: trio.Nursery, save_reply: bytes, problem: str
 ) -> None:
     settings = (b"*2\r\n$10\r\nappendonly\r\n$2\r\nno\r\n", b"*2\r\n$4\r\nsave\r\n$4\r\n60 1\r\n")
     busy = b"-ERR Background save already in progress\r\n"
-    target.replies.append((*AUTH_REPLIES, b"+PONG\r\n", *settings, busy, save_reply))
+    fields = b"role:master rdb_bgsave_in_progress:0 rdb_last_bgsave_status:ok aof_last_write_status:ok"
+    text = b"\r\n".join(fields.split())
+    info = b"$%d\r\n%b\r\n" % (len(text), text)
+    saved = () if problem else (info,)
+    target.replies.append(
+        (*AUTH_REPLIES, b"+PONG\r\n", info, *settings, info, info, busy, info, save_reply, *saved)
+    )
     harness = ExportHarness(target, nursery)
     harness.engine.save = "60 1"
     harness.set_imports((1, 7))

@@ -154,7 +154,7 @@ def test_failed_save_is_listed_below_node_table() -> None:
     text = status_text(
         _report({PRIMARY: SERVING, REPLICA: STOPPED}, {PRIMARY: node_reply}), up="pycluster up"
     )
-    assert text.endswith("\n\n7000 could not save its RDB snapshot; see its log for the cause")
+    assert text.endswith("\n\n7000 could not save its RDB snapshot; `doctor` shows the fix")
 
 
 def test_node_refusing_writes_is_listed_and_degrades_cluster() -> None:
