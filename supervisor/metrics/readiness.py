@@ -6,11 +6,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import trio
 
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.replacement import pending_redundancy, replaced_hosts, shards_without_failover
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role, ShardId
 from pycluster.runtime import clock
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
 from pycluster.supervisor.connections.proxy_control import query_proxy_stats
-from pycluster.supervisor.directory.bus_state import lease_error
+from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
 from pycluster.supervisor.state.backfills import backfills_of
@@ -55,6 +57,12 @@ class Readiness:
             raise file_error(f"cannot read {self._directory.path}", exc) from exc
         if isolation is not None:
             return [isolation or "this host has no write lease yet"]
+        # Read the map before the nodes' state, so that the state covers every replica that the map counts.
+        state = await trio.to_thread.run_sync(load_persistent_state, self._directory)
+        if problems := list(membership_problems(state.committed_map, state.host_id)):
+            return problems
+        members = (each.node_id for each in state.committed_map.members if each.host_id == state.host_id)
+        local_ids = dict.fromkeys((*local_ids, *members))
         try:
             bus = await query_bus_status(self._directory.bus_socket, with_nodes=True, timeout_s=BUS_TIMEOUT_S)
         except BusUnresponsiveError as exc:
@@ -64,6 +72,20 @@ class Readiness:
             each.node_id for each in backfills_of(bus) if each.is_behind and each.backfill.is_rebuild
         }
         return list(readiness_problems(nodes, local_ids, rebuilding))
+
+
+def membership_problems(cluster_map: ClusterMap, host_id: HostId) -> Iterator[str]:
+    """Yield the reasons why a host that has joined with an empty disk does not provide redundancy yet."""
+    for host in replaced_hosts(cluster_map, host_id):
+        name = f"host {host.host_id:.8}, which had this address,"
+        command = f"`pycluster recover --lost {host.host_id:.8}`"
+        if shards := shards_without_failover(cluster_map, host.host_id):
+            yield f"{name} may have the only copy of {shards[0]}: bring its disk back, or run {command}"
+        elif host.host_id in cluster_map.lost_hosts:
+            yield f"the replicas of {name} are being rebuilt"
+        else:
+            yield f"{name} is still a member: if its disk is lost, run {command}"
+    yield from pending_redundancy(cluster_map, host_id)
 
 
 def readiness_problems(

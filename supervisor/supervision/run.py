@@ -59,6 +59,7 @@ from pycluster.supervisor.supervision.placement_agent import PlacementAgent
 from pycluster.supervisor.supervision.port_changes import PortChanges
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.supervision.redis_port_marks import RedisPortMarks
+from pycluster.supervisor.supervision.replaced_hosts import remove_replaced_hosts
 from pycluster.supervisor.supervision.reporter import ClusterReporter
 from pycluster.supervisor.supervision.restarts import NodeRestarter
 from pycluster.supervisor.supervision.secret_rotation import SecretRotation
@@ -175,6 +176,7 @@ class SupervisorRun:
                 tasks.start_soon(self._redis_port_marks.run)
                 tasks.start_soon(self._backups.run)
                 tasks.start_soon(self._placement.start_port_replicas)
+                tasks.start_soon(remove_replaced_hosts, self._directory)
                 if self._claimed.placement is not None:
                     tasks.start_soon(self._placement.apply, self._claimed.placement)
                 await self._stop_requested.wait()

@@ -1,0 +1,59 @@
+"""Tracks, from the cluster map alone, how far a new host has restored the cluster's redundancy."""
+
+from collections.abc import Iterator
+
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.map.placement_changes import is_placement_pending
+
+FAULT_TOLERANT_VOTERS_MIN = 3
+
+
+def replaced_hosts(cluster_map: ClusterMap, host_id: HostId) -> list[HostRecord]:
+    """Return the other hosts that have this host's bus address, as after it rejoined with an empty disk."""
+    own = cluster_map.hosts_by_id.get(host_id)
+    if own is None or not own.bus_port:
+        return []
+    address = own.bus_host, own.bus_port
+    return [
+        each for each in cluster_map.hosts if each is not own and (each.bus_host, each.bus_port) == address
+    ]
+
+
+def shards_without_failover(cluster_map: ClusterMap, host_id: HostId) -> list[str]:
+    """Return the names of a lost host's shards that have no primary on another reachable host. The lost
+    host's disk may hold their only copy, or their newest.
+    """
+    others = {each.host_id for each in cluster_map.hosts if not each.is_fenced} - {host_id}
+    return [
+        shard.display_name
+        for shard in cluster_map.shards
+        if shard.holds_data
+        and any(member.host_id == host_id for member in cluster_map.members_by_shard[shard.shard_id])
+        and (shard.primary is None or cluster_map.members_by_id[shard.primary_id].host_id not in others)
+    ]
+
+
+def pending_redundancy(cluster_map: ClusterMap, host_id: HostId) -> Iterator[str]:
+    """Describe the replicas and voters that the cluster is about to add, if this host was the last to join.
+
+    One unready host exhausts a disruption budget, so the other hosts report nothing and keep their clients.
+    """
+    reachable = [
+        each.host_id
+        for each in cluster_map.hosts
+        if not each.is_fenced and each.host_id not in cluster_map.draining_hosts
+    ]
+    with_nodes = {member.host_id for member in cluster_map.members}
+    serving = [each for each in reachable if each in with_nodes]
+    if len(serving) <= 1 or serving[-1] != host_id:
+        return
+    voters_count = min(len(cluster_map.voters), len(cluster_map.previous_voters))
+    if voters_count < FAULT_TOLERANT_VOTERS_MIN <= len(reachable):
+        yield "the cluster does not have three voters yet"
+    if not is_placement_pending(cluster_map):
+        return
+    for shard in cluster_map.shards:
+        members = cluster_map.members_by_shard[shard.shard_id]
+        hosts = {member.host_id for member in members} - cluster_map.lost_hosts
+        if shard.holds_data and len(hosts) < min(cluster_map.placement.replicas + 1, len(serving)):
+            yield f"automatic placement has yet to add a replica of {shard.display_name}"
