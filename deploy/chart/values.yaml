@@ -96,8 +96,9 @@ cluster:
   # With auto, `replicas` scales the cluster: each pod runs `shards` nodes, rounded up to a multiple of the copies, and holds
   # only its share of the data. With manual, each pod holds a copy of all data.
   placement: manual
-  # With placement auto: the replicas of each shard, on other pods.
-  replicasPerShard: 1
+  # With placement auto: the replicas of each shard, on other pods. If empty, it is 1. In acknowledged mode it is then
+  # `ack-replicas` plus one, if there are enough pods, so that writes continue while a pod restarts.
+  replicasPerShard: null
   # The eviction policy of the shards, such as allkeys-lru for a cache. If empty, maxmemoryPolicy applies.
   maxmemoryPolicy: ""
 
@@ -160,6 +161,8 @@ backup:
   existingClaim: ""
   # The name of a backup to restore. Only missing keys are restored; existing keys are not overwritten.
   restore: ""
+  # A backup is restored once, even if the release is reinstalled. Raise this number to restore the same backup again.
+  restoreAttempt: 0
   resources: {}
 
 # Runs `pycluster follow`, which invalidates cached values when rows change in PostgreSQL.
@@ -193,6 +196,12 @@ podDisruptionBudget:
 # `helm upgrade` fails if it would stop a ready pod while another pod is down. Set to true to upgrade anyway and risk an outage.
 allowUpgradeWithUnreadyPods: false
 
+rbac:
+  # Let the pods read and restore the size of their StatefulSet. Without this, only `helm upgrade` scales down safely.
+  create: true
+  # Let the pods read the zone of their Kubernetes node, which is needed before Kubernetes 1.35. It creates a ClusterRole.
+  readNodeZone: false
+
 networkPolicy:
   # Restrict all ports except the client and metrics ports to the pods of this release.
   enabled: false
@@ -201,7 +210,8 @@ networkPolicy:
 hosts:
   existingSecret: ""
 
-# The time that a stopping pod has to switch over to a replica and save its data.
+# The time that a stopping pod has to switch over to a replica and save its data. In a scale-down without Helm's hooks, half of
+# it is available for the drain.
 terminationGracePeriodSeconds: 660
 podAnnotations: {}
 podLabels: {}

@@ -3,12 +3,17 @@ objects.
 """
 
 import base64
+import json
+import os
 import shlex
+import subprocess
 import sys
 import tempfile
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from bare_kubernetes import Kubernetes, run_control_plane, wait_until
 
@@ -18,6 +23,15 @@ ALL_OPTIONS = (
     "cluster.enabled=true,tls.enabled=true,tls.certManager.enabled=true,metrics.podMonitor.enabled=true,"
     "metrics.prometheusRule.enabled=true,backup.enabled=true,backup.restore=monday,networkPolicy.enabled=true"
 )
+POD_REQUESTS = """
+import start, stop
+assert start.node_zone(has_cluster=False) == "zone-1"
+pods = stop.StatefulSet("shop", "plain-pycluster")
+assert (pods.replicas(), pods.stopping_above(0)) == (3, [])
+assert pods.is_awaited(1) and not pods.is_awaited(9)
+pods.scale_up(5)
+pods.warn("ScaleDownReverted", "the data does not fit")
+"""
 STRING, BOOLEAN, STRINGS = (
     {"type": "string"},
     {"type": "boolean"},
@@ -96,7 +110,7 @@ def fake_nodes_and_volumes(count: int) -> Iterable[dict[str, Any]]:
     conditions = [{"type": "Ready", "status": "True"}]
     for number in range(count):
         name = f"machine-{number}"
-        labels = {"kubernetes.io/hostname": name}
+        labels = {"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": f"zone-{number}"}
         status = {"capacity": capacity, "allocatable": capacity, "conditions": conditions}
         yield {
             "apiVersion": "v1",
@@ -226,6 +240,66 @@ class ChartTest:
         text = self._kubernetes.check_output(*args, *own)
         assert text == self._kubernetes.check_output(*args, *own)
         self._kubernetes.check_output("kubectl", "apply", "--filename=-", NAMESPACE_OPTION, text=text)
+
+    def reapply_jobs(self) -> None:
+        """`kubectl apply` accepts changed values while the Jobs of earlier values exist."""
+        values = (
+            "auth.usersExistingSecret=own,hosts.existingSecret=own,rbac.readNodeZone=true,"
+            "cluster.enabled=true,cluster.placement=auto,backup.enabled=true,backup.restore=monday"
+        )
+        for change in ("replicas=4", "replicas=3", "image.tag=v2"):
+            args = ("helm", "template", "plain", CHART, NAMESPACE_OPTION, "--set", f"{values},{change}")
+            text = self._kubernetes.check_output(*args)
+            self._kubernetes.check_output("kubectl", "apply", "--filename=-", NAMESPACE_OPTION, text=text)
+
+    def use_service_account(self) -> None:
+        """A pod's service account can read its node's zone, revert a scale-down and report that."""
+        name, folder = "plain-pycluster", self._kubernetes.config.parent
+        token = self._kubernetes.check_output("kubectl", "create", "token", name, NAMESPACE_OPTION)
+        (folder / "token").write_text(token)
+        (folder / "ca.crt").write_text((folder / "certificates" / "apiserver.crt").read_text())
+        server = urlsplit(json.loads(self._kubernetes.config.read_text())["clusters"][0]["cluster"]["server"])
+        environment = os.environ | {
+            "SERVICE_ACCOUNT": str(folder),
+            "KUBERNETES_SERVICE_HOST": str(server.hostname),
+            "KUBERNETES_SERVICE_PORT": str(server.port),
+            "ZONE_NODE_NAME": "machine-1",
+            "POD_NAME": f"{name}-0",
+        }
+        subprocess.run(
+            [sys.executable, "-Bc", POD_REQUESTS], cwd=f"{CHART}/files", env=environment, check=True
+        )
+        assert self._kubernetes.get("statefulset", name, NAMESPACE_OPTION)["spec"]["replicas"] == 5
+        described = self._kubernetes.check_output(
+            "kubectl", "describe", "statefulset", name, NAMESPACE_OPTION
+        )
+        assert "ScaleDownReverted" in described, described
+
+    def wait_with_late_binding(self) -> None:
+        """`helm install --wait` returns although the backup volume binds only for its first consumer."""
+        *_, volume = fake_nodes_and_volumes(1)
+        spec = {**volume["spec"], "storageClassName": "late"}
+        self._kubernetes.apply(
+            {
+                "apiVersion": "storage.k8s.io/v1",
+                "kind": "StorageClass",
+                "metadata": {"name": "late"},
+                "provisioner": "kubernetes.io/no-provisioner",
+                "volumeBindingMode": "WaitForFirstConsumer",
+            },
+            *({**volume, "metadata": {"name": f"late-{number}"}, "spec": spec} for number in range(2)),
+        )
+        values = "replicas=1,backup.enabled=true,backup.storageClass=late,persistence.storageClass=late"
+        with ThreadPoolExecutor() as pool:
+            install = pool.submit(self._helm, "install", "late", "--wait", "--set", values)
+            selector = ("--selector", "app.kubernetes.io/instance=late", NAMESPACE_OPTION)
+            wait_until(lambda: len(self._pod_nodes(*selector)) == 2, "the pod and the Job")
+            # Report the pod as ready, as its kubelet would.
+            ready = {"type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"}
+            patch = json.dumps({"status": {"phase": "Running", "conditions": [ready]}})
+            pod = ("pod/late-pycluster-0", NAMESPACE_OPTION, "--subresource=status")
+            self._kubernetes.check_output("kubectl", "patch", *pod, "--patch", patch)
+            install.result()
 
     def _helm(self, action: str, release: str, *options: str) -> None:
         self._kubernetes.check_output("helm", action, release, CHART, NAMESPACE_OPTION, *options)

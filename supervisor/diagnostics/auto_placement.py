@@ -117,8 +117,8 @@ def describe_undrained_hosts(
     )
     if is_pod:
         yield (
-            "`kubectl scale` does not drain pods; keep their volumes, restore the number of pods, and then "
-            "lower `replicas` with `helm upgrade`"
+            "a scale-down may have deleted these pods; if so, keep their volumes, restore the number of "
+            "pods, and then lower `replicas` with `helm upgrade`"
         )
 
 

@@ -53,7 +53,10 @@ class Container:
             program.chmod(0o755)
         container = cls(name, spec, folders, {}, root / "hosts", machine)
         container.populate_volumes(pod, objects)
-        environment = {**os.environ, "PATH": f"{program.parent}:{os.environ['PATH']}"}
+        # As in the image, `python3` can import pycluster.
+        path = f"{program.parent}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+        inherited = {key: value for key, value in os.environ.items() if not key.startswith("KUBERNETES_")}
+        environment = {**inherited, "PATH": path}
         environment |= container._environment(objects)
         return attrs.evolve(container, environment=environment)
 
@@ -86,11 +89,23 @@ class Container:
     @property
     def is_ready(self) -> bool:
         """Whether the readiness probe succeeds."""
-        args = self._wrap_command(self.spec["readinessProbe"]["exec"]["command"])
-        probe = subprocess.run(
-            args, env=self.environment, capture_output=True, check=False, start_new_session=True
+        return self.probe().returncode == 0
+
+    def probe(self) -> subprocess.CompletedProcess[str]:
+        """Run the readiness probe, which prints the reason for a failure."""
+        return self.execute(*self.spec["readinessProbe"]["exec"]["command"])
+
+    def execute(self, *args: str) -> subprocess.CompletedProcess[str]:
+        """Run a command in the container, as `kubectl exec` does."""
+        return subprocess.run(
+            self._wrap_command(args),
+            env=self.environment,
+            cwd=self.folders.get("/data"),
+            capture_output=True,
+            text=True,
+            check=False,
+            start_new_session=True,
         )
-        return probe.returncode == 0
 
     def translate(self, text: str) -> str:
         """Replace the mount paths in `text` with the local volume folders."""
@@ -106,7 +121,11 @@ class Container:
             elif "resourceFieldRef" in source:
                 value = str(MEMORY_MIB)
             elif "fieldRef" in source:
-                fields = {"metadata.name": self.name, ZONE_FIELD: f"zone-{self.name[-1]}"}
+                fields = {
+                    "metadata.name": self.name,
+                    "spec.nodeName": f"machine-{self.name[-1]}",
+                    ZONE_FIELD: f"zone-{self.name[-1]}",
+                }
                 value = fields[source["fieldRef"]["fieldPath"]]
             else:
                 value = re.sub(r"\$\((\w+)\)", lambda match: found[match[1]], each["value"])

@@ -11,7 +11,7 @@ import redis
 from hosts.machines import connect
 from hosts.pods import Container, make_pods, secret_values, start, stop
 from support.certificates import Authority
-from support.chart import Objects, render
+from support.chart import Objects, job, render
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
@@ -52,7 +52,6 @@ def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], vo
         client(pods[1], "")
     assert client(pods[1], password).set("key", "value")
     assert client(pods[1], "hunter2", username="ada").get("key") == "value"
-    # Pods are ready before they become voters, and the first pod starts as the only voter.
     wait_for_three_voters(pods[1])
     assert client(pods[1], password, NODE_PORT).info()["availability_zone"] == "zone-1"
     # The first pod created the cluster, so it runs the primary.
@@ -100,6 +99,8 @@ def test_tls_cluster_recovers_from_pod_rescheduling_and_a_lost_volume(
     moved = make_pods(release, volumes_dir / "pods", machines[1:])
     start(moved)
     assert client(moved[0], "secret", **tls).get("key") == "value"
+    cluster_map = load_persistent_state(directory(moved[0])).committed_map
+    assert len(cluster_map.hosts) == len(cluster_map.voters) == 3
 
 
 def back_up_and_restore(
@@ -108,14 +109,15 @@ def back_up_and_restore(
     """Run the nightly backup job, delete the key, and run the restore job."""
     found = objects()
     template = found["CronJob", "pycluster-backup"]["spec"]["jobTemplate"]["spec"]["template"]
-    job = Container.make("backup", template["spec"], found, volumes_dir, machine)
-    assert job.run().wait(60) == 0
-    [backup] = job.folders["/backups"].iterdir()
+    container = Container.make("backup", template["spec"], found, volumes_dir, machine)
+    assert container.run().wait(60) == 0
+    [backup] = container.folders["/backups"].iterdir()
     assert machine.run(lambda: server.delete("key")) == 1
     found = objects("--set", f"backup.restore={backup.name}")
-    [restore_job] = [each for (kind, _), each in found.items() if kind == "Job"]
-    job = Container.make("restore", restore_job["spec"]["template"]["spec"], found, volumes_dir, machine)
-    assert job.run().wait(60) == 0
+    container = Container.make(
+        "restore", job(found, "restore")["spec"]["template"]["spec"], found, volumes_dir, machine
+    )
+    assert container.run().wait(60) == 0
     assert machine.run(lambda: server.get("key")) == "value"
 
 
@@ -176,20 +178,16 @@ def test_number_of_pods_scales_a_sharded_cluster(machines: Sequence[Machine], vo
 
     wait_until(lambda: has_shards(3), "three shards")
     assert client(pods[2], "").set("key", "value")
-    spec = render("--set", f"{values},replicas=2")["Job", "pycluster-scale-down"]["spec"]["template"]["spec"]
-    job = Container.make("scale-down", spec, objects, volumes_dir, machines[3])
-    # The namespaces have no DNS server, so only the hosts file decides whether a pod exists.
-    (resolver := volumes_dir / "nsswitch.conf").write_text("hosts: files\n")
-    without_dns = ["sh", "-c", 'mount --bind "$0" /etc/nsswitch.conf && exec "$@"', str(resolver)]
-    job = attrs.evolve(job, spec={**job.spec, "command": [*without_dns, *job.spec["command"]]})
+    spec = job(render("--set", f"{values},replicas=2"), "scale-down")["spec"]["template"]["spec"]
+    container = Container.make("scale-down", spec, objects, volumes_dir, machines[3])
     # After `kubectl scale`, the pod has no DNS record, but its host has not been drained.
     stop(processes[2])
     records = (hosts_file := volumes_dir / "hosts").read_text()
     hosts_file.write_text(records.replace("pycluster-2.", "deleted."))
-    assert job.run().wait() != 0
+    assert container.run().wait() != 0
     hosts_file.write_text(records)
     processes[2:] = start(pods[2:])
-    assert job.run().wait() == 0
+    assert container.run().wait() == 0
     wait_until(lambda: has_shards(2), "two shards")
     stop(processes[2])
     assert client(pods[0], "").get("key") == "value"

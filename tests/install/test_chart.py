@@ -9,13 +9,14 @@ from typing import Any
 
 import pytest
 import yaml
-from support.chart import CHART, ROOT, Objects, helm, render, render_error
+from support.chart import CHART, ROOT, Objects, environment, helm, render, render_error
 
+AUTO = "cluster.enabled=true,cluster.placement=auto"
 EVERYTHING = (
     "cluster.enabled=true,tls.enabled=true,tls.certManager.enabled=true,metrics.podMonitor.enabled=true,"
     "metrics.prometheusRule.enabled=true,backup.enabled=true,backup.restore=monday,networkPolicy.enabled=true,"
     "proxy.enabled=true,redisPort.enabled=true,cachePort.enabled=true,memcachedPort.enabled=true,"
-    "follower.enabled=true,follower.existingSecret=shop,follower.tables={orders}"
+    "follower.enabled=true,follower.existingSecret=shop,follower.tables={orders},rbac.readNodeZone=true"
 )
 
 
@@ -79,6 +80,8 @@ def references(found: Any) -> list[tuple[str, str]]:
             "maxmemory-policy cannot be set here: use the chart value maxmemoryPolicy",
         ),
         ("auth.aclUsers.default=null", "auth: without a user `default`"),
+        ("rbac.create=false,rbac.readNodeZone=true", "requires rbac.create"),
+        (f"{AUTO},cluster.replicasPerShard=0,extraConfig=consistency acknowledged", "too few replicas"),
         ("tls.enabled=true", "tls: the certificate is missing"),
     ],
 )
@@ -155,7 +158,15 @@ def test_passwords_reach_the_pods_only_through_a_secret(values: str, file: str) 
     assert [key for key, found in objects.items() if key[0] != "Secret" and "hunter2" in str(found)] == []
     public, secret = objects["ConfigMap", "pycluster"]["data"], objects["Secret", "pycluster-config"]["data"]
     assert b"hunter2" in base64.b64decode(secret[file])
-    assert sorted([*public, *secret]) == ["acl.conf", "pycluster.conf", "replicas", "start.py", "users.json"]
+    assert sorted([*public, *secret]) == [
+        "acl.conf",
+        "api_server.py",
+        "pycluster.conf",
+        "replicas",
+        "start.py",
+        "stop.py",
+        "users.json",
+    ]
     volumes = objects["StatefulSet", "pycluster"]["spec"]["template"]["spec"]["volumes"]
     sources = [{"configMap": {"name": "pycluster"}}, {"secret": {"name": "pycluster-config"}}]
     assert {"name": "config", "projected": {"sources": sources}} in volumes
@@ -188,6 +199,28 @@ def test_values_from_the_valkey_chart_are_accepted(tmp_path: Path) -> None:
     assert {"appendonly yes", "tls-cert-file /tls/server.crt"} <= set(config.splitlines())
     [claim] = objects["StatefulSet", "pycluster"]["spec"]["volumeClaimTemplates"]
     assert claim["spec"]["storageClassName"] == "fast"
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ("extraConfig=# consistency acknowledged", "1"),
+        ("cluster.replicasPerShard=0", "0"),
+        ("extraConfig=consistency acknowledged", "2"),
+        ('replicas=5,extraConfig=ack-replicas 2\n Consistency "acknowledged"', "3"),
+        ("replicas=2,extraConfig=consistency acknowledged", "1"),
+        ("cluster.replicasPerShard=1,extraConfig=consistency acknowledged", "1"),
+    ],
+)
+def test_acknowledged_mode_defaults_to_a_replica_more_than_it_needs(values: str, expected: str) -> None:
+    statefulset = render("--set", f"{AUTO},{values}")["StatefulSet", "pycluster"]
+    assert environment(statefulset)["REPLICAS_PER_SHARD"] == expected
+
+
+def test_pods_have_no_api_access_without_rbac() -> None:
+    objects = render("--set", "rbac.create=false")
+    assert not [kind for kind, _ in objects if "Role" in kind or kind == "ServiceAccount"]
+    assert not objects["StatefulSet", "pycluster"]["spec"]["template"]["spec"]["automountServiceAccountToken"]
 
 
 def test_own_zone_constraint_replaces_the_built_in_one() -> None:

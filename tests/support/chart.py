@@ -40,3 +40,15 @@ def render_error(*args: str) -> str:
     result = helm("template", "pycluster", str(CHART), *args)
     assert result.returncode != 0, "helm accepted the options"
     return result.stderr
+
+
+def job(objects: Objects, purpose: str) -> Any:
+    """Return the only Job with this purpose, such as `restore`."""
+    [found] = [each for (kind, name), each in objects.items() if kind == "Job" and f"-{purpose}-" in name]
+    return found
+
+
+def environment(workload: Any) -> dict[str, str]:
+    """Return the environment variables with literal values of a Job or StatefulSet."""
+    [container] = workload["spec"]["template"]["spec"]["containers"]
+    return {each["name"]: each["value"] for each in container["env"] if "value" in each}

@@ -17,6 +17,8 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from api_server import ApiError, request
+
 PLAIN_PORT, PROXY_PORT, BUS_PORT = 6379, 6380, 17000
 CACHE_PORT, MEMCACHED_PORT = 16380, 16381
 """These differ from the Services' ports, which `proxy` and `extraConfig` may already use in the pod."""
@@ -47,7 +49,7 @@ def main() -> None:
         set_aside_if_removed(directory)
     args += config_options(config, has_cluster=cluster_file.exists())
     args += proxy_options(cluster_file)
-    if zone := os.environ.get("ZONE"):
+    if zone := os.environ.get("ZONE") or node_zone(has_cluster=cluster_file.exists()):
         # Unlike `--zone`, this name also works with the images of earlier releases.
         args += ["--availability-zone", zone]
     if cluster_file.exists():
@@ -82,6 +84,20 @@ def set_aside_if_removed(directory: Path) -> None:
         directory.resolve().rename(removed)
         directory.unlink(missing_ok=True)
         print(f"this host had left the cluster; its files are now in {removed}", flush=True)
+
+
+def node_zone(*, has_cluster: bool) -> str:
+    """Return the zone of this pod's Kubernetes node; empty if it has none or `rbac.readNodeZone` is off."""
+    if not (name := os.environ.get("ZONE_NODE_NAME")):
+        return ""
+    try:
+        node = request("GET", f"/api/v1/nodes/{name}") or {}
+    except ApiError as exc:
+        if not has_cluster:
+            sys.exit(f"rbac.readNodeZone: {exc}")
+        print(f"rbac.readNodeZone: {exc}: starting with the stored zone", flush=True)
+        return ""
+    return str(node.get("metadata", {}).get("labels", {}).get("topology.kubernetes.io/zone", ""))
 
 
 def config_options(config: Path, *, has_cluster: bool) -> list[str]:

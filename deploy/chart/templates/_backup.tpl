@@ -1,4 +1,4 @@
-{{/* The pod template of a Job that runs `script` with the backup volume mounted. */}}
+{{/* The pod template of a Job that runs `script` with the backup volume mounted, and with the optional variables in `env`. */}}
 {{- define "pycluster.backupPod" -}}
 {{- $values := .root.Values -}}
 metadata:
@@ -30,7 +30,9 @@ spec:
       env:
         - {name: BACKUPS, value: /backups}
         - {name: KEEP, value: {{ $values.backup.keep | quote }}}
-        - {name: RESTORE, value: {{ $values.backup.restore | quote }}}
+        {{- range $name, $value := .env }}
+        - {name: {{ $name }}, value: {{ quote $value }}}
+        {{- end }}
         - {name: TMPDIR, value: /tmp}
         # service.port and the cluster port serve separate keyspaces, so each is backed up to its own directory.
         - {name: SERVER, value: {{ include "pycluster.url" (list .root $values.service.port) | quote }}}

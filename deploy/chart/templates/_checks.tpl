@@ -28,6 +28,12 @@
 {{- if and $isAuto (le (int .Values.replicas) (int .Values.cluster.replicasPerShard)) -}}
   {{- fail "cluster.replicasPerShard: each copy of a shard needs a pod of its own: raise replicas" -}}
 {{- end -}}
+{{- if and $isAuto (lt (int .Values.cluster.replicasPerShard) (include "pycluster.ackReplicas" . | int)) -}}
+  {{- fail "cluster.replicasPerShard: there would be too few replicas to acknowledge a write: raise it, or leave it empty" -}}
+{{- end -}}
+{{- if and .Values.rbac.readNodeZone (not .Values.rbac.create) -}}
+  {{- fail "rbac.readNodeZone requires rbac.create" -}}
+{{- end -}}
 {{- if .Values.proxy.enabled -}}
   {{- if and (eq .Values.proxy.target "cluster") (not .Values.cluster.enabled) -}}
     {{- fail "proxy: there are no shards to serve: set cluster.enabled=true, or set proxy.target=plain to serve the data at service.port" -}}

@@ -4,6 +4,10 @@ Helm removes a key that is null, such as `auth:` followed only by comments, toge
 read values.yaml. Keys whose absence is meaningful, such as `resources` and `podSecurityContext`, are not listed. */}}
 {{- define "pycluster.restoreDefaults" -}}
 {{- include "pycluster.addMissing" (list .Values (include "pycluster.defaults" . | fromYaml)) -}}
+{{- if kindIs "invalid" .Values.cluster.replicasPerShard -}}
+  {{- $acks := include "pycluster.ackReplicas" . | int -}}
+  {{- $_ := set .Values.cluster "replicasPerShard" (min (add1 $acks) (sub .Values.replicas 1) | max 1 $acks) -}}
+{{- end -}}
 {{- if not (hasKey .Values.auth "aclUsers") -}}
   {{- $users := dict "default" (dict "permissions" "~* &* +@all") -}}
   {{- $_ := set .Values.auth "aclUsers" (ternary dict $users (not (empty (include "pycluster.aclConfigHasDefault" .)))) -}}
@@ -35,7 +39,7 @@ service: {type: ClusterIP, port: 6379}
 redisPort: {enabled: false, timeout: 5}
 cachePort: {enabled: false, port: 6380, timeout: 5}
 memcachedPort: {enabled: false, port: 11211, timeout: 5}
-cluster: {enabled: false, port: 7000, shards: 3, placement: manual, replicasPerShard: 1, maxmemoryPolicy: ""}
+cluster: {enabled: false, port: 7000, shards: 3, placement: manual, maxmemoryPolicy: ""}
 proxy: {enabled: false, port: 6380, target: cluster, transactions: atomic, timeout: 5, workers: 1}
 tls:
   enabled: false
@@ -49,9 +53,10 @@ tls:
 metrics:
   podMonitor: {labels: {}, basicAuth: {}}
   prometheusRule: {labels: {}}
-backup: {schedule: "0 3 * * *", keep: 7, size: 8Gi, restore: "", resources: {}}
+backup: {schedule: "0 3 * * *", keep: 7, size: 8Gi, restore: "", restoreAttempt: 0, resources: {}}
 follower: {enabled: false, existingSecret: "", dsnKey: dsn, replicasKey: "", name: "", target: "", replicas: 2}
 podDisruptionBudget: {enabled: true, maxUnavailable: 1}
+rbac: {create: true, readNodeZone: false}
 networkPolicy: {}
 hosts: {}
 terminationGracePeriodSeconds: 660

@@ -21,6 +21,21 @@ limit is shortened, and a digest keeps it unique. */}}
 {{ $name }}{{ $suffix }}
 {{- end -}}
 
+{{/* Takes a list of the root context, a purpose and a pod template; returns the name of a Job. A Job's template is
+immutable, so a changed template needs a new name. */}}
+{{- define "pycluster.jobName" -}}
+{{ include "pycluster.limitedName" (list (first .) (printf "-%s-%s" (index . 1) (sha256sum (last .) | trunc 8)) 63) }}
+{{- end -}}
+
+{{/* The number of replicas that must acknowledge a write according to extraConfig; 0 in eventual mode. */}}
+{{- define "pycluster.ackReplicas" -}}
+{{- $settings := dict -}}
+{{- range splitList "\n" (lower .Values.extraConfig) -}}
+  {{- with regexFindAll "[^\\s\"']+" . 2 -}}{{- $_ := set $settings (first .) (last .) -}}{{- end -}}
+{{- end -}}
+{{ ternary (get $settings "ack-replicas" | default 1) 0 (eq (get $settings "consistency") "acknowledged") }}
+{{- end -}}
+
 {{- define "pycluster.selector" -}}
 app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride | trunc 63 | trimAll "-." | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -108,8 +123,10 @@ upgrades. The result is cached for the render, because the pods' checksum annota
 
 {{/* The files that pods read at startup. */}}
 {{- define "pycluster.shared_state" -}}
-start.py: |
-  {{- .Files.Get "files/start.py" | nindent 2 }}
+{{- range list "start.py" "stop.py" "api_server.py" }}
+{{ . }}: |
+  {{- $.Files.Get (printf "files/%s" .) | nindent 2 }}
+{{- end }}
 pycluster.conf: |
   bind *
   bus-port 17000

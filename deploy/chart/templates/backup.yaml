@@ -33,18 +33,29 @@ spec:
       template:
         {{- $script := .Files.Get "files/backup.sh" }}
         {{- include "pycluster.backupPod" (dict "root" . "script" $script "claim" $claim) | nindent 8 }}
+{{- if or .Values.backup.restore (not .Values.backup.existingClaim) }}
+{{- /* With WaitForFirstConsumer storage, the claim stays pending until a pod mounts it, which would block `helm --wait`. */}}
+{{- $job := dict "purpose" "bind-backup" "script" "test -w \"$BACKUPS\"" }}
 {{- with .Values.backup.restore }}
+  {{- $attempt := int $.Values.backup.restoreAttempt }}
+  {{- $env := dict "RESTORE" . "ATTEMPT" $attempt "RELEASE" (printf "%s/%s" $.Release.Namespace $name) }}
+  {{- /* Charts before 0.6.0 named the Job after the backup, and kept no other record of a restore. */}}
+  {{- $earlier := lookup "batch/v1" "Job" $.Release.Namespace (include "pycluster.jobName" (list $ "restore" .)) }}
+  {{- if and (not $attempt) (dig "status" "succeeded" 0 $earlier) }}
+    {{- $_ := set $env "RESTORED_BY_EARLIER_CHART" "yes" }}
+  {{- end }}
+  {{- $job = dict "purpose" "restore" "script" ($.Files.Get "files/restore.sh") "env" $env }}
+{{- end }}
+{{- $pod := include "pycluster.backupPod" (dict "root" . "script" $job.script "claim" $claim "env" $job.env) }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # Jobs are immutable, so the name depends on the backup being restored.
-  name: {{ include "pycluster.limitedName" (list $ (printf "-restore-%s" (sha256sum . | trunc 8)) 63) }}
-  labels: {{- include "pycluster.labels" $ | nindent 4 }}
+  name: {{ include "pycluster.jobName" (list . $job.purpose $pod) }}
+  labels: {{- include "pycluster.labels" . | nindent 4 }}
 spec:
-  backoffLimit: 3
-  template:
-    {{- $script := $.Files.Get "files/restore.sh" }}
-    {{- include "pycluster.backupPod" (dict "root" $ "script" $script "claim" $claim) | nindent 4 }}
+  # The retries span about ten minutes, in which the pods of a new release can start.
+  backoffLimit: 6
+  template: {{- $pod | nindent 4 }}
 {{- end }}
 {{- end }}

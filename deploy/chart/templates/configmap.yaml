@@ -5,7 +5,7 @@ metadata:
   name: {{ include "pycluster.fullname" . }}
   labels: {{- include "pycluster.labels" . | nindent 4 }}
 data:
-  # Only new pods and the scale-down hook read this, so changing it does not restart running pods.
+  # Only new pods and the hooks read this, so changing it does not restart running pods.
   replicas: {{ .Values.replicas | quote }}
   {{- $secret := include "pycluster.secretFiles" . | fromYaml }}
   {{- range $name, $text := include "pycluster.shared_state" . | fromYaml }}

@@ -35,7 +35,10 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
+      automountServiceAccountToken: {{ .Values.rbac.create }}
+      {{- if .Values.rbac.create }}
+      serviceAccountName: {{ $name }}
+      {{- end }}
       # Service links would add environment variables that start with PYCLUSTER_.
       enableServiceLinks: false
       {{- with .Values.imagePullSecrets }}
@@ -106,6 +109,17 @@ spec:
             # Empty unless Kubernetes copies the label from the node to the pod.
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            {{- if .Values.rbac.readNodeZone }}
+            - name: ZONE_NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            {{- end }}
+            {{- if .Values.rbac.create }}
+            - {name: SERVICE_ACCOUNT, value: /var/run/secrets/kubernetes.io/serviceaccount}
+            {{- end }}
+            - {name: NAMESPACE, value: {{ .Release.Namespace | quote }}}
+            - {name: GRACE_PERIOD_S, value: {{ .Values.terminationGracePeriodSeconds | int | quote }}}
+            # A pod that returns with an empty volume removes its previous host, unless that host had the only copy of a shard.
+            - {name: PYCLUSTER_REPLACE_LOST_HOST, value: "1"}
             - name: MEMORY_MIB
               valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}
             - {name: MAXMEMORY, value: {{ .Values.maxmemory | quote }}}
@@ -152,7 +166,7 @@ spec:
                 - bash
                 - -c
                 - |
-                  # Ready means that the pod has the primary or a synced replica of all data, and can reach a quorum.
+                  # Ready means that the pod can reach a quorum, and that its copies of the data are complete.
                   exec 3<>/dev/tcp/127.0.0.1/9121 || exit 1
                   printf 'GET /ready HTTP/1.0\r\n\r\n' >&3
                   read -r _ status _ <&3
@@ -161,8 +175,9 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Wait until the Service stops sending new clients here. SIGTERM then starts the switchover.
-                command: [sleep, "5"]
+                # Wait until the Service stops sending new clients here, and drain the pod in a scale-down. SIGTERM then
+                # starts the switchover.
+                command: [sh, -c, "sleep 5 && exec python3 /etc/pycluster/stop.py"]
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /data}
