@@ -250,8 +250,15 @@ class Bus:
         }
         # Assume that the last known coordinator is still active, unless it was this host.
         has_coordinator = host.is_coordinator or host.coordinator != host.host_id
-        problems = {} if self.peers is None else dict(self.peers.connection_errors)
-        return Versions(hosts=hosts, is_led=has_coordinator, problems=problems)
+        if self.peers is None:
+            return Versions(hosts=hosts, is_led=has_coordinator)
+        return Versions(
+            hosts=hosts,
+            is_led=has_coordinator,
+            problems=dict(self.peers.connection_errors),
+            seed_problem=self.peers.discovery.seed_problem,
+            claimant=self.peers.probation.claimant,
+        )
 
     def _status(self, *, with_nodes: bool) -> BusStatus:
         view, lives = self.runner.published.view, self.runner.host.nodes.node_states

@@ -2,17 +2,20 @@
 
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any
 
 import trio
 
+from pycluster.bus.peers.addresses import AddressBook
+from pycluster.bus.peers.discovery import AddressReply, AddressRequest, Discovery
 from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerError, PeerIdentity
 from pycluster.bus.peers.inbox import Inbox, drop_superseded
 from pycluster.bus.peers.links import Address, PeerLinks
 from pycluster.bus.peers.listener import PeerListener
 from pycluster.bus.peers.password_auth import PasswordAuthenticator
+from pycluster.bus.peers.probation import JOIN_REFUSAL, Probation
 from pycluster.bus.peers.stream import PeerStream, call
 from pycluster.bus.peers.tls import HostTls
 from pycluster.bus.pubsub.hosts import PubSubBridge, PubSubRequest
@@ -21,8 +24,8 @@ from pycluster.bus.requests.forwarding import RequestOrigin
 from pycluster.bus.requests.join_handler import HostRequest, JoinHandler
 from pycluster.bus.runner.runner import HostRunner
 from pycluster.bus.spec import BusSpec
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation
-from pycluster.cluster.map.host_changes import ChangeHostAddress
+from pycluster.cluster.map.cluster_map import HostId, Incarnation
+from pycluster.cluster.messages.join import JoinReply, JoinRequest
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.peers import (
     MESSAGE_SET_REVISION,
@@ -32,7 +35,6 @@ from pycluster.cluster.messages.peers import (
     LeaseRequest,
     MapRequest,
 )
-from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.runtime.limited_log import LimitedLog
@@ -44,8 +46,6 @@ NON_MEMBER_MESSAGE_TYPES = Heartbeat | CommittedMap | CommittedDelta | MapReques
 """The messages that are accepted from hosts that have left the cluster or are not yet known here. Such a host
 either needs the latest cluster map or has a newer map than this host.
 """
-ADDRESS_UPDATE_INTERVAL_S = 0.25
-"""Minimum interval between proposals that write changed host addresses to the cluster map."""
 
 
 class Peers:
@@ -56,6 +56,7 @@ class Peers:
         runner: Drives the state machine, which receives the peers' messages and produces the outgoing ones.
         hub: Tracks the subscriptions of this host's nodes.
         serve_requests: Serves requests from another host's node or supervisor until the connection closes.
+        probation: Receives the connection attempts of other clusters.
     """
 
     def __init__(
@@ -64,6 +65,7 @@ class Peers:
         runner: HostRunner,
         hub: PubSubHub,
         serve_requests: Callable[[PeerStream, Incarnation | None], Awaitable[None]],
+        probation: Probation,
     ) -> None:
         host = runner.host
         self._spec = spec
@@ -83,15 +85,22 @@ class Peers:
         )
         self.versions: dict[HostId, str] = {}
         """The pycluster version that each host has reported."""
-        self._announced_addresses: dict[HostId, tuple[Address, Address | None]] = {}
-        """Maps each host to two addresses: its last announced address, and its address in the cluster map at
-        that time.
-        """
-        self._current_addresses_map: ClusterMap | None = None
-        """The cluster map that is known to have every announced address."""
-        self._links = PeerLinks(self._identity, spec.secret, self._tls, self._address_of, clock.new_rng())
+        self._addresses = AddressBook(self._identity, runner)
+        self._links = PeerLinks(
+            self._identity, spec.secret, self._tls, self._addresses.address_of, clock.new_rng()
+        )
+        self.discovery = Discovery(
+            spec.directory, runner, self._addresses, self._links, self._connect_as_outsider, clock.new_rng()
+        )
+        self._links.on_other_host = self.discovery.handle_found
+        self.probation = probation
         self._listener = PeerListener(
-            self._identity, spec.secret, self._tls, self._serve, PasswordAuthenticator(spec.directory)
+            self._identity,
+            spec.secret,
+            self._tls,
+            self._serve,
+            PasswordAuthenticator(spec.directory),
+            probation.handle_claim,
         )
         self._pubsub = PubSubBridge(hub, runner, spec.directory, self.connect, clock.new_rng())
         self._handler = JoinHandler(runner, spec.directory, spec.bus_port)
@@ -110,7 +119,9 @@ class Peers:
             await tasks.start(self._links.run)
             tasks.start_soon(partial(trio.serve_listeners, self._listener.serve_connection, listeners))
             tasks.start_soon(self._inbox.run)
-            tasks.start_soon(self._update_addresses)
+            tasks.start_soon(self._addresses.run)
+            tasks.start_soon(self.discovery.run)
+            tasks.start_soon(self.probation.run)
             tasks.start_soon(self._pubsub.run)
             log.info("reachable by other hosts at %s:%d", self._spec.bus_host, self._spec.bus_port)
             task_status.started()
@@ -122,22 +133,13 @@ class Peers:
 
     async def connect(self, host_id: HostId) -> PeerStream:
         """Connect to another host's bus. Raises `PeerError` or `OSError` on failure."""
-        address = self._address_of(host_id)
+        address = self._addresses.address_of(host_id)
         if address is None:
             raise PeerError(f"the address of host {host_id:.8} is unknown")
-        return await call(*address, self._identity, self._secret, self._tls)
+        return await self._links.connect(host_id, address)
 
-    def _address_of(self, host_id: HostId) -> Address | None:
-        known = self._address_in_map(host_id)
-        announced, known_when_announced = self._announced_addresses.get(host_id, (None, None))
-        if announced is not None and known == known_when_announced:
-            return announced
-        return known
-
-    def _address_in_map(self, host_id: HostId) -> Address | None:
-        """Return a host's bus address according to the cluster map."""
-        record = self._runner.host.cluster_map.hosts_by_id.get(host_id)
-        return None if record is None or not record.bus_port else (record.bus_host, record.bus_port)
+    async def _connect_as_outsider(self, address: Address) -> PeerStream:
+        return await call(*address, PeerIdentity(host_id=clock.new_node_id()), self._secret, self._tls)
 
     async def _serve(self, stream: PeerStream) -> None:
         """Handle another host's messages until it disconnects."""
@@ -153,7 +155,9 @@ class Peers:
                 # A host running a newer version may send unknown message types.
                 self._limited_log.warning("ignored a message from host %.8s: %s", peer.host_id, exc)
                 continue
-            if isinstance(message, HostRequest):
+            if isinstance(message, JoinRequest) and self.probation.problem:
+                await stream.send(encode(JoinReply(problem=JOIN_REFUSAL)))
+            elif isinstance(message, HostRequest):
                 await stream.send(encode(await self._handler.handle(stream, message)))
             elif peer.cluster_id is None:
                 raise PeerError("the peer sent a message that is not allowed before joining the cluster")
@@ -167,6 +171,7 @@ class Peers:
                 if not is_link:
                     is_link = True
                     stream.set_probes(is_relaxed=True)
+                    self._addresses.learn_own(peer.dialed_host)
                 self._listener.record_activity(peer)
                 self._handle_message(peer, message)
 
@@ -175,41 +180,11 @@ class Peers:
         if peer.host_id in hosts:
             self.versions[peer.host_id] = peer.version
         if peer.bus_port:
-            addresses = (peer.bus_host, peer.bus_port), self._address_in_map(peer.host_id)
-            if self._announced_addresses.get(peer.host_id) != addresses:
-                self._announced_addresses[peer.host_id], self._current_addresses_map = addresses, None
+            self._addresses.learn(peer.host_id, (peer.bus_host, peer.bus_port))
+        if isinstance(message, AddressRequest | AddressReply):
+            self.discovery.handle_message(peer.host_id, message)
+            return
         if peer.host_id not in hosts and not isinstance(message, NON_MEMBER_MESSAGE_TYPES):
             return
         if not self._runner.handle_routine_renewal(peer.host_id, message):
             self._inbox.put(peer.host_id, message)
-
-    async def _update_addresses(self) -> None:
-        """While this host is the coordinator, write changed host addresses to the cluster map."""
-        while True:
-            await self._runner.wait_until(self._has_address_changes)
-            with self._runner.handling_events() as host:
-                for change in self._address_changes():
-                    host.propose(change, now_ms=clock.boottime_ms())
-            await trio.sleep(ADDRESS_UPDATE_INTERVAL_S)
-
-    def _has_address_changes(self) -> bool:
-        host = self._runner.host
-        if not host.is_coordinator or host.cluster_map is self._current_addresses_map:
-            return False
-        if any(self._address_changes()):
-            return True
-        self._current_addresses_map = host.cluster_map
-        return False
-
-    def _address_changes(self) -> Iterator[ChangeHostAddress]:
-        for record in self._runner.host.cluster_map.hosts:
-            if record.host_id != self._identity.host_id:
-                address = self._address_of(record.host_id)
-            elif self._identity.bus_host in WILDCARD_HOSTS:
-                # Bound to a wildcard address: a joining host reports the address at which it reached this
-                # host.
-                address = None
-            else:
-                address = self._identity.bus_host, self._identity.bus_port
-            if address is not None and address != (record.bus_host, record.bus_port):
-                yield ChangeHostAddress(host_id=record.host_id, bus_host=address[0], bus_port=address[1])

@@ -18,6 +18,7 @@ from pycluster.bus.certificate_care import keep_new
 from pycluster.bus.connections import Bus
 from pycluster.bus.history_replication import HistoryReplicator
 from pycluster.bus.hosts import Peers
+from pycluster.bus.peers.probation import Probation
 from pycluster.bus.plain.loading_responder import LoadingResponder
 from pycluster.bus.plain.relay import RelayRouteSender
 from pycluster.bus.runner.runner import HostRunner
@@ -96,6 +97,8 @@ async def serve(
         bus.runner.lease = SharedLease(LeasePage(spec.directory / PAGE_FILE_NAME))
     else:
         remove_page(spec.directory)
+    # Created before the runner starts, which would otherwise publish a lease.
+    probation = Probation(spec.directory, bus.runner) if spec.bus_port else None
     listener = _listen(spec.directory / SOCKET_NAME)
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as tasks:
@@ -124,8 +127,8 @@ async def serve(
             if spec.certificate_names:
                 tasks.start_soon(keep_new, spec.directory, spec.secret, spec.certificate_names)
             tasks.start_soon(bus.pubsub.run)
-            if spec.bus_port:
-                bus.peers = Peers(spec, bus.runner, bus.pubsub, bus.serve_host)
+            if probation is not None:
+                bus.peers = Peers(spec, bus.runner, bus.pubsub, bus.serve_host, probation)
                 await tasks.start(bus.peers.run)
                 tasks.start_soon(HistoryReplicator(bus.runner, spec.directory, bus.query_host).run)
             await tasks.start(partial(trio.serve_listeners, bus.serve_connection, [listener]))

@@ -1,9 +1,9 @@
 """Mutual challenge-response authentication between two hosts, based on the cluster secret. No I/O.
 
 The client sends its identity and receives a fresh nonce. The client proves knowledge of the secret first,
-then the server does. An unauthenticated peer therefore learns nothing, and a recorded handshake cannot be
-replayed. Both proofs and the per-direction session keys are derived from the full transcript. Every later
-frame starts with a MAC that is valid only for the sender's next frame in sequence.
+then the server does. An unauthenticated peer therefore learns only whether it names the right cluster, and
+a recorded handshake cannot be replayed. Both proofs and the per-direction session keys are derived from the
+full transcript. Every later frame starts with a MAC that is valid only for the sender's next frame.
 
 Individually started nodes share only a password, not a secret. They first derive a per-connection secret from
 the password (:mod:`pycluster.bus.peers.password_exchange`). The messages call such a client a guest.
@@ -17,6 +17,7 @@ from typing import Any, Protocol, TypeVar, cast
 import attrs
 from attrs.validators import and_, instance_of, max_len, min_len, optional
 
+from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.view import is_counter, is_hex_id, is_host, is_port
 from pycluster.cluster.wire import LATER
@@ -47,6 +48,14 @@ class PeerError(Exception):
     """The peer failed authentication, rejected this host or violated the protocol."""
 
 
+class OtherClusterError(PeerError):
+    """The client claims to be a bus of the cluster `cluster_id`, which is not the server's."""
+
+    def __init__(self, cluster_id: str) -> None:
+        super().__init__(OTHER_CLUSTER_ERROR)
+        self.cluster_id = cluster_id
+
+
 @attrs.frozen(kw_only=True)
 class PeerIdentity:
     """A host's identity and bus address. A port of 0 means that it has no address.
@@ -54,7 +63,8 @@ class PeerIdentity:
     ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
     ``token`` is random; together they distinguish two buses with the same host id. ``knows`` is the protocol
     level (``MESSAGE_SET_REVISION``). ``version`` is the pycluster version, for display only. ``reads_hidden``
-    is true if the host can decrypt the output of :meth:`_Handshake.encrypt`.
+    is true if the host can decrypt the output of :meth:`_Handshake.encrypt`. ``dialed_host`` is the
+    address to which a client has connected.
     """
 
     host_id: str = attrs.field(validator=is_hex_id)
@@ -66,6 +76,7 @@ class PeerIdentity:
     knows: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     version: str = attrs.field(default="", validator=max_len(VERSION_CHARS_MAX), metadata={LATER: True})
     reads_hidden: bool = attrs.field(default=False, metadata={LATER: True})
+    dialed_host: str = attrs.field(default="", validator=is_host, metadata={LATER: True})
 
 
 _is_nonce = and_(instance_of(bytes), min_len(NONCE_BYTES), max_len(NONCE_BYTES))
@@ -365,7 +376,7 @@ class ServerHandshake(_Handshake):
         """Process a chunk of received bytes and return the bytes to send, which may be empty.
 
         Raises:
-            PeerError: the client is not a bus, or does not know the secret.
+            PeerError: the client is not a bus, belongs to another cluster, or does not know the secret.
         """
         self._decoder.feed(data)
         if self._hello is None:
@@ -373,7 +384,9 @@ class ServerHandshake(_Handshake):
             if isinstance(message, GuestCall) and self.password_share is None:
                 self.password_share = message.share
             elif isinstance(message, PeerCall):
-                self._hello = message
+                self._hello, claimed = message, message.me.cluster_id
+                if message.me.bus_port and claimed is not None and claimed != self._identity.cluster_id:
+                    raise OtherClusterError(claimed)
                 return self._encode_and_record(PeerChallenge(nonce=self._nonce))
             elif message is not None:
                 raise PeerError("the peer started the password exchange twice")

@@ -9,14 +9,16 @@ import random
 from collections import deque
 from collections.abc import Callable
 
+import attrs
 import trio
 
 from pycluster.bus.peers.handshake import PeerError, PeerIdentity
 from pycluster.bus.peers.queue import PeerQueue
 from pycluster.bus.peers.stream import PeerStream, call, reason_of
-from pycluster.bus.peers.tls import HostTls
+from pycluster.bus.peers.tls import HostTls, TlsHandshakeError
 from pycluster.cluster.consensus.outbox import Envelope
 from pycluster.cluster.map.cluster_map import HostId
+from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import (
     MESSAGE_SET_REVISION,
@@ -73,6 +75,10 @@ class PeerLinks:
         self._encoder = CachingEncoder()
         self.problems: dict[HostId, str] = {}
         """The connection error for each host whose link is down."""
+        self.connected: dict[HostId, Address] = {}
+        """The address of each host whose link is up."""
+        self.on_other_host: Callable[[HostId, Address], None] = lambda _host_id, _address: None
+        """Receives a host of this cluster that has responded at the address of another."""
         self._tasks: trio.Nursery | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -99,6 +105,32 @@ class PeerLinks:
         link.idle_stream = None
         link.wakeup.set()
 
+    async def connect(self, host_id: HostId, address: Address) -> PeerStream:
+        """Connect to a host. Raises `PeerError` or `OSError`, also if another host has its address."""
+        identity = attrs.evolve(self._identity, dialed_host=address[0])
+        try:
+            stream = await call(*address, identity, self._secret, self._tls)
+        except TlsHandshakeError as exc:
+            if await self._is_other_cluster(address):
+                raise PeerError(OTHER_CLUSTER_ERROR) from exc
+            raise
+        if stream.peer.host_id != host_id:
+            await stream.aclose()
+            self.on_other_host(stream.peer.host_id, address)
+            raise PeerError(f"that address belongs to host {stream.peer.host_id:.8}")
+        return stream
+
+    async def _is_other_cluster(self, address: Address) -> bool:
+        """Send this host's identity without TLS, which fails between clusters with generated certificates.
+
+        The attempt uses a random secret, so it can neither succeed nor reveal anything about the real one.
+        """
+        try:
+            async with await call(*address, self._identity, clock.new_secret(), HostTls({})):
+                return False
+        except (PeerError, OSError) as exc:
+            return str(exc) == OTHER_CLUSTER_ERROR
+
     async def _maintain_link(self, host_id: HostId, link: "_Link") -> None:
         """Send to one host, reconnecting with exponential backoff, for as long as its address is known."""
         backoff = ExponentialBackoff(RECONNECT_DELAY_MIN_MS, RECONNECT_DELAY_MAX_MS)
@@ -106,9 +138,8 @@ class PeerLinks:
         while (address := self._address_of(host_id)) is not None:
             name, attempted_at = f"{address[0]}:{address[1]}", trio.current_time()
             try:
-                async with await call(*address, self._identity, self._secret, self._tls) as stream:
-                    if stream.peer.host_id != host_id:
-                        raise PeerError(f"that address belongs to host {stream.peer.host_id:.8}")
+                async with await self.connect(host_id, address) as stream:
+                    self.connected[host_id] = address
                     log.info("connected to host %.8s at %s", host_id, name)
                     stream.set_probes(is_relaxed=True)
                     link.protocol_level = stream.peer.knows
@@ -120,6 +151,7 @@ class PeerLinks:
             except (PeerError, FrameError, OSError, trio.BrokenResourceError) as exc:
                 reason = reason_of(exc)
                 self.problems[host_id] = f"unreachable at {name}: {reason}"
+            self.connected.pop(host_id, None)
             # Warn only once about each error. In a partition, timeouts alternate with routing errors.
             log.log(
                 logging.DEBUG if reason in reasons else logging.WARNING,

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import attrs
 import trio
 
-from pycluster.bus.peers.handshake import PeerError, PeerIdentity
+from pycluster.bus.peers.handshake import OtherClusterError, PeerError, PeerIdentity
 from pycluster.bus.peers.password_auth import PasswordAuthenticator
 from pycluster.bus.peers.stream import PeerStream, accept_peer
 from pycluster.bus.peers.tls import HostTls
@@ -44,6 +44,7 @@ class PeerListener:
         tls: This host's TLS configuration.
         serve: Serves an authenticated peer until the connection closes.
         password_auth: Handles password authentication for peers that lack the secret.
+        on_other_cluster: Receives the cluster id and the IP address of a refused bus of another cluster.
     """
 
     def __init__(
@@ -53,12 +54,14 @@ class PeerListener:
         tls: HostTls,
         serve: Callable[[PeerStream], Awaitable[None]],
         password_auth: PasswordAuthenticator,
+        on_other_cluster: Callable[[str, str], None],
     ) -> None:
         self._identity = identity
         self._secret = secret
         self._tls = tls
         self._serve = serve
         self._password_auth = password_auth
+        self._on_other_cluster = on_other_cluster
         self._unauthenticated: dict[int, trio.CancelScope] = {}
         self._last_seen: dict[HostId, _LastSeenInstance] = {}
         self._limited_log = LimitedLog(log)
@@ -81,6 +84,8 @@ class PeerListener:
                     peer.peer = attrs.evolve(peer.peer, bus_host=host)
                 log.debug("host %.8s connected from %s", peer.peer.host_id, address)
                 await self._serve(peer)
+            except OtherClusterError as exc:
+                self._on_other_cluster(exc.cluster_id, host)
             except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
                 self._limited_log.warning(
                     "closed a connection from %s: %s", address, exc or "connection lost"

@@ -32,6 +32,10 @@ ONLY_TLS = "TLS is required: the connecting host needs --tls-cert-file and --tls
 UNEXPECTED_TLS = "the peer uses TLS, but this host has no --tls-cert-file and --tls-ca-cert-file"
 
 
+class TlsHandshakeError(PeerError):
+    """The TLS handshake of an outgoing connection has failed."""
+
+
 class HostTls:
     """Applies the Redis-style TLS settings to connections between hosts.
 
@@ -52,11 +56,13 @@ class HostTls:
         self._contexts: dict[bool, ssl.SSLContext] = {}
 
     async def secure_call(self, stream: trio.SocketStream) -> TlsStream:
-        """Start TLS on an outgoing connection. Raises `PeerError` if either side rejects the other."""
+        """Start TLS on an outgoing connection. Raises `TlsHandshakeError` on failure."""
         try:
             return await self._wrap(stream, server_side=False)
         except trio.BrokenResourceError as exc:
-            raise PeerError(HANDSHAKE_CLOSED) from exc
+            raise TlsHandshakeError(HANDSHAKE_CLOSED) from exc
+        except PeerError as exc:
+            raise TlsHandshakeError(str(exc)) from exc.__cause__
 
     async def secure_answer(self, stream: trio.SocketStream) -> TlsStream | trio.SocketStream:
         """Start TLS on an incoming connection if its first byte begins a TLS handshake."""

@@ -26,7 +26,9 @@ class SharedLease:
         nodes.
         """
         self._deposed = DeposedPrimaries()
-        self._message_inputs: tuple[ClusterMap, bool] | None = None
+        self._message_inputs: tuple[ClusterMap, bool, str] | None = None
+        self.withheld_reason = ""
+        """If not empty, the nodes get no lease, and clients receive this message."""
 
     @property
     def file_exists(self) -> bool:
@@ -35,21 +37,22 @@ class SharedLease:
 
     def update(self, host: Host, *, now_ms: int, unix_ms: int) -> None:
         """Write any changes to the page. Must be called before sending messages that depend on them."""
-        until_ms = host.lease_until_ms
-        has_deposed = self._deposed.has_any(host) and until_ms is not None
+        until_ms = 0 if self.withheld_reason else host.lease_until_ms
+        has_deposed = self._deposed.has_any(host) and bool(until_ms)
         if until_ms != self._until_ms and not has_deposed and self._may_publish(until_ms, now_ms):
             self._until_ms = until_ms
             self._page.write(until_ms)
         is_expired = until_ms is not None and now_ms >= until_ms
-        message_inputs = (host.cluster_map, is_expired)
+        message_inputs = (host.cluster_map, is_expired, self.withheld_reason)
         if (
             self._message_inputs is None
             or message_inputs[0] is not self._message_inputs[0]
-            or is_expired is not self._message_inputs[1]
+            or message_inputs[1:] != self._message_inputs[1:]
         ):
             self._message_inputs = message_inputs
             self._page.set_error_message(
-                lease_expired_message(host.cluster_map, host.host_id, unix_ms if is_expired else None)
+                self.withheld_reason
+                or lease_expired_message(host.cluster_map, host.host_id, unix_ms if is_expired else None)
             )
 
     def _may_publish(self, until_ms: int | None, now_ms: int) -> bool:
@@ -90,7 +93,8 @@ def lease_expired_message(cluster_map: ClusterMap, host_id: HostId, since_unix_m
     else:
         recovery = "`pycluster recover` with one `--lost HOST` for each lost host"
     return (
-        f"The cluster is down{since}: {cause}. Writes resume once the quorum is reachable. If a host "
+        f"The cluster is down{since}: {cause}. Writes resume once the quorum is reachable. If the hosts have "
+        "new addresses, start this one with --join and the new HOST:BUSPORT of another. If a host "
         f"is permanently lost, run {recovery}"
     )
 

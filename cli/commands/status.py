@@ -27,6 +27,7 @@ from pycluster.supervisor.diagnostics.history_gaps import collect_recent_history
 from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, is_removed
 from pycluster.supervisor.diagnostics.outage import REMOVAL, Outage, find_outage
 from pycluster.supervisor.diagnostics.refused_clients import describe_refused_clients
+from pycluster.supervisor.diagnostics.rejoining import check_addresses
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
 from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
 from pycluster.supervisor.directory import adoption
@@ -98,6 +99,7 @@ def status(*, path: Path, as_json: bool) -> None:
         click.echo(json.dumps(report.to_plain() | extra, indent=2))
     else:
         up = format_command("up", path)
+        addresses = check_addresses(host, lambda args: format_command(args, path), is_cut_off=bool(outage))
         notes = [
             *(line for each in databases for line in each.lines()),
             *ack_replicas_warnings(config, min_replica_count(directory, config)),
@@ -107,6 +109,7 @@ def status(*, path: Path, as_json: bool) -> None:
             *exposure_warnings(directory, config),
             *(placement.lines() if placement else ()),
             *describe_hosts(host, is_up=report.bus.pid is not None),
+            *(f"{each.where}: {each.problem}; {each.remedy}" for each in addresses),
             *(describe_placement(host) if report.bus.pid is not None and not outage else ()),
         ]
         has_tls = bool(config.settings.get("tls-cert-file"))

@@ -36,7 +36,7 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.backups.options import BackupOptions, backup_options
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
-from pycluster.supervisor.diagnostics.outage import find_outage
+from pycluster.supervisor.diagnostics.outage import find_outage, wait_for_discovery
 from pycluster.supervisor.directory.adoption import is_supervised
 from pycluster.supervisor.directory.bus_state import load_cluster_map, min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -89,7 +89,15 @@ OPTION_GROUPS = {
     "Memory": ("--cache", "--maxmemory", "--maxmemory-policy"),
     "Durability": ("--consistency", "--ack-replicas", "--appendonly", "--appendfsync"),
     "Backups and recovery": ("--backup-dir", "--backup-every", "--backup-keep", "--rebuild-state"),
-    "Multiple hosts": ("--bus-port", "--join", "--secret-file", "--announce-host", "--zone", "--primaries"),
+    "Multiple hosts": (
+        "--bus-port",
+        "--join",
+        "--secret-file",
+        "--announce-host",
+        "--zone",
+        "--primaries",
+        "--separate-cluster",
+    ),
     "TLS": ("--tls", "--tls-name", "--tls-cert-file", "--tls-key-file", "--tls-ca-cert-file"),
     "PostgreSQL": FOLLOW_OPTIONS,
     "Monitoring": ("--metrics-port", "--console-port", "--log-format"),
@@ -239,6 +247,12 @@ OPTION_GROUPS = {
     help="Replicas that must acknowledge each write in acknowledged mode.  [default: 1]",
 )
 @click.option("--rebuild-state", is_flag=True, help="Rebuild a lost bus.state from the nodes' files.")
+@click.option(
+    "--separate-cluster",
+    "is_separate",
+    is_flag=True,
+    help="Accept writes in a new cluster although another cluster expects one of its hosts at this address.",
+)
 @yes_option
 @click.option("--lifeline", type=int, hidden=True)
 @click.option("--successor", "is_successor", is_flag=True, hidden=True)
@@ -279,6 +293,7 @@ def up(
     follow_replicas: tuple[str, ...],
     log_format: logs.LogFormat | None,
     rebuild_state: bool,
+    is_separate: bool,
     yes: bool,
     lifeline: int | None,
     is_successor: bool,
@@ -342,6 +357,7 @@ def up(
             bus_port=bus_port,
             announce_host=announce_host,
             primaries=primaries,
+            is_separate=is_separate,
         ),
     )
     directory, backups = ClusterDirectory(path), BackupOptions(backup_dir, backup_every, backup_keep)
@@ -395,6 +411,8 @@ def up(
     if claimed is None:
         if config is not None and up_options.affects_memory:
             print_notes(describe_running_limits(config))
+        if join:
+            wait_for_discovery(directory)
         if config is not None and config.bus_port and (outage := find_outage(directory)):
             print_notes([f"warning: {outage.reason}"])
         if follow.any_given:

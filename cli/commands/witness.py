@@ -112,6 +112,8 @@ def witness(
     if not lock.acquire():
         raise InputError(f"another witness is already running in {directory.path}")
     check_bus_port(config)
+    if joiner is None:
+        up_options.direct_bus(directory.path)
     ensure_certificate(directory, config)
     if joiner is not None:
         cluster_map, config = joiner.join(config)

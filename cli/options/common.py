@@ -135,7 +135,8 @@ def host_options(command: F) -> F:
             "--join",
             metavar="HOST:BUSPORT",
             default="",
-            help="Join an existing cluster through one of its hosts.",
+            help="Join an existing cluster through one of its hosts. On a host that has already joined, "
+            "find the other hosts after their addresses have changed.",
         ),
         click.option(
             "--secret-file",

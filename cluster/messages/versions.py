@@ -27,6 +27,8 @@ class Versions:
             since this bus started. The version is empty if the host's release does not report it.
         is_led: This bus knows of a coordinator, so switchovers are possible.
         problems: The reason why this bus cannot communicate with a host, by host id.
+        seed_problem: Why the address of `--join` does not work; empty if it does or is not needed.
+        claimant: Another cluster whose hosts are connecting to this bus; empty if there is none.
     """
 
     wire_name = "Versions"
@@ -34,3 +36,5 @@ class Versions:
     hosts: Mapping[str, str]
     is_led: bool
     problems: Mapping[str, str] = attrs.field(default=MappingProxyType({}), metadata={LATER: True})
+    seed_problem: str = attrs.field(default="", metadata={LATER: True})
+    claimant: str = attrs.field(default="", metadata={LATER: True})

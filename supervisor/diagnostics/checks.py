@@ -44,6 +44,7 @@ from pycluster.supervisor.diagnostics.process_checks import (
 )
 from pycluster.supervisor.diagnostics.refused_clients import check_refused_clients
 from pycluster.supervisor.diagnostics.rejected_settings import hosts_rejecting_settings
+from pycluster.supervisor.diagnostics.rejoining import check_addresses, check_probation
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
     Remedy,
@@ -96,6 +97,8 @@ def run_checks(
         remedy = Remedy(REMOVED_REMEDY)
         return [Finding(kind="removed", where="this host", problem=REMOVED_PROBLEM, remedy=remedy)]
     host = HostState(directory, config)
+    if second_cluster := check_probation(host, format_cmd):
+        return [second_cluster]
     files = read_cluster_files(host)
     findings = [*check_files(files, format_cmd), *_check_host(directory, config, format_cmd)]
     if files.newest_view is None:
@@ -175,6 +178,7 @@ def _check_running_cluster(
         )
         problem = "unreachable from the other hosts"
         yield Finding(kind="host-away", where=f"host {name}", problem=problem, remedy=remedy)
+    yield from check_addresses(host, cluster.format_cmd, is_cut_off=outage is not None)
     cluster = inspect_cluster(host, cluster)
     cluster = attrs.evolve(cluster, recovery_remedies=recovery_remedies(host, cluster, supervisor))
     yield from check_resources(cluster, host.directory.path)

@@ -12,6 +12,7 @@ from pycluster.supervisor.report.report import CUT_OFF, REMOVED, SERVING, UNKNOW
 RENEWAL_GRACE_MS = 2_000
 """How long after its expiry a lease may still be renewed, as it is after a stall or a restart of the bus."""
 POLL_INTERVAL_S = 0.05
+DISCOVERY_TIMEOUT_S = 5.0
 
 
 @attrs.frozen
@@ -48,6 +49,13 @@ def find_outage(directory: ClusterDirectory, *, waits_for_renewal: bool = True) 
         if not (problem := lease_problem(directory)):
             return None
     return Outage(problem)
+
+
+def wait_for_discovery(directory: ClusterDirectory) -> None:
+    """Give a running host that has no lease the time to find the other hosts through `--join`. Blocks."""
+    for _ in poll(DISCOVERY_TIMEOUT_S, POLL_INTERVAL_S):
+        if not lease_problem(directory):
+            return
 
 
 def without_serving_state(nodes: tuple[NodeReport, ...], state: str) -> tuple[NodeReport, ...]:

@@ -7,7 +7,7 @@ processes can find it.
 `ClusterDirectory` describes the supervisor's files. Other modules define these:
 
 - `bus.state`, `lease`, `history.jsonl`, `history.pending`, `history.proposed`, `history.replica`,
-  `restarts.jsonl` and `final-positions/`: see `shared_state`.
+  `restarts.jsonl`, `seed`, `probation` and `final-positions/`: see `shared_state`.
 - `backups.json`: the backup schedule and the failed backups.
 - `unapplied-settings.json`: the settings that running nodes have missed or rejected.
 - `restart.json`: the progress of a restart that another host has requested.

@@ -9,8 +9,9 @@ import attrs
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_text
+from pycluster.shared_state.join_files import end_probation, read_seed, write_probation, write_seed
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.errors import InputError, file_error
 
 if TYPE_CHECKING:
     from pycluster.supervisor.provisioning.joining import JoiningHost
@@ -31,6 +32,7 @@ class HostOptions:
         announce_host: The address advertised to other hosts and clients. Empty means the `--bind` address.
         primaries: How many of a joining host's nodes become new primaries without slots.
         takes_guests: Allow nodes to join by authenticating with the password of this host's nodes.
+        is_separate: The cluster is intended, even if another cluster expects a host at its address.
     """
 
     join: str = ""
@@ -39,6 +41,7 @@ class HostOptions:
     announce_host: str | None = None
     primaries: int = 0
     takes_guests: bool = False
+    is_separate: bool = False
 
     def contact_cluster(
         self, bind_host: str, port: int, settings: Mapping[str, str], *, makes_certificate: bool = False
@@ -74,6 +77,33 @@ class HostOptions:
             announce_host=self.announce_host or "",
             bus_port=bus_port,
         )
+
+    def direct_bus(self, path: Path) -> None:
+        """Pass `--join` and `--separate-cluster` to the bus of the existing host in the directory `path`.
+
+        Raises:
+            SupervisorError: the address is invalid, or the directory cannot be written.
+        """
+        from pycluster.supervisor.provisioning.joining import JoinTarget
+
+        try:
+            if self.join:
+                target = JoinTarget.parse(self.join, "", {})
+                # An unchanged start command must also work on a full disk.
+                if read_seed(path) != (target.host, target.port):
+                    write_seed(path, target.host, target.port)
+            if self.is_separate:
+                end_probation(path)
+        except OSError as exc:
+            raise file_error(f"cannot write to {path}", exc) from exc
+
+    def start_probation(self, path: Path) -> None:
+        """Put a new cluster with a bus port on probation. Raises `SupervisorError`."""
+        try:
+            if self.bus_port and not self.is_separate:
+                write_probation(path)
+        except OSError as exc:
+            raise file_error(f"cannot write to {path}", exc) from exc
 
     def applied_to(self, config: ClusterConfig) -> ClusterConfig:
         """Return `config` with these options applied.

@@ -1,5 +1,6 @@
 """Adds this host to a cluster that runs on other hosts, for `up --join`."""
 
+import re
 import time
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -77,6 +78,8 @@ class JoinTarget:
         host = host.removeprefix("[").removesuffix("]")
         if not host or not port.isdecimal() or not 0 < int(port) <= PORT_MAX:
             raise InputError(f"--join {address!r}: expected HOST:BUSPORT")
+        if not re.fullmatch(r"(?=.{1,253}$)([\w:%-]{1,63}(\.|$))+", host, re.ASCII):
+            raise InputError(f"--join {address!r}: {host!r} is not a host name or an IP address")
         return cls(
             host=host,
             port=int(port),

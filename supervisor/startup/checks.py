@@ -2,6 +2,7 @@
 
 import attrs
 
+from pycluster.shared_state.join_files import read_probation
 from pycluster.supervisor.confirmation import confirm_impact
 from pycluster.supervisor.diagnostics.hosts import REMOVED_PROBLEM, is_removed
 from pycluster.supervisor.diagnostics.versions import check_port_purposes_supported
@@ -34,6 +35,15 @@ def check_membership(directory: ClusterDirectory, config: ClusterConfig) -> None
             else ""
         )
         raise SupervisorError(f"this host {REMOVED_PROBLEM}; {stop}delete {directory.path} to join again")
+
+
+def check_join(directory: ClusterDirectory, up_options: UpOptions) -> None:
+    """Raise `InputError` for `--join` on a host that has founded a second cluster, which cannot merge."""
+    if up_options.hosts.join and read_probation(directory.path):
+        raise InputError(
+            f"this host has founded a second cluster; run `{format_command('down', directory.path)}` "
+            f"and delete {directory.path} before you join"
+        )
 
 
 def plan_change(

@@ -54,6 +54,7 @@ from pycluster.supervisor.startup.change_messages import (
     print_notes,
 )
 from pycluster.supervisor.startup.checks import (
+    check_join,
     check_membership,
     check_new_ports,
     check_running_nodes,
@@ -162,9 +163,11 @@ def _claim_existing(
         raise InputError(f"the cluster in {directory.path} has just been deleted")
     check_process_versions(directory, before)
     check_membership(directory, before)
+    check_join(directory, up_options)
     config, up_options, kept = plan_change(directory, before, up_options)
     check_running_nodes(directory, before, config)
     confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)
+    up_options.hosts.direct_bus(directory.path)
     is_start = adoption.running_supervisor(directory) is None
     if allow_running and not is_start:
         before = apply_cluster_wide_options(directory, before, up_options)
@@ -232,6 +235,8 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> Director
             )
             directory.create_cluster_files(config)
             store_user_history(directory, history)
+            if up_options.has_slots:
+                up_options.hosts.start_probation(directory.path)
             return DirectoryClaim(directory=directory, config=config, lock=lock, origin="created")
         cluster_map, config = joiner.join(config)
         config = config.with_cluster_wide_settings(cluster_map.settings)

@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import trio
 
 from pycluster.bus.peers import links
+from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.cluster.consensus.outbox import Envelope
 from pycluster.cluster.messages.peers import MapRequest
 
@@ -22,7 +23,9 @@ async def test_alternating_connection_errors_are_each_logged_once(
         raise OSError(code := next(codes), os.strerror(code))
 
     monkeypatch.setattr(links, "call", fail)
-    peers = links.PeerLinks(Mock(), "", Mock(), lambda _host_id: ("127.0.0.1", 1), random.Random(1))
+    peers = links.PeerLinks(
+        PeerIdentity(host_id="b" * 40), "", Mock(), lambda _host_id: ("127.0.0.1", 1), random.Random(1)
+    )
     await nursery.start(peers.run)
     peers.send(Envelope(to="a" * 40, message=MapRequest(version=0)))
     await trio.sleep(10)

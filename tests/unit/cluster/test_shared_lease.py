@@ -101,7 +101,8 @@ def test_reopening_the_lease_page_preserves_its_contents(tmp_path: Path) -> None
 def test_lease_expired_message_names_the_voters_the_time_and_the_fix() -> None:
     assert lease_expired_message(cluster_map_of(VOTER), HOST_ID, 3_600_000) == (
         "The cluster is down since 01:00:00 UTC: this host cannot reach host bbbbbbbb at 10.0.0.b:17000, "
-        "the only voter. Writes resume once the quorum is reachable. If a host is permanently lost, "
+        "the only voter. Writes resume once the quorum is reachable. If the hosts have new addresses, start "
+        "this one with --join and the new HOST:BUSPORT of another. If a host is permanently lost, "
         "run `pycluster recover --lost bbbbbbbb`"
     )
     assert "no longer part of the cluster" in lease_expired_message(cluster_map_of(VOTER), "e" * 40, None)
