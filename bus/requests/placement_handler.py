@@ -8,6 +8,7 @@ from pycluster.cluster.host import Host
 from pycluster.cluster.map.placement_changes import current_goals
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.placement.messages import ChangePlacement, StartPortReplica
+from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameStream
 
 
@@ -30,7 +31,9 @@ async def send_port_replica(runner: HostRunner, frames: FrameStream) -> None:
 
     async def reply() -> None:
         await runner.wait_until(lambda: bool(_wanted_ports(runner.host)))
-        await frames.send(encode(StartPortReplica(plain_port=_wanted_ports(runner.host)[0])))
+        # A random choice keeps a port that the supervisor refuses from blocking the other ports.
+        port = clock.new_rng().choice(_wanted_ports(runner.host))
+        await frames.send(encode(StartPortReplica(plain_port=port)))
 
     async with trio.open_nursery() as tasks:
         tasks.start_soon(reply)

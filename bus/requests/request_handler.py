@@ -22,7 +22,12 @@ from pycluster.cluster.messages.requests import (
     TransferState,
 )
 from pycluster.cluster.messages.settings import ChangeSettingsRequest
-from pycluster.cluster.placement.messages import ChangePlacement, DrainHosts, PlacementQuery
+from pycluster.cluster.placement.messages import (
+    ChangePlacement,
+    DrainHosts,
+    PlacementQuery,
+    RefusePortReplica,
+)
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -33,7 +38,7 @@ REQUESTS_MAX = 1_000
 PROGRESS_INTERVAL_S = 0.1
 
 MapChangeRequest = ChangeSlots | ChangeSettingsRequest | JoinShard | ChangePlacement | DrainHosts
-RequestWithReply = MapChangeRequest | ForgetNode | TransferSlots | PlacementQuery
+RequestWithReply = MapChangeRequest | ForgetNode | TransferSlots | PlacementQuery | RefusePortReplica
 Request = RequestWithReply | CancelTransfer
 
 
@@ -104,8 +109,8 @@ class Session:
         with scope:
             try:
                 match request:
-                    case PlacementQuery():
-                        problem = await self._send_placement(request)
+                    case PlacementQuery() | RefusePortReplica():
+                        problem = await self._serve_placement(request)
                     case ForgetNode():
                         problem = await self._members.forget(request.node_id)
                     case TransferSlots():
@@ -122,11 +127,14 @@ class Session:
                 del self._scopes[request.request_id]
                 self._cancelled.discard(request.request_id)
 
-    async def _send_placement(self, request: PlacementQuery) -> str:
+    async def _serve_placement(self, request: PlacementQuery | RefusePortReplica) -> str:
         host = self._runner.host
         if not await self._runner.wait_until_coordinator() or host.placement is None:
             return self._runner.commit_error
-        await self._send(host.placement.state(host.cluster_map, request.request_id))
+        if isinstance(request, RefusePortReplica):
+            host.placement.handle_refusal(host.cluster_map, request.replica, request.reason)
+        else:
+            await self._send(host.placement.state(host.cluster_map, request.request_id))
         return ""
 
     async def _commit_changes(self, request: MapChangeRequest) -> str:

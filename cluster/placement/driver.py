@@ -13,15 +13,16 @@ from pycluster.cluster.consensus.proposer import Proposal
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.index_readiness import awaited_backfill
 from pycluster.cluster.map.cluster_map import ClusterMap
-from pycluster.cluster.map.placement import Goals
-from pycluster.cluster.map.placement_changes import SetGoals, fingerprint, is_placement_pending
+from pycluster.cluster.map.placement import Goals, PortReplica
+from pycluster.cluster.map.placement_changes import SetGoals, current_goals, fingerprint, is_placement_pending
 from pycluster.cluster.placement.execution import Propose, RunningStep, start_step
-from pycluster.cluster.placement.goals import choose_goals
+from pycluster.cluster.placement.goals import choose_goals, choose_port_replicas
 from pycluster.cluster.placement.layout import Layout
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.cluster.placement.observation import missing_report, observe_layout, shards_on_hold
+from pycluster.cluster.placement.port_replicas import PortReplicaRequests, describe_replica
 from pycluster.cluster.placement.scheduler import schedule_steps
-from pycluster.cluster.placement.steps import shard_ids_of
+from pycluster.cluster.placement.steps import StepKey, key_of
 from pycluster.cluster.view import ShardId
 
 QUIET_MS = 3_000
@@ -33,17 +34,23 @@ CHECK_DELAY_MS = 30
 """The delay between the end of a step and the next check, in which the nodes report their new state."""
 REPLAN_INTERVAL_MS = 10_000
 """How often a plan that has met an obstacle is made again."""
-PORT_REPLICA_TIMEOUT_MS = 60_000
-"""A replica of a port that has not started after this long is reported as an obstacle."""
 BACKOFF_MIN_MS, BACKOFF_MAX_MS = 1_000, 300_000
-"""The delay before another step involves a shard whose step has failed. It doubles with each failure."""
+"""The delay before a failed step is retried. It doubles with each failure."""
+REFUSAL_BACKOFF_MS = 4 * BACKOFF_MIN_MS
+"""From this delay on, which follows the third failure, the plan tries other steps instead of waiting."""
+RETRY_WAIT = "the retry of a failed step"
 
 
 @attrs.frozen
 class _Failure:
+    shard_id: ShardId
     text: str
     backoff_ms: int
     retry_ms: int
+
+    @property
+    def is_refusal(self) -> bool:
+        return self.backoff_ms >= REFUSAL_BACKOFF_MS
 
 
 class PlacementDriver:
@@ -63,7 +70,8 @@ class PlacementDriver:
         self._is_pending = False
         self._fingerprint = b""
         self._running: list[RunningStep] = []
-        self._failures: dict[ShardId, _Failure] = {}
+        self._failures: dict[StepKey, _Failure] = {}
+        self._port_replicas = PortReplicaRequests()
         self._proposed_goals: Proposal | None = None
         self._incarnations: object = None
         self._quiet_until_ms = self._check_ms = self._replan_ms = 0
@@ -83,9 +91,16 @@ class PlacementDriver:
         """Return when :meth:`reconcile` must next be called, or None if there is no plan to run."""
         return self._check_ms if self._is_pending else None
 
+    def handle_refusal(self, cluster_map: ClusterMap, replica: PortReplica, reason: str) -> None:
+        """Record that a host does not start the replica of a port, so that the plan tries another host."""
+        if (goals := current_goals(cluster_map)) is not None and replica in goals.port_replicas:
+            self._port_replicas.refuse(replica, reason)
+
     def state(self, cluster_map: ClusterMap, request_id: int) -> PlacementState:
         """Return the layout and the progress of the plan, as the reply to a request."""
         problems = [self._obstacle, *(each.text for each in self._failures.values())]
+        if (goals := current_goals(cluster_map)) is not None:
+            problems += self._port_replicas.problems(goals.port_replicas, cluster_map)
         return PlacementState(
             request_id=request_id,
             cluster_map=cluster_map,
@@ -105,16 +120,23 @@ class PlacementDriver:
                 running.cancel()
         if not self._is_pending or cluster_map.placement.planned_for != current:
             self._failures, self._waits_for, self._obstacle = {}, "", ""
+            self._port_replicas = PortReplicaRequests()
 
     def _record_outcome(self, running: RunningStep, now_ms: int) -> None:
         self._running.remove(running)
         self._check_ms = min(self._check_ms, now_ms + CHECK_DELAY_MS)
-        shard_id = running.step.shard.shard_id
-        previous = self._failures.pop(shard_id, None)
-        if running.outcome and self._is_pending:
+        key, shard_id = key_of(running.step), running.step.shard.shard_id
+        previous = self._failures.pop(key, None)
+        if not running.outcome:
+            self._failures = {
+                key: each
+                for key, each in self._failures.items()
+                if each.is_refusal or each.shard_id != shard_id
+            }
+        elif self._is_pending:
             backoff_ms = BACKOFF_MIN_MS if previous is None else min(2 * previous.backoff_ms, BACKOFF_MAX_MS)
             text = f"the step `{running.step}` failed and will be retried: {running.outcome}"
-            self._failures[shard_id] = _Failure(text, backoff_ms, now_ms + backoff_ms)
+            self._failures[key] = _Failure(shard_id, text, backoff_ms, now_ms + backoff_ms)
 
     def _check(self, cluster_map: ClusterMap, now_ms: int) -> None:
         incarnations = self._controller.incarnations
@@ -127,7 +149,8 @@ class PlacementDriver:
             return
         layout, goals = self._layout(cluster_map), cluster_map.placement.goals
         if goals is not None and cluster_map.placement.planned_for == self._fingerprint:
-            self._advance(cluster_map, layout, goals, now_ms)
+            if not self._reassign_port_replicas(layout, goals, now_ms):
+                self._advance(cluster_map, layout, goals, now_ms)
         elif not self._running:
             self._commit(choose_goals(layout))
 
@@ -146,36 +169,48 @@ class PlacementDriver:
                 return f"the failover of {shard.display_name}, which needs {reasons[shard.shard_id]}"
         return ""
 
+    def _reassign_port_replicas(self, layout: Layout, goals: Goals, now_ms: int) -> bool:
+        """Request refused replicas from hosts that have not refused. Return whether the goals change."""
+        self._port_replicas.track(goals.port_replicas, now_ms=now_ms)
+        if not (refused := {*layout.refused}.intersection(goals.port_replicas)):
+            return False
+        others = {
+            each.plain_port: each for each in choose_port_replicas(layout) if each not in layout.refused
+        }
+        chosen = tuple(
+            others.get(each.plain_port, each) if each in refused else each for each in goals.port_replicas
+        )
+        if chosen != goals.port_replicas:
+            self._commit(attrs.evolve(goals, port_replicas=chosen))
+        return chosen != goals.port_replicas
+
     def _advance(self, cluster_map: ClusterMap, layout: Layout, goals: Goals, now_ms: int) -> None:
         on_hold = shards_on_hold(layout, self._controller.incarnations)
-        failed = (shard_id for shard_id, each in self._failures.items() if now_ms < each.retry_ms)
-        on_hold |= dict.fromkeys(failed, "the retry of a failed step")
+        failed = {key: each for key, each in self._failures.items() if now_ms < each.retry_ms}
+        on_hold |= {each.shard_id: RETRY_WAIT for each in failed.values() if not each.is_refusal}
         # An import that outlives its migration is about to be aborted.
         on_hold |= {shard.shard_id: "a migration to end" for shard in cluster_map.shards if shard.imports}
         schedule = schedule_steps(
-            layout, goals, running=[each.step for each in self._running], on_hold=on_hold
+            layout, goals, running=[each.step for each in self._running], on_hold=on_hold, refused=failed
         )
         for step in schedule.steps:
             self._running.append(
                 start_step(step, self._controller, self._propose, version=cluster_map.version, now_ms=now_ms)
             )
-        involved = {shard_id for each in self._running for shard_id in shard_ids_of(each.step)}
+        retried = {key_of(each.step) for each in self._running}
         self._failures = {
-            shard_id: each
-            for shard_id, each in self._failures.items()
-            if shard_id in involved or now_ms < each.retry_ms + BACKOFF_MAX_MS
+            key: each
+            for key, each in self._failures.items()
+            if key in retried or now_ms < each.retry_ms + BACKOFF_MAX_MS
         }
         self._obstacle = schedule.obstacle
         if schedule.steps or schedule.is_waiting:
             self._waits_for = ""
             if not self._running:
-                self._explain_wait(layout, on_hold.values())
+                self._explain_wait(layout, [*on_hold.values(), RETRY_WAIT if failed else ""])
             return
         for replica in goals.port_replicas:
-            host = cluster_map.hosts_by_id[replica.host_id].bus_host or "this host"
-            self._waits_for = f"a replica of port {replica.plain_port} on {host}"
-            if now_ms >= self._quiet_until_ms + PORT_REPLICA_TIMEOUT_MS:
-                self._obstacle = f"{self._waits_for} has not started; see the supervisor's log on that host"
+            self._waits_for = describe_replica(replica, cluster_map)
         if not (schedule.obstacle or goals.port_replicas) or now_ms >= self._replan_ms:
             self._replan_ms = now_ms + REPLAN_INTERVAL_MS
             self._replan(layout, goals)
@@ -206,4 +241,5 @@ class PlacementDriver:
         self._proposed_goals = self._propose(SetGoals(planned_for=self._fingerprint, goals=goals))
 
     def _layout(self, cluster_map: ClusterMap) -> Layout:
-        return observe_layout(cluster_map, self._controller.incarnations, ack_replicas=self._ack_replicas)
+        layout = observe_layout(cluster_map, self._controller.incarnations, ack_replicas=self._ack_replicas)
+        return attrs.evolve(layout, refused=self._port_replicas.refused)

@@ -6,12 +6,12 @@ plan, which starts when this one is complete.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import count
 
 from pycluster.cluster.map.placement import Goals, PortReplica, ShardGoal
 from pycluster.cluster.placement.assignment import Assignment, GroupId
-from pycluster.cluster.placement.layout import Layout, Redundancy, capacity_of
+from pycluster.cluster.placement.layout import Layout, Node, Redundancy, Shard, capacity_of
 
 DISSOLVE_ATTEMPTS_MAX = 4
 """The number of shards that are tried as a source of spare nodes. It bounds the time that a plan takes."""
@@ -19,7 +19,7 @@ DISSOLVE_ATTEMPTS_MAX = 4
 
 def choose_goals(layout: Layout) -> Goals:
     """Return the goals of the next plan. They equal the current layout if no move improves it."""
-    port_replicas = tuple(_port_replicas(layout))
+    port_replicas = tuple(choose_port_replicas(layout))
     initial = Assignment(layout)
     if not initial.groups:
         return Goals(port_replicas=port_replicas)
@@ -152,26 +152,42 @@ def _goal(layout: Layout, assignment: Assignment, group_id: GroupId) -> ShardGoa
     return ShardGoal(shard_id=group_id, nodes=(*nodes, *leaving)[: layout.copies])
 
 
-def _port_replicas(layout: Layout) -> Iterator[PortReplica]:
+def choose_port_replicas(layout: Layout) -> Iterator[PortReplica]:
     """Choose a host for one more replica of each plain port that lacks the required redundancy.
 
     Such a replica is a process of its own and stays for good, so it shares a host with another copy only to
-    replace a leaving one or to acknowledge writes.
+    replace a leaving one or to acknowledge writes. Hosts that have refused come last, and take turns.
     """
     hosts = {node.host_id: node for shard in layout.shards for node in shard.staying_nodes}
     load = Counter(node.host_id for shard in layout.shards if shard.plain_port for node in shard.nodes)
     for shard in layout.shards:
         if not shard.plain_port or Redundancy.of(shard.staying_nodes).covers(layout.required):
             continue
+        refusing = [each.host_id for each in layout.refused if each.plain_port == shard.plain_port]
         ranks = {
-            host_id: (
-                Redundancy.of((*shard.staying_nodes, node)).capped(layout.required)[::-1],
-                -load[host_id],
+            node.host_id: (
+                -refusing.index(node.host_id) if node.host_id in refusing else 1,
+                _redundancy_with(layout, shard, node)[::-1],
+                -load[node.host_id],
             )
-            for host_id, node in sorted(hosts.items())
+            for node in _useful_hosts(layout, shard, [hosts[host_id] for host_id in sorted(hosts)])
         }
-        host_id = max(ranks, key=ranks.__getitem__, default="")
-        is_needed = len(shard.staying_nodes) < max(len(shard.nodes), layout.ack_replicas + 1)
-        if host_id and (is_needed or all(node.host_id != host_id for node in shard.staying_nodes)):
+        if host_id := max(ranks, key=ranks.__getitem__, default=""):
             load[host_id] += 1
             yield PortReplica(host_id=host_id, plain_port=shard.plain_port)
+
+
+def _useful_hosts(layout: Layout, shard: Shard, hosts: Sequence[Node]) -> Sequence[Node]:
+    """Return the `hosts`, each given by one of its nodes, on which a further replica of a port helps."""
+    staying = shard.staying_nodes
+    if len(staying) <= layout.ack_replicas:
+        return hosts
+    holders, current = {node.host_id for node in staying}, _redundancy_with(layout, shard)
+    others = [node for node in hosts if node.host_id not in holders]
+    if not others and len(staying) < len(shard.nodes):
+        return hosts
+    return [node for node in others if _redundancy_with(layout, shard, node) != current]
+
+
+def _redundancy_with(layout: Layout, shard: Shard, *added: Node) -> Redundancy:
+    return Redundancy.of((*shard.staying_nodes, *added)).capped(layout.required)

@@ -7,8 +7,10 @@ from typing import NamedTuple, Self
 import attrs
 
 from pycluster.cluster.map.cluster_map import HostId
+from pycluster.cluster.map.placement import PortReplica
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, ShardId
+from pycluster.cluster.wire import LATER
 
 FILL_MAX = 0.9
 """The fraction of a node's capacity that a plan may fill. The rest absorbs errors in the size estimates."""
@@ -99,11 +101,15 @@ class Redundancy(NamedTuple):
 
 @attrs.frozen(kw_only=True)
 class Layout:
-    """All shards. Each should have `copies` nodes, of which `ack_replicas` must acknowledge a write."""
+    """All shards. Each should have `copies` nodes, of which `ack_replicas` must acknowledge a write.
+
+    `refused` holds the replicas of ports that their hosts have not started, the latest refusal last.
+    """
 
     copies: int
     ack_replicas: int = 0
     shards: tuple[Shard, ...]
+    refused: tuple[PortReplica, ...] = attrs.field(default=(), metadata={LATER: True})
 
     @cached_property
     def nodes_by_id(self) -> Mapping[NodeId, Node]:

@@ -4,6 +4,7 @@ import attrs
 
 from pycluster.cluster.map.changes import Change
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.placement import PortReplica
 from pycluster.cluster.map.placement_changes import SetDraining, SetPlacement
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.placement.layout import Layout
@@ -97,3 +98,16 @@ class StartPortReplica:
     wire_name = "StartPortReplica"
 
     plain_port: int = attrs.field(validator=is_port)
+
+
+@message_class
+@wire_names(request_id="number")
+@attrs.frozen(kw_only=True)
+class RefusePortReplica:
+    """Reports to the coordinator that a supervisor cannot start a replica. `reason` includes the remedy."""
+
+    wire_name = "RefusePortReplica"
+
+    request_id: int = attrs.field(default=0, validator=is_counter)
+    replica: PortReplica
+    reason: str

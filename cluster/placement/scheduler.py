@@ -27,6 +27,8 @@ from pycluster.cluster.placement.steps import (
     Release,
     Replicate,
     Step,
+    StepKey,
+    key_of,
     shard_ids_of,
 )
 from pycluster.cluster.slots import SlotRange
@@ -58,18 +60,33 @@ class Schedule:
 
 
 def schedule_steps(
-    layout: Layout, goals: Goals, *, running: Collection[Step] = (), on_hold: Collection[ShardId] = ()
+    layout: Layout,
+    goals: Goals,
+    *,
+    running: Collection[Step] = (),
+    on_hold: Collection[ShardId] = (),
+    refused: Collection[StepKey] = (),
 ) -> Schedule:
-    """Return the next steps. They involve no shard that is `on_hold` or part of a `running` step."""
-    return _Scheduler(layout, goals, running, on_hold).run()
+    """Return the next steps. They involve no shard that is `on_hold` or part of a `running` step.
+
+    A step in `refused` is replaced by another if possible, and otherwise awaited.
+    """
+    return _Scheduler(layout, goals, running, on_hold, refused).run()
 
 
 class _Scheduler:
     def __init__(
-        self, layout: Layout, goals: Goals, running: Collection[Step], on_hold: Collection[ShardId]
+        self,
+        layout: Layout,
+        goals: Goals,
+        running: Collection[Step],
+        on_hold: Collection[ShardId],
+        refused: Collection[StepKey],
     ) -> None:
         self._layout = layout
         self._goals = goals
+        self._refused = refused
+        self._has_skipped = False
         self._targets = find_targets(layout, goals)
         self._dissolving = sorted(
             (shard for shard in layout.shards if shard.slots and shard.shard_id not in self._targets),
@@ -98,8 +115,10 @@ class _Scheduler:
             self._start(sorted(deferred, key=self._first_goal_served)[:1])
         if self._is_idle:
             self._overfill()
+        self._is_waiting |= self._has_skipped
         if self._is_idle:
             self._start(spread_primaries(self._layout))
+        self._is_waiting |= self._has_skipped
         return Schedule(tuple(self._steps), self._is_waiting, self._obstacle() if self._is_idle else "")
 
     @property
@@ -108,12 +127,18 @@ class _Scheduler:
 
     def _start(self, steps: Iterable[Step]) -> None:
         """Schedule each step that the locks and the limit allow."""
-        for step in steps:
+        for step in filter(self._may_try, steps):
             if len(self._steps) < self._steps_max and self._locked.isdisjoint(shard_ids_of(step)):
                 self._steps.append(step)
                 self._locked |= shard_ids_of(step)
             else:
                 self._is_waiting = True
+
+    def _may_try(self, step: Step) -> bool:
+        """Return False for a refused step, and record that the plan still needs it."""
+        is_refused = key_of(step) in self._refused
+        self._has_skipped |= is_refused
+        return not is_refused
 
     # Nodes
 
@@ -145,7 +170,9 @@ class _Scheduler:
             if node is not shard.primary:
                 self._start([Release(shard, node)])
                 return
-            if staying := [each for each in others if each not in surplus]:
+            if staying := [
+                each for each in others if each not in surplus and self._may_try(Promote(shard, each))
+            ]:
                 self._start([Promote(shard, max(staying, key=lambda each: each.is_promotable))])
                 return
 
@@ -222,7 +249,8 @@ class _Scheduler:
         if (count := min(slots_count, fitting, BATCH_SLOTS)) <= 0 or not source.primary.is_synced:
             return None
         slots, bytes_max = _last_slots(source, count), capacity - target.shard.data_bytes
-        return MoveSlots(source, target.shard, slots, bytes_max, copies - 1 if lacks_acks else None)
+        move = MoveSlots(source, target.shard, slots, bytes_max, copies - 1 if lacks_acks else None)
+        return move if self._may_try(move) else None
 
     # The end of a plan
 

@@ -72,8 +72,16 @@ class MoveSlots:
 
 
 Step = Promote | Release | Disband | Replicate | MoveSlots
+StepKey = tuple[type, str, str]
 
 
 def shard_ids_of(step: Step) -> set[str]:
     """Return the ids of the shards that a step involves."""
     return {step.shard.shard_id, *([step.target.shard_id] if isinstance(step, Replicate | MoveSlots) else [])}
+
+
+def key_of(step: Step) -> StepKey:
+    """Return a value that is equal for all attempts at a step, whichever slots they move."""
+    if isinstance(step, Replicate | MoveSlots):
+        return type(step), step.shard.shard_id, step.target.shard_id
+    return type(step), step.shard.shard_id, "" if isinstance(step, Disband) else step.node.node_id

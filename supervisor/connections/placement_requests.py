@@ -8,7 +8,13 @@ import trio
 
 from pycluster.cluster.messages.host_requests import BackupScheduleRequest
 from pycluster.cluster.messages.requests import RequestDone
-from pycluster.cluster.placement.messages import ChangePlacement, DrainHosts, PlacementQuery, PlacementState
+from pycluster.cluster.placement.messages import (
+    ChangePlacement,
+    DrainHosts,
+    PlacementQuery,
+    PlacementState,
+    RefusePortReplica,
+)
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -16,7 +22,7 @@ from pycluster.supervisor.errors import SupervisorError
 REPLY_TIMEOUT_S = 20.0
 """Longer than the bus needs to report that there is no coordinator."""
 
-PlacementRequest = ChangePlacement | DrainHosts | PlacementQuery | BackupScheduleRequest
+PlacementRequest = ChangePlacement | DrainHosts | PlacementQuery | RefusePortReplica | BackupScheduleRequest
 """The coordinator handles all of these, except `BackupScheduleRequest`, which names its host."""
 
 

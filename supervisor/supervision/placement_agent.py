@@ -6,10 +6,17 @@ from math import inf
 
 import trio
 
-from pycluster.cluster.placement.messages import AwaitPortReplica, ChangePlacement, StartPortReplica
+from pycluster.cluster.map.placement import PortReplica
+from pycluster.cluster.placement.messages import (
+    AwaitPortReplica,
+    ChangePlacement,
+    RefusePortReplica,
+    StartPortReplica,
+)
+from pycluster.runtime.limited_log import LimitedLog
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.connections.placement_requests import check_reply, send_to_bus
-from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.bus_state import load_cluster_map, own_host_id
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
@@ -23,6 +30,7 @@ from pycluster.supervisor.supervision.membership import Membership
 log = logging.getLogger(__name__)
 
 RETRY_DELAY_S, RETRY_DELAY_MAX_S = 1.0, 60.0
+REPLICA_RETRY_DELAY_S = 3.0
 APPLY_ATTEMPTS_MAX = 15
 """With the delay doubling, the attempts to apply `--placement` span about ten minutes."""
 
@@ -41,6 +49,7 @@ class PlacementAgent:
         self._get_config = get_config
         self._membership = membership
         self._change_lock = change_lock
+        self._limited_log = LimitedLog(log, interval_ms=60_000)
 
     async def apply(self, options: PlacementOptions) -> None:
         """Change the placement. Other hosts may still be starting or upgrading, so failures are retried."""
@@ -58,25 +67,39 @@ class PlacementAgent:
 
     async def start_port_replicas(self) -> None:
         """Start replicas as the bus directs, until cancelled. While there are none, the bus sends nothing."""
-        delay_s = RETRY_DELAY_S
         while True:
-            started_s = trio.current_time()
+            is_started = False
             try:
                 directive = await query_bus(
                     self._directory.bus_socket, AwaitPortReplica(), StartPortReplica, timeout_s=inf
                 )
-                async with self._change_lock:
-                    plans = await trio.to_thread.run_sync(self._plan_replica, directive.plain_port)
-                    await self._membership.add(plans)
-                log.info("started %s as a replica of port %d", plans[0].name, directive.plain_port)
-                delay_s = 0.0
+                is_started = await self._start_or_refuse(directive.plain_port)
             except BusUnresponsiveError as exc:
                 log.debug("the bus is restarting, or does not support automatic placement: %s", exc)
             except SupervisorError as exc:
-                log.warning("cannot start the replica that automatic placement needs: %s", exc)
-            is_fresh = trio.current_time() - started_s > RETRY_DELAY_MAX_S
-            delay_s = RETRY_DELAY_S if is_fresh else min(max(2 * delay_s, RETRY_DELAY_S), RETRY_DELAY_MAX_S)
-            await trio.sleep(delay_s)
+                log.debug("the coordinator has missed a refusal, and infers it from a timeout: %s", exc)
+            await trio.sleep(RETRY_DELAY_S if is_started else REPLICA_RETRY_DELAY_S)
+
+    async def _start_or_refuse(self, plain_port: int) -> bool:
+        """Start a replica of a port and return True, or report the refusal to the coordinator.
+
+        Raises:
+            SupervisorError: the refusal could not be reported.
+        """
+        try:
+            async with self._change_lock:
+                plans = await trio.to_thread.run_sync(self._plan_replica, plain_port)
+                await self._membership.add(plans)
+        except SupervisorError as exc:
+            self._limited_log.warning("cannot start the replica that automatic placement needs: %s", exc)
+            host_id = await trio.to_thread.run_sync(own_host_id, self._directory)
+            replica = PortReplica(host_id=host_id, plain_port=plain_port)
+            check_reply(
+                await send_to_bus(self._directory, RefusePortReplica(replica=replica, reason=str(exc)))
+            )
+            return False
+        log.info("started %s as a replica of port %d", plans[0].name, plain_port)
+        return True
 
     def _plan_replica(self, plain_port: int) -> tuple[NodePlan, ...]:
         """Plan a replica of a port's shard. Blocks; raises `SupervisorError` if it would evict data."""
@@ -85,11 +108,14 @@ class PlacementAgent:
             (each.primary_id for each in cluster_map.shards if each.plain_port == plain_port), None
         )
         if primary_id is None or plain_port not in config.plain_ports:
-            raise SupervisorError(f"this host does not serve port {plain_port}; open it here with `up`")
+            raise SupervisorError(f"the host does not serve port {plain_port}; open it there with `up`")
         plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
         after = config.with_nodes(plans)
         check_maxmemory_share(after)
         check_maxmemory_shares(self._directory, config, after)
         if losses := predict_impact(self._directory, config, after).losses:
-            raise SupervisorError(f"another node would lower the shares of --cache: {losses[0]}")
+            raise SupervisorError(
+                f"another node would lower the shares of --cache: {losses[0]}; raise it there with "
+                "`pycluster up --cache SIZE`"
+            )
         return plans

@@ -38,6 +38,7 @@ class PlacementActions:
         self._hosts_added = 0
         self._started = set(world.members)
         self._lost: set[HostId] = set()
+        self.unresponsive_supervisors: set[HostId] = set()
         self._redundancy = RedundancyCheck(world)
         world.reports_memory = True
         for process in world.live_processes():
@@ -177,6 +178,8 @@ class PlacementActions:
                 simulated.destroy()
         goals = current_goals(cluster_map)
         for replica in goals.port_replicas if goals else ():
+            if replica.host_id in self.unresponsive_supervisors:
+                continue
             shard = next(each for each in cluster_map.shards if each.plain_port == replica.plain_port)
             node_id = identifier("c", int.from_bytes(cluster_map.placement.planned_for))
             self.propose(self._new_member(node_id, replica.host_id, shard.shard_id))

@@ -8,7 +8,12 @@ from simulation.scenario_helpers import coordinator_of, start_cluster, wait
 from simulation.world import World
 from support.tiers import RUN_ALL
 
-from pycluster.cluster.map.placement_changes import SetDraining, SetPlacement, is_placement_pending
+from pycluster.cluster.map.placement_changes import (
+    SetDraining,
+    SetPlacement,
+    current_goals,
+    is_placement_pending,
+)
 from pycluster.cluster.placement.messages import PlacementState
 
 
@@ -102,6 +107,24 @@ def test_failing_step_is_reported_and_retried_with_backoff():
         world.hosts[process.host_id].deliver_state(process)
     converge(world)
     assert primary.host_id not in world.invariants.newest.hosts_by_id
+
+
+@pytest.mark.parametrize("is_reported", [True, False], ids=["refusal", "silence"])
+def test_port_replica_that_one_host_does_not_start_goes_to_another(is_reported, monkeypatch):
+    if not is_reported:
+        monkeypatch.setattr("pycluster.cluster.placement.port_replicas.START_TIMEOUT_MS", 5_000)
+    world = start_cluster(1, shards=4, replicas=0, pace=4.0)
+    actions = PlacementActions(world, 1, [""], lambda: None)
+    actions.unresponsive_supervisors = {*world.hosts}
+    wait(world, lambda: bool(current_goals(world.invariants.newest)), CONVERGE_MS, "the start", step_ms=500)
+    (replica,) = current_goals(world.invariants.newest).port_replicas
+    actions.unresponsive_supervisors = {replica.host_id}
+    if is_reported:
+        core = coordinator_of(world).core
+        core.placement.handle_refusal(core.cluster_map, replica, "it is full")
+        world.advance(1_000)
+        assert replica not in core.cluster_map.placement.goals.port_replicas
+    converge(world)
 
 
 def test_cluster_shrinks_to_one_host_that_was_not_the_voter():
