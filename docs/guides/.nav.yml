@@ -38,6 +38,7 @@ nav:
       - inspect.md
       - backup.md
       - restore.md
+      - rejoin.md
       - upgrading.md
       - upgrade-notes.md
       - troubleshooting.md

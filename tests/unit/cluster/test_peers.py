@@ -19,10 +19,15 @@ from pycluster.bus.process import serve
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
+from pycluster.cluster.messages.join import JoinRequest
+from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.join_files import end_probation, read_probation, write_probation, write_seed
+from pycluster.shared_state.lease_page import read_page
 from pycluster.shared_state.state_file import StateFile, load
 from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.supervisor.connections.bus_watchdog import query_bus
@@ -193,3 +198,76 @@ async def test_idle_or_invalid_connections_do_not_block_other_peers(
         me = PeerIdentity(host_id=HOSTS[1], cluster_id=CLUSTER_ID)
         async with await call("127.0.0.1", specs[0].bus_port, me, SECRET, NO_TLS) as peer:
             assert peer.peer.host_id == HOSTS[0]
+
+
+@pytest.mark.parametrize(
+    ("ports", "seeds"),
+    [((3, 4, 5), (3, 3, 3)), ((3, 4, 5), (4, 5, None)), ((1, 0, 5), (None, 1, 1)), ((1, 2, 0), (None,) * 3)],
+    ids=["one seed", "chain", "swap", "rotation"],
+)
+async def test_hosts_that_all_have_new_addresses_find_each_other(specs, ports, seeds):
+    base = find_free_port_range(6)
+    records = (
+        HostRecord(host_id=each, bus_host="127.0.0.1", bus_port=base + HOSTS.index(each)) for each in HOSTS
+    )
+    cluster_map = attrs.evolve(cluster_map_in(specs[0]), hosts=tuple(records))
+    async with AsyncExitStack() as buses:
+        for host_id, spec, port, seed in zip(HOSTS, specs, ports, seeds, strict=True):
+            StateFile(spec.directory / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
+            if seed is not None:
+                write_seed(spec.directory, "127.0.0.1", base + seed)
+            await buses.enter_async_context(running_bus(spec_of(spec.directory, base + port)))
+        await until(
+            lambda: all(
+                tuple(host.bus_port - base for host in cluster_map_in(each).hosts) == ports for each in specs
+            )
+        )
+
+
+@pytest.fixture
+def founder(tmp_path: Path, no_fsync: None) -> BusSpec:
+    """The only host of a new cluster."""
+    cluster_map = planned_cluster_map()
+    StateFile(tmp_path / STATE_FILE_NAME).save(initial_state(cluster_map, cluster_map.voters[0]))
+    write_probation(tmp_path)
+    return spec_of(tmp_path, find_free_port_range(1))
+
+
+async def connect_from_another_cluster(spec: BusSpec, secret: str) -> None:
+    me = PeerIdentity(host_id="d" * 40, cluster_id="e" * 40, bus_port=1)
+    with pytest.raises(PeerError, match=OTHER_CLUSTER_ERROR):
+        await call("127.0.0.1", spec.bus_port, me, secret, NO_TLS)
+    versions = await query_bus(spec.directory / "bus.sock", VersionsQuestion(), Versions, timeout_s=20)
+    assert "eeeeeeee" in versions.claimant
+
+
+@pytest.mark.parametrize("secret", [SECRET, "another"])
+async def test_new_cluster_that_another_dials_has_no_lease_until_it_is_confirmed(founder, secret):
+    async with running_bus(founder):
+        await connect_from_another_cluster(founder, secret)
+        joiner = PeerIdentity(host_id="f" * 40)
+        async with await call("127.0.0.1", founder.bus_port, joiner, SECRET, NO_TLS) as stream:
+            await stream.send(encode(JoinRequest(nodes=())))
+            assert "second cluster" in (await stream.receive())["problem"]
+    async with running_bus(founder):
+        until_ms, message = read_page(founder.directory)
+        assert until_ms == 0
+        assert "second cluster" in message
+        end_probation(founder.directory)
+        await until(lambda: read_page(founder.directory)[0] is None)
+
+
+@pytest.mark.parametrize("secret", [SECRET, "another"])
+async def test_established_cluster_keeps_its_lease_when_another_dials(founder, secret, monkeypatch):
+    monkeypatch.setattr("pycluster.bus.peers.probation.PROBATION_S", 0)
+    async with running_bus(founder):
+        await until(lambda: read_probation(founder.directory) is None)
+        await connect_from_another_cluster(founder, secret)
+        assert read_page(founder.directory)[0] is None
+
+
+async def test_cluster_with_several_hosts_is_established(specs):
+    write_probation(specs[0].directory)
+    async with running_bus(specs[0]):
+        await connect_from_another_cluster(specs[0], SECRET)
+        assert "second cluster" not in read_page(specs[0].directory)[1]

@@ -1,0 +1,172 @@
+"""The procedures of `docs/guides/rejoin.md`, and the advice for a host that is too full for a replica."""
+
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+
+import attrs
+import pytest
+import redis
+from hosts.machines import (
+    BUS_PORT,
+    Host,
+    running_witness,
+    wait_for_placement,
+    wait_for_replicas,
+    wait_for_voters,
+)
+from hosts.runbook import AUTO_PLACEMENT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
+from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
+from support.command_line import CommandLine
+from support.shell_blocks import guide_commands
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.chaos.namespaces import Lan, run_ip_commands
+
+METRICS_PORT = 9121
+FOUNDED, REPLACED = "has founded a second cluster", "a second cluster is running at that address; "
+MOVED = "do not respond at their known addresses"
+
+
+@sampled
+def test_all_hosts_restart_with_new_or_swapped_addresses(runbook: Runbook) -> None:
+    runbook.create()
+    runbook.power_cut()
+    first, second, third, fourth = runbook.hosts
+    for source, target in ((third, fourth), (first, third), (second, first), (third, second)):
+        source.cli.path.rename(target.cli.path)
+    seed, swapped, moved = guide_commands("rejoin.md#change-the-addresses-of-all-hosts")
+    with ThreadPoolExecutor() as pool:
+        for output in pool.map(runbook.run, (second, first), (seed, swapped.partition(" --join")[0])):
+            assert "start this one with --join" in output
+    assert advised_commands(first.cli, MOVED, source="status") == advised_commands(first.cli, MOVED)
+    follow_advice(first.cli, MOVED, HOST=second.machine.address, BUSPORT=str(BUS_PORT))
+    runbook.run(fourth, moved)
+    runbook.check(first, second, fourth)
+    runbook.finish(first, second, fourth)
+
+
+@pytest.mark.extended
+def test_witness_and_hosts_with_wildcard_addresses_are_renumbered(tmp_path: Path, lan: Lan) -> None:
+    # The fixture only skips the test without namespaces, because other tests need its addresses.
+    with Lan(3) as network:
+        first, second, witness = hosts = [
+            Host(each, CommandLine(tmp_path / each.hub_port, tuple(each.command_prefix)))
+            for each in network.machines
+        ]
+        try:
+            first.up("--nodes", "1", "--replicas", "0", "--bind", "0.0.0.0", "--protected-mode", "no")
+            second.join(first, "--bind", "0.0.0.0")
+            with running_witness(witness, first):
+                wait_for_voters(first, 3)
+                wait_for_replicas(first, 1)
+                for host in hosts:
+                    host.machine.kill_all()
+            first, second, witness = hosts = [_renumber(host) for host in hosts]
+            with running_witness(witness, first):
+                first.cli.succeed("up", "--detach")
+                second.cli.succeed("up", "--detach", "--join", f"{witness.machine.address}:{BUS_PORT}")
+                expected = {host.machine.address for host in hosts}
+                wait_until(lambda: {each.bus_host for each in first.cluster_map.hosts} == expected, "the map")
+                wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
+        finally:
+            for machine in network.machines:
+                machine.kill_all()
+
+
+@sampled
+def test_first_host_with_an_empty_disk_refuses_writes_and_rejoins(runbook: Runbook) -> None:
+    first, second, _third = hosts = runbook.create()
+    runbook.run(second, f"pycluster up --metrics-port {METRICS_PORT}")
+    lost_id = first.host_id
+    _lose_disk(first)
+    options = f"{PORTS_AND_CACHE} {AUTO_PLACEMENT} --requirepass-file password --metrics-port {METRICS_PORT}"
+    assert FOUNDED in runbook.run(first, f"pycluster up --detach --bind 10.0.0.1 --bus-port 17000 {options}")
+    for port in runbook.keys:
+        with runbook.client(first, port) as client, pytest.raises(redis.ResponseError, match=FOUNDED):
+            client.set("key", "lost")
+    for host, status in ((first, 503), (second, 200)):
+        _wait_for_ready_reply(host, status, "a second cluster")
+        assert "a second cluster" in runbook.run(host, "pycluster status", status=1)
+        assert "a second cluster" in host.cli.directory.bus_log.read_text()
+    assert FOUNDED in runbook.run(first, "pycluster doctor", status=1)
+    assert f"recover --lost {lost_id:.8}" in advised_commands(second.cli, REPLACED)[-1]
+    down, delete, recover, join = guide_commands("rejoin.md#replace-the-disk-of-the-first-host")
+    assert FOUNDED in runbook.run(first, join, status=2)
+    runbook.run(first, down)
+    runbook.run(first, delete)
+    runbook.run(second, recover, stdin="y\n")
+    runbook.run(first, join)
+    wait_for_placement(*hosts)
+    runbook.save(*hosts)
+    runbook.finish(*hosts)
+
+
+@pytest.mark.extended
+def test_new_cluster_with_tls_is_confirmed_at_a_reused_address(hosts: tuple[Host, ...]) -> None:
+    first, second, _third = hosts
+    options = ("--nodes", "1", "--replicas", "0", "--tls")
+    first.up(*options)
+    second.join(first)
+    wait_for_replicas(second, 1)
+    _lose_disk(first)
+    first.up(*options)
+    (confirm,) = guide_commands("rejoin.md#reuse-an-address-for-a-new-cluster")
+    assert confirm.removeprefix("pycluster") in follow_advice(first.cli, FOUNDED)
+    wait_for_report(first.cli, "status", lambda text: " is ok" in text and "the wrong cluster" in text)
+    follow_advice(second.cli, REPLACED, stdin="y\n")
+    wait_until_resolved(first.cli, "the wrong cluster")
+    wait_for_report(second.cli, "status", lambda text: " is ok" in text)
+
+
+@sampled
+@pytest.mark.parametrize("remedy", ["join", "raise"])
+def test_port_replica_that_a_full_host_refuses_is_started_after_the_advice(
+    runbook: Runbook, remedy: str
+) -> None:
+    hosts = runbook.create()
+    cluster_map = hosts[0].cluster_map
+    shard = next(each for each in cluster_map.shards if each.plain_port == REDIS_PORT)
+    holders = {member.host_id for member in cluster_map.members_by_shard[shard.shard_id]}
+    (full,) = (host for host in hosts if host.host_id not in holders)
+    kept, lost = (host for host in hosts if host is not full)
+    # Its nodes have larger shares of the cache than their partners, so make them as full as those.
+    runbook.run(full, "pycluster up --cache 44mb --yes")
+    runbook.fill(*hosts)
+    _lose_disk(lost)
+    wait_until(lambda: any(each.is_fenced for each in kept.cluster_map.hosts), "the fence")
+    runbook.run(kept, f"pycluster recover --yes --lost {lost.machine.address}")
+    problem = f"cannot start a replica of port {REDIS_PORT} on {full.machine.address}"
+    raise_cache = advised_commands(kept.cli, problem, SIZE="96mb")[-1]
+    if remedy == "raise":
+        runbook.run(full, raise_cache)
+        wait_until(lambda: any(plan.plain_port for plan in full.cli.config.nodes), "the replica")
+    empty = runbook.hosts[3]
+    empty.join(kept)
+    wait_for_placement(kept, full, empty)
+    runbook.save(kept, full, empty)
+    runbook.finish(kept, full, empty)
+
+
+def _lose_disk(host: Host) -> None:
+    host.machine.kill_all()
+    shutil.rmtree(host.cli.path)
+
+
+def _renumber(host: Host) -> Host:
+    old = host.machine.address
+    run_ip_commands(host.machine, f"address del {old}/24 dev eth0", f"address add {old}0/24 dev eth0")
+    return attrs.evolve(host, machine=attrs.evolve(host.machine, address=f"{old}0"))
+
+
+def _wait_for_ready_reply(host: Host, status: int, text: str) -> None:
+    def is_expected() -> bool:
+        address = host.machine.address, METRICS_PORT
+        with closing(HTTPConnection(*address, WAIT_TIMEOUT_S, ("127.0.0.1", 0))) as connection:
+            connection.request("GET", "/ready")
+            reply = connection.getresponse()
+            return reply.status == status and text in reply.read().decode()
+
+    wait_until(lambda: host.machine.run(is_expected), f"{status} and {text!r} from /ready")
