@@ -23,6 +23,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.certificate import CertificateExpiry
+from pycluster.supervisor.metrics.cluster_conflicts import conflict_warnings
 from pycluster.supervisor.metrics.cluster_samples import (
     FailoverCounters,
     add_cluster_metrics,
@@ -162,10 +163,12 @@ class MetricsHandler:
         config = self.config()
         local_ids = [plan.node_id for plan in config.active_nodes]
         problems = await self._readiness.problems(local_ids, config.proxy_port_numbers)
-        if not problems:
-            return Response(body=b"ready\n")
-        text = "; ".join(problems) if is_local else "not ready"
-        return Response(status=HTTPStatus.SERVICE_UNAVAILABLE, body=f"{text}\n".encode())
+        text = "ready" if not problems else "; ".join(problems) if is_local else "not ready"
+        if is_local and config.bus_port:
+            text += "".join(f"\nwarning: {each}" for each in await conflict_warnings(self._directory))
+        return Response(
+            status=HTTPStatus.SERVICE_UNAVAILABLE if problems else HTTPStatus.OK, body=f"{text}\n".encode()
+        )
 
     def _outage_page(self) -> bytes:
         """Render only `redis_up 0`: no node can authenticate the request, but alerts must still fire."""
