@@ -76,3 +76,15 @@ def _format_address(address: tuple[str, int] | tuple[str, int, int, int] | tuple
     # A link-local address needs its interface, which getaddrinfo returns separately as the scope ID.
     scope_id = address[3] if len(address) == 4 else 0
     return f"{address[0]!s}%{socket.if_indextoname(scope_id)}" if scope_id else str(address[0])
+
+
+def is_foreign_ip(host: str) -> bool:
+    """Whether `host` is an IP address that no interface of this machine has. False for a host name."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        socket.inet_pton(family, host)
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.bind((host, 0))
+    except OSError as exc:
+        return exc.errno == errno.EADDRNOTAVAIL
+    return False

@@ -1,8 +1,5 @@
 """Tracks the bus addresses of the hosts, and writes changed addresses to the cluster map."""
 
-import errno
-import ipaddress
-import socket
 from collections.abc import Iterator
 
 import trio
@@ -14,6 +11,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.host_changes import ChangeHostAddress
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime import clock
+from pycluster.runtime.bind import is_foreign_ip
 
 ADDRESS_UPDATE_INTERVAL_S = 0.25
 """Minimum interval between proposals that write changed host addresses to the cluster map."""
@@ -50,7 +48,7 @@ class AddressBook:
         """
         known = self._address_in_map(self._identity.host_id)
         if dialed_host and known is not None and self._identity.bus_host in WILDCARD_HOSTS:
-            host = dialed_host if _is_foreign_ip(known[0]) else known[0]
+            host = dialed_host if is_foreign_ip(known[0]) else known[0]
             self.learn(self._identity.host_id, (host, self._identity.bus_port))
 
     async def run(self) -> None:
@@ -80,16 +78,3 @@ class AddressBook:
             address = self.address_of(record.host_id)
             if address is not None and address != (record.bus_host, record.bus_port):
                 yield ChangeHostAddress(host_id=record.host_id, bus_host=address[0], bus_port=address[1])
-
-
-def _is_foreign_ip(host: str) -> bool:
-    """Whether `host` is an IP address that no interface of this machine has. False for a host name."""
-    try:
-        family = socket.AF_INET if ipaddress.ip_address(host).version == 4 else socket.AF_INET6
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.bind((host, 0))
-    except ValueError:
-        return False
-    except OSError as exc:
-        return exc.errno == errno.EADDRNOTAVAIL
-    return False

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
+from pycluster.runtime.bind import is_foreign_ip
 from pycluster.shared_state.join_files import read_probation
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
@@ -45,9 +46,23 @@ def check_addresses(host: HostState, format_cmd: CommandFormatter, *, is_cut_off
             "writing to the wrong cluster",
             remedy=Remedy("follow the advice of `doctor` on that host, or stop it"),
         )
-    if is_cut_off and links.problems:
-        command = "up --detach" if host.config.nodes else "witness"
-        restart = "" if host.config.nodes else "stop the witness and "
+    if is_cut_off:
+        yield from _check_moved_hosts(host, links, format_cmd)
+
+
+def _check_moved_hosts(host: HostState, links: "Versions", format_cmd: CommandFormatter) -> Iterator[Finding]:
+    command, restart = ("up --detach", "") if host.config.nodes else ("witness", "stop the witness and ")
+    if len(host.hosts) > 1 and is_foreign_ip(host.config.announce_host):
+        yield Finding(
+            kind="announce-host",
+            where="this host",
+            problem=f"announces {host.config.announce_host}, which is not an address of this machine",
+            remedy=Remedy(
+                f"unless NAT forwards that address, {restart}pass the current one",
+                format_cmd(f"{command} --announce-host ADDRESS"),
+            ),
+        )
+    if links.problems:
         yield Finding(
             kind="addresses",
             where="this host",

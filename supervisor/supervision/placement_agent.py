@@ -20,7 +20,7 @@ from pycluster.supervisor.directory.bus_state import load_cluster_map, own_host_
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
-from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.provisioning.data_loss import predict_impact
 from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
 from pycluster.supervisor.provisioning.placement_options import PlacementOptions
@@ -31,6 +31,7 @@ log = logging.getLogger(__name__)
 
 RETRY_DELAY_S, RETRY_DELAY_MAX_S = 1.0, 60.0
 REPLICA_RETRY_DELAY_S = 3.0
+CACHE_HINT = "raise the budget there with `pycluster up --cache SIZE`"
 APPLY_ATTEMPTS_MAX = 15
 """With the delay doubling, the attempts to apply `--placement` span about ten minutes."""
 
@@ -111,11 +112,13 @@ class PlacementAgent:
             raise SupervisorError(f"the host does not serve port {plain_port}; open it there with `up`")
         plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
         after = config.with_nodes(plans)
-        check_maxmemory_share(after)
-        check_maxmemory_shares(self._directory, config, after)
+        try:
+            check_maxmemory_share(after)
+            check_maxmemory_shares(self._directory, config, after)
+        except InputError as exc:
+            raise SupervisorError(f"{exc}; {CACHE_HINT}") from exc
         if losses := predict_impact(self._directory, config, after).losses:
             raise SupervisorError(
-                f"another node would lower the shares of --cache: {losses[0]}; raise it there with "
-                "`pycluster up --cache SIZE`"
+                f"another node would lower the shares of --cache: {losses[0]}; {CACHE_HINT}"
             )
         return plans

@@ -68,6 +68,7 @@ def test_witness_and_hosts_with_wildcard_addresses_are_renumbered(tmp_path: Path
             with running_witness(witness, first):
                 first.cli.succeed("up", "--detach")
                 second.cli.succeed("up", "--detach", "--join", f"{witness.machine.address}:{BUS_PORT}")
+                follow_advice(second.cli, "not an address of this machine", ADDRESS=second.machine.address)
                 expected = {host.machine.address for host in hosts}
                 wait_until(lambda: {each.bus_host for each in first.cluster_map.hosts} == expected, "the map")
                 wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
@@ -122,7 +123,7 @@ def test_new_cluster_with_tls_is_confirmed_at_a_reused_address(hosts: tuple[Host
 
 
 @sampled
-@pytest.mark.parametrize("remedy", ["join", "raise"])
+@pytest.mark.parametrize("remedy", ["join", pytest.param("raise", marks=pytest.mark.extended)])
 def test_port_replica_that_a_full_host_refuses_is_started_after_the_advice(
     runbook: Runbook, remedy: str
 ) -> None:
@@ -132,9 +133,8 @@ def test_port_replica_that_a_full_host_refuses_is_started_after_the_advice(
     holders = {member.host_id for member in cluster_map.members_by_shard[shard.shard_id]}
     (full,) = (host for host in hosts if host.host_id not in holders)
     kept, lost = (host for host in hosts if host is not full)
-    # Its nodes have larger shares of the cache than their partners, so make them as full as those.
+    # This budget holds the data of its two nodes, but has no room for a third.
     runbook.run(full, "pycluster up --cache 44mb --yes")
-    runbook.fill(*hosts)
     _lose_disk(lost)
     wait_until(lambda: any(each.is_fenced for each in kept.cluster_map.hosts), "the fence")
     runbook.run(kept, f"pycluster recover --yes --lost {lost.machine.address}")
@@ -164,7 +164,7 @@ def _renumber(host: Host) -> Host:
 def _wait_for_ready_reply(host: Host, status: int, text: str) -> None:
     def is_expected() -> bool:
         address = host.machine.address, METRICS_PORT
-        with closing(HTTPConnection(*address, WAIT_TIMEOUT_S, ("127.0.0.1", 0))) as connection:
+        with closing(HTTPConnection(*address, WAIT_TIMEOUT_S)) as connection:
             connection.request("GET", "/ready")
             reply = connection.getresponse()
             return reply.status == status and text in reply.read().decode()
