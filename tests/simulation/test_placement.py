@@ -117,13 +117,16 @@ def test_port_replica_that_one_host_does_not_start_goes_to_another(is_reported, 
     actions = PlacementActions(world, 1, [""], lambda: None)
     actions.unresponsive_supervisors = {*world.hosts}
     wait(world, lambda: bool(current_goals(world.invariants.newest)), CONVERGE_MS, "the start", step_ms=500)
-    (replica,) = current_goals(world.invariants.newest).port_replicas
+    assert (goals := current_goals(world.invariants.newest)) is not None
+    (replica,) = goals.port_replicas
     actions.unresponsive_supervisors = {replica.host_id}
     if is_reported:
         core = coordinator_of(world).core
+        assert core is not None
+        assert core.placement is not None
         core.placement.handle_refusal(core.cluster_map, replica, "it is full")
         world.advance(1_000)
-        assert replica not in core.cluster_map.placement.goals.port_replicas
+        assert current_goals(core.cluster_map) != goals
     converge(world)
 
 

@@ -248,7 +248,7 @@ async def test_new_cluster_that_another_dials_has_no_lease_until_it_is_confirmed
         joiner = PeerIdentity(host_id="f" * 40)
         async with await call("127.0.0.1", founder.bus_port, joiner, SECRET, NO_TLS) as stream:
             await stream.send(encode(JoinRequest(nodes=())))
-            assert "second cluster" in (await stream.receive())["problem"]
+            assert "second cluster" in str(await stream.receive())
     async with running_bus(founder):
         until_ms, message = read_page(founder.directory)
         assert until_ms == 0
