@@ -4,7 +4,7 @@ Everything else takes precedence. No step starts while a node is down, a shard i
 switchover, replica move or migration is in progress, nor for a few seconds after that.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from itertools import chain
 
 import attrs
@@ -188,10 +188,11 @@ class PlacementDriver:
         on_hold = shards_on_hold(layout, self._controller.incarnations)
         failed = {key: each for key, each in self._failures.items() if now_ms < each.retry_ms}
         on_hold |= {each.shard_id: RETRY_WAIT for each in failed.values() if not each.is_refusal}
+        refused = {key for key, each in failed.items() if each.is_refusal}
         # An import that outlives its migration is about to be aborted.
         on_hold |= {shard.shard_id: "a migration to end" for shard in cluster_map.shards if shard.imports}
         schedule = schedule_steps(
-            layout, goals, running=[each.step for each in self._running], on_hold=on_hold, refused=failed
+            layout, goals, running=[each.step for each in self._running], on_hold=on_hold, refused=refused
         )
         for step in schedule.steps:
             self._running.append(
@@ -213,7 +214,7 @@ class PlacementDriver:
             self._waits_for = describe_replica(replica, cluster_map)
         if not (schedule.obstacle or goals.port_replicas) or now_ms >= self._replan_ms:
             self._replan_ms = now_ms + REPLAN_INTERVAL_MS
-            self._replan(layout, goals)
+            self._replan(layout, goals, refused)
 
     def _explain_wait(self, layout: Layout, holds: Iterable[str]) -> None:
         """Record why no step can start. A stalled backfill is an obstacle."""
@@ -227,10 +228,10 @@ class PlacementDriver:
                     if backfill.is_stalled:
                         self._obstacle = f"{node.name} {backfill}"
 
-    def _replan(self, layout: Layout, previous: Goals) -> None:
+    def _replan(self, layout: Layout, previous: Goals, refused: Collection[StepKey]) -> None:
         """Start the next plan after one that is complete or stuck, or record that nothing is left to do."""
         goals = choose_goals(layout)
-        schedule = schedule_steps(layout, goals)
+        schedule = schedule_steps(layout, goals, refused=refused)
         if not (schedule.steps or schedule.is_waiting or schedule.obstacle or goals.port_replicas):
             self._commit(None)
         elif goals != previous:

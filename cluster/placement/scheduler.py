@@ -250,6 +250,9 @@ class _Scheduler:
             return None
         slots, bytes_max = _last_slots(source, count), capacity - target.shard.data_bytes
         move = MoveSlots(source, target.shard, slots, bytes_max, copies - 1 if lacks_acks else None)
+        is_nearly_balanced = -target.surplus_slots <= SHARE_TOLERANCE * target.slots_count
+        if key_of(move) in self._refused and is_nearly_balanced and source.shard_id in self._targets:
+            return None
         return move if self._may_try(move) else None
 
     # The end of a plan

@@ -117,7 +117,8 @@ def test_port_replica_that_one_host_does_not_start_goes_to_another(is_reported, 
     actions = PlacementActions(world, 1, [""], lambda: None)
     actions.unresponsive_supervisors = {*world.hosts}
     wait(world, lambda: bool(current_goals(world.invariants.newest)), CONVERGE_MS, "the start", step_ms=500)
-    assert (goals := current_goals(world.invariants.newest)) is not None
+    goals = current_goals(world.invariants.newest)
+    assert goals is not None
     (replica,) = goals.port_replicas
     actions.unresponsive_supervisors = {replica.host_id}
     if is_reported:

@@ -6,7 +6,7 @@ from support.layouts import even_cluster, host_nodes, new_layout
 from pycluster.cluster.placement.goals import choose_goals
 from pycluster.cluster.placement.layout import Layout, Shard
 from pycluster.cluster.placement.preview import apply_step, preview_plan
-from pycluster.cluster.placement.scheduler import schedule_steps
+from pycluster.cluster.placement.scheduler import Schedule, schedule_steps
 from pycluster.cluster.placement.steps import key_of
 
 
@@ -52,3 +52,10 @@ def test_refused_step_without_an_alternative_keeps_the_plan_open():
     (step,) = schedule_steps(layout, goals).steps
     schedule = schedule_steps(layout, goals, refused=[key_of(step)])
     assert (schedule.steps, schedule.is_waiting) == ((), True)
+
+
+def test_shard_that_refuses_the_last_slots_of_its_share_counts_as_balanced():
+    layout = new_layout([host_nodes(0, 1, size=1_000_000), host_nodes(1, 1, size=1_020_000)], copies=1)
+    goals = choose_goals(layout)
+    (step,) = schedule_steps(layout, goals).steps
+    assert schedule_steps(layout, goals, refused=[key_of(step)]) == Schedule(())
