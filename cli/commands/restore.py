@@ -11,6 +11,8 @@ from pycluster.cli.options.common import directory_option
 from pycluster.cli.options.endpoints import SingleEndpointCommand, reject_url
 from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
+from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
+from pycluster.supervisor.diagnostics.slot_ranges import parse_slots
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.wording import pluralize
@@ -54,6 +56,19 @@ if TYPE_CHECKING:
     help="If the backup has several data sets, restore only this one. Can be repeated.",
 )
 @click.option(
+    "--lost-slots",
+    metavar="SLOTS",
+    help="Restore only these slots, such as 0-100,200, and any --lost-port. `recover` prints both options.",
+)
+@click.option(
+    "--lost-port",
+    "lost_ports",
+    metavar="PORT",
+    type=click.IntRange(min=1),
+    multiple=True,
+    help="Restore only this port, and any --lost-slots. Can be repeated.",
+)
+@click.option(
     "--match",
     "patterns",
     metavar="PATTERN",
@@ -77,6 +92,8 @@ def restore(
     password_file: str | None,
     plain_port: int | None,
     only: tuple[str, ...],
+    lost_slots: str | None,
+    lost_ports: tuple[int, ...],
     patterns: tuple[str, ...],
     replace: bool,
     missing: bool,
@@ -87,8 +104,8 @@ def restore(
     """Restore all or part of a backup.
 
     The target can have any number of shards and keeps serving clients. If it already has data, --replace or
-    --missing is required. The backup is verified before anything changes. FILE is a zip archive of a backup,
-    or an RDB file.
+    --missing is required. --lost-slots and --lost-port default to --missing, and restore no users. The backup
+    and all targets are checked before anything changes. FILE is a zip archive of a backup, or an RDB file.
 
     \b
     Examples:
@@ -101,7 +118,12 @@ def restore(
     from pycluster.transfer.backup.manifest import BackupError
     from pycluster.transfer.backup.reader import open_backup
     from pycluster.transfer.backup.restore_run import RestorePlan
-    from pycluster.transfer.backup.targets import resolve_targets, select_data_sets, single_data_set
+    from pycluster.transfer.backup.targets import (
+        resolve_targets,
+        select_data_sets,
+        select_lost_data,
+        single_data_set,
+    )
 
     reject_url(place, "--to")
     if replace and missing:
@@ -110,12 +132,16 @@ def restore(
         raise InputError(
             "--redis-port and --settings cannot be used with --to: they apply to the cluster in --dir"
         )
+    lost = KeyspaceGaps(() if lost_slots is None else parse_slots([lost_slots]), lost_ports)
+    if lost and (only or patterns or plain_port is not None):
+        raise InputError("--lost-slots and --lost-port cannot be used with --only, --match or --redis-port")
     where = "standard input" if place == "-" else place
     # Treat SIGTERM from a service manager like Ctrl-C, so that partial progress is reported.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         with open_backup(place, sys.stdin.buffer) as backup:
             data = select_data_sets(backup.manifest.data, only)
+            data = select_lost_data(data, lost) if lost else data
             if url is None:
                 targets = resolve_targets(path, data, plain_port)
                 # A backup of shards has an unambiguous target, but that of a standalone server does not.
@@ -131,7 +157,8 @@ def restore(
                 path=path if url is None else None,
                 patterns=patterns,
                 replace=replace,
-                missing=missing,
+                missing=missing or (bool(lost) and not replace),
+                lost=lost,
                 settings=settings,
                 dry_run=is_dry,
             )
@@ -182,6 +209,7 @@ def _restore(backup: "Backup", plan: "RestorePlan", *, assume_yes: bool) -> None
             done = "nothing was restored"
             if counts.restored and not plan.dry_run:
                 done = _describe_partial_restore(counts.restored, is_intact=run.is_target_intact)
+                done += f"; rerun {'the same command' if plan.lost else 'with --missing'} to restore the rest"
             if counts.unconfirmed and not plan.dry_run:
                 unknown = f"{pluralize(counts.unconfirmed, 'key')} may have been written without confirmation"
                 done = f"{done}; {unknown}" if counts.restored else unknown
@@ -211,4 +239,4 @@ def _describe_partial_restore(restored: int, *, is_intact: bool) -> str:
             else "were restored, but some may have been lost since"
         )
         done = f"{restored} keys {stay}"
-    return f"{done}; rerun with --missing to restore the rest"
+    return done

@@ -23,7 +23,7 @@ def parse_slots(args: Sequence[str]) -> tuple[SlotRange, ...]:
             raise InputError(f"invalid slot range {part}: the end is lower than the start")
         slots += range(start, end + 1)
     if not slots:
-        raise InputError("specify the slots to move, such as 0-100")
+        raise InputError("specify the slots, such as 0-100")
     duplicate = next((slot for slot, after in pairwise(sorted(slots)) if slot == after), None)
     if duplicate is not None:
         raise InputError(f"slot {duplicate} is specified more than once")

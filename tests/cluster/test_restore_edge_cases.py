@@ -15,6 +15,7 @@ from support.programs import require_program
 from support.real_server import server
 from support.redis88 import redis_88_program
 
+from pycluster.cluster.slots import key_slot
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
@@ -59,19 +60,57 @@ def test_undersized_target_evicts_with_a_warning_or_fails_in_isolation(
         slots.flushall()
         plain.flushall()
 
-    for options, reason in (
-        ((), "the target is too small"),
-        (("--replace",), "the cluster is out of memory"),
+    # The size of the keys that `--replace` overwrites is unknown, so only the restore shows the shortage.
+    for options, reason, order in (
+        ((), "the target is too small", None),
+        (("--replace",), "the cluster is out of memory", b"paid"),
     ):
         flush()
         assert f"slots: {reason}" in run(*restore, *options, status=1).stderr
-        assert plain.get("order") == b"paid"
+        assert plain.get("order") == order
     flush()
     slots.config_set("maxmemory-policy", "allkeys-lru")
     assert "warning: slots: the target will evict keys" in run(*restore, "--dry-run").stderr
     assert "warning: slots: the target reached its maxmemory" in run(*restore).stderr
     assert slots.dbsize() > 0
     assert plain.get("order") == b"paid"
+
+
+def test_no_target_changes_if_another_rejects_writes(
+    cluster: LocalCluster, slots: Any, plain: Any, tmp_path: Path
+) -> None:
+    slots.set("page", "old")
+    plain.set("order", "paid")
+    run("backup", tmp_path / "backup", "--dir", cluster.directory)
+    slots.set("page", "new")
+    plain.config_set("min-replicas-to-write", 1)
+    try:
+        refused = run("restore", tmp_path / "backup", "--dir", cluster.directory, "--replace", status=1)
+    finally:
+        plain.config_set("min-replicas-to-write", 0)
+    assert "does not accept writes" in refused.stderr
+    assert slots.get("page") == b"new"
+
+
+def test_restore_of_lost_slots_revives_nothing_else(
+    cluster: LocalCluster, slots: Any, plain: Any, tmp_path: Path
+) -> None:
+    slots.mset({"{lost}a": "old", "{lost}b": "old"})
+    slots.set("deleted", "old")
+    slots.execute_command("ACL", "SETUSER", "revoked", "on", ">password")
+    slots.function_load("#!lua name=deleted\nredis.register_function('f', function() end)")
+    plain.set("order", "paid")
+    run("backup", tmp_path / "backup", "--dir", cluster.directory)
+    slots.flushall()
+    plain.flushall()
+    slots.acl_deluser("revoked")
+    slots.function_flush()
+    slots.set("{lost}b", "new")
+    restore = ("restore", tmp_path / "backup", "--dir", cluster.directory, "--lost-slots", key_slot(b"lost"))
+    assert "has no data set 1" in run(*restore, "--lost-port", 1, status=2).stderr
+    run(*restore)
+    assert {key: slots.get(key) for key in slots.scan_iter()} == {b"{lost}a": b"old", b"{lost}b": b"new"}
+    assert (plain.dbsize(), slots.acl_getuser("revoked"), slots.function_list()) == (0, None, [])
 
 
 def test_keys_that_expired_since_the_backup_need_no_memory(

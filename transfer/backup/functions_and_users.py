@@ -24,6 +24,13 @@ def functions_to_restore(client: Cluster[bytes], functions: Mapping[str, str], *
     ]
 
 
+def functions_missing_on_some_primaries(client: Cluster[bytes]) -> dict[str, str]:
+    """Return the target's own libraries that a primary lacks, as it does after the loss of its data."""
+    found = [fetch_functions(client, node) for node in client.primaries]
+    libraries = {name: code for each in found for name, code in each.items()}
+    return {name: code for name, code in libraries.items() if any(name not in each for each in found)}
+
+
 def load_functions(client: Cluster[bytes], codes: Sequence[str]) -> None:
     """Load libraries on all primaries, replacing any with the same name. Raises TargetError."""
     with as_target_error("the target rejected a function library"):

@@ -123,9 +123,10 @@ class KeyRestorer:
         """The number of keys that were restored again after the target lost them."""
         return sum(worker.counts.restored for worker in self._retry_workers)
 
-    def restore(self, data: DataSet, endpoint: Endpoint, *, lost_slots: int = 0) -> None:
-        """Restore a data set's keys into `endpoint`. If the bitmap `lost_slots` is set, restore only those
-        slots again.
+    def restore(
+        self, data: DataSet, endpoint: Endpoint, *, slots: int = ALL_SLOTS, is_retry: bool = False
+    ) -> None:
+        """Restore a data set's keys in the bitmap `slots` into `endpoint`. A retry is counted separately.
 
         Raises:
             TargetError: the target rejected a key. Earlier keys remain restored.
@@ -137,13 +138,11 @@ class KeyRestorer:
         owner_keys: set[tuple[int, bytes]] = set()
         for are_supplements in (False, True):
             workers = [
-                _PartWorker(
-                    self._backup, part, lost_slots, owner_keys, endpoint, self._options, self._cancelled
-                )
+                _PartWorker(self._backup, part, slots, owner_keys, endpoint, self._options, self._cancelled)
                 for part in data.parts
                 if part.is_supplement == are_supplements
             ]
-            (self._retry_workers if lost_slots else self._workers).extend(workers)
+            (self._retry_workers if is_retry else self._workers).extend(workers)
             self._run(workers)
 
     def _run(self, workers: Sequence["_PartWorker"]) -> None:
@@ -168,7 +167,7 @@ class _PartWorker:
 
     _backup: Backup
     _part: Part
-    _lost_slots: int
+    _slots: int
     _owner_keys: set[tuple[int, bytes]]
     """The databases and keys of migrating slots in the owners' snapshots. Shared by all workers."""
     _endpoint: Endpoint
@@ -210,13 +209,15 @@ class _PartWorker:
 
     def _records(self) -> Iterator[Record]:
         matches, now_ms = self._options.matches, clock.unix_ms()
-        slots = _slots_to_restore(self._part, self._lost_slots)
+        slots = _slots_to_restore(self._part, self._slots)
+        if slots is not None and not slots:
+            return
         open_slots = self._part.migrating_slots
         for record in self._backup.records(self._part):
             database, key, expiry_ms, _value = record
             if slots is not None:
                 if (slot := key_slot(key)) not in slots:
-                    # The key was migrating to or from another shard. Another RDB file covers its slot.
+                    # The slot is not selected, or the key was migrating and another RDB file covers it.
                     continue
                 if slot in open_slots:
                     self._owner_keys.add((database, key))
@@ -303,13 +304,11 @@ def _is_unknown_type_error(reply: object) -> bool:
     return isinstance(reply, ResponseError) and reply.message in _UNKNOWN_TYPE_ERRORS
 
 
-def _slots_to_restore(part: Part, lost_slots: int) -> frozenset[int] | None:
-    """Return the slots to restore from `part`, limited to `lost_slots` if that is set. None means all
-    slots.
-    """
+def _slots_to_restore(part: Part, selected: int) -> frozenset[int] | None:
+    """Return the slots of `part` that are in the bitmap `selected`. None means all slots."""
     covered = part.covered_slots
-    if lost_slots in (0, ALL_SLOTS):
+    if selected == ALL_SLOTS:
         return covered
     return frozenset(
-        slot for slot in range(SLOT_COUNT) if lost_slots >> slot & 1 and (covered is None or slot in covered)
+        slot for slot in range(SLOT_COUNT) if selected >> slot & 1 and (covered is None or slot in covered)
     )

@@ -8,17 +8,20 @@ from pathlib import Path
 import attrs
 
 from pycluster.client import Cluster, ClusterError
+from pycluster.cluster.slots import compress_to_ranges, key_slot, to_bitset
 from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.polling import retry_on
 from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.confirmation import Impact
+from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.settings.memory import NOEVICTION
 from pycluster.supervisor.wording import join_truncated, join_with_and, pluralize
+from pycluster.transfer.backup.availability import check_writable
 from pycluster.transfer.backup.cluster_changes import (
     apply_settings,
     check_settings_change,
@@ -31,6 +34,7 @@ from pycluster.transfer.backup.early_settings import predict_state, split_early_
 from pycluster.transfer.backup.evictions import changes_eviction_settings, eviction_exposure_error
 from pycluster.transfer.backup.functions_and_users import (
     acl_rule_error,
+    functions_missing_on_some_primaries,
     functions_to_restore,
     load_functions,
     set_users,
@@ -42,7 +46,7 @@ from pycluster.transfer.backup.key_restorer import TIMEOUT_S, KeyRestorer, Resto
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.reader import Backup, unexpired_fraction
 from pycluster.transfer.backup.saved_settings import Settings, describe_changes, differing_settings
-from pycluster.transfer.backup.sources import fetch_users
+from pycluster.transfer.backup.sources import ALL_SLOTS, fetch_users
 from pycluster.transfer.backup.target_state import (
     CAPACITY_REMEDY,
     TargetState,
@@ -79,6 +83,7 @@ class RestorePlan:
         targets: each data set and its target endpoint.
         path: the target's cluster directory, or None if the target was given by URL.
         patterns: restore only matching keys, and no functions, indexes or users. Empty restores everything.
+        lost: restore only these slots and ports, and no users. Empty restores everything.
         replace: overwrite what already exists in the target.
         missing: keep what already exists in the target.
         settings: also apply the backup's settings.
@@ -88,10 +93,15 @@ class RestorePlan:
     targets: Sequence[tuple[DataSet, Endpoint]]
     path: Path | None = None
     patterns: Sequence[str] = ()
+    lost: KeyspaceGaps = attrs.field(factory=KeyspaceGaps)
     replace: bool = False
     missing: bool = False
     settings: bool = False
     dry_run: bool = False
+
+    def slots_of(self, data: DataSet) -> int:
+        """Return the bitmap of the slots to restore from a data set."""
+        return to_bitset(self.lost.slots) if self.lost.slots and not data.plain_port else ALL_SLOTS
 
 
 @attrs.frozen
@@ -137,6 +147,7 @@ class RestoreRun:
         self._backup = backup
         self._targets: list[RestoreTarget] = []
         self._evicted = 0
+        self._accepts_evictions = False
         self._eviction_advice = ""
         self._kept_settings: Sequence[str] = ()
         self._has_compression_advice = False
@@ -170,14 +181,16 @@ class RestoreRun:
             targets = self._targets = [
                 self._inspect_target(clients, data, endpoint) for data, endpoint in plan.targets
             ]
-            existing_users = [] if plan.patterns else fetch_users(targets[0].client)
-            users = [] if plan.patterns else self._users_to_restore(targets, existing_users)
+            skips_users = bool(plan.patterns or plan.lost)
+            existing_users = [] if skips_users else fetch_users(targets[0].client)
+            users = [] if skips_users else self._users_to_restore(targets, existing_users)
             settings = self._settings_to_apply()
             if plan.path is not None and (settings.names or users):
                 check_settings_change(plan.path, settings)
             watched = self._check_no_new_eviction(settings)
             early, settings = self._plan_early_settings(settings)
             self._confirm_uncompressed_restore()
+            self._check_targets()
             restored = self._restore_all(self._targets, early)
             if not plan.dry_run:
                 before = self._fetch_target_states(watched)
@@ -262,7 +275,7 @@ class RestoreRun:
             if self._checks_capacity and NOEVICTION in target.state.policies:
                 # `check_capacity` rejects such a target, which no confirmation can override.
                 continue
-            selected = partial(unexpired_fraction, self._backup, target.data, matches=self._matches)
+            selected = self._selected_fraction(target.data)
             if shortage := describe_uncompressed_shortage(target.data, target.state, selected):
                 loss = f"without {COMPRESSION_SETTING} {shortage}, so {_describe_overflow(target.state)}"
                 losses.append(self._name_data_set(target, loss))
@@ -278,10 +291,58 @@ class RestoreRun:
             remedy = f"to keep all keys, cancel and {self._compression_remedy}"
             self._confirm(Impact(notes=notes, losses=losses, refusal=refusal, remedy=remedy))
 
+    def _selected_fraction(self, data: DataSet) -> Callable[[float], float]:
+        """Return `unexpired_fraction` for the keys that the plan selects."""
+        slots = self._plan.slots_of(data)
+        matches = self._matches if slots == ALL_SLOTS else lambda key: slots >> key_slot(key) & 1
+        return partial(unexpired_fraction, self._backup, data, matches=matches)
+
+    def _check_targets(self) -> None:
+        """Check that every target accepts writes and has capacity. Raises TargetError or ClusterError."""
+        plan, failures, evictions = self._plan, [], []
+        for target in self._targets:
+            try:
+                check_writable(
+                    target.client, target.state, plan.slots_of(target.data) & _slots_in(target.data)
+                )
+                warning = self._check_capacity(target) if self._checks_capacity else ""
+            except TargetFullError as exc:
+                failures.append(self._describe_shortage(target, str(exc)))
+            except TargetError as exc:
+                failures.append(self._name_data_set(target, str(exc)))
+            else:
+                # A real run reports the actual number of evictions instead.
+                if warning and plan.dry_run:
+                    self.warnings.append(self._describe_shortage(target, warning))
+                elif warning and plan.lost and target.state.keys:
+                    evictions.append(self._name_data_set(target, warning))
+        if failures:
+            if len(failures) < len(self._targets):
+                selection = "omit its --lost-slots or --lost-port" if plan.lost else "use --only"
+                failures.append(f"to restore the other data sets alone, {selection}")
+            raise TargetError("; ".join(failures))
+        if evictions:
+            remedy = "to keep the newer keys, first add hosts or raise the memory limit"
+            refusal = f"the lost data does not fit: {remedy}; or accept the eviction of keys with --yes"
+            self._confirm(Impact(losses=evictions, refusal=refusal, remedy=remedy))
+            self._accepts_evictions = True
+
+    def _check_capacity(self, target: RestoreTarget) -> str:
+        """Apply `check_capacity` to the selected keys of a data set."""
+        data, state = target.data, target.state
+        if self._plan.lost and state.keys and state.free_bytes is not None:
+            # Most keys of the target are not part of the lost data, so count those that are.
+            counter = KeyRestorer(self._backup, RestoreOptions(dry_run=True), lambda _done: None)
+            counter.restore(data, target.endpoint, slots=self._plan.slots_of(data))
+            if not counter.counts.restored:
+                return ""
+            state = attrs.evolve(state, keys=counter.counts.already_present)
+        return check_capacity(data, state, self._selected_fraction(data))
+
     @property
     def _checks_capacity(self) -> bool:
-        """Whether `check_capacity` applies, which assumes that all keys are restored and none is replaced."""
-        return not (self._plan.patterns or self._plan.replace)
+        """Whether `check_capacity` applies, which needs the number of keys that the target already has."""
+        return bool(self._plan.lost) or not (self._plan.patterns or self._plan.replace)
 
     @property
     def _compression_remedy(self) -> str:
@@ -304,25 +365,19 @@ class RestoreRun:
         return f"; the source had {COMPRESSION_SETTING} on, so {self._compression_remedy}{rerun}"
 
     def _restore_all(self, targets: Sequence[RestoreTarget], early: Settings) -> list[RestoreTarget]:
-        """Restore and return the data sets that fit. Raises `TargetFullError` if none fits.
+        """Apply the `early` settings, then restore and return the data sets that fit.
 
-        The `early` settings are applied once a data set is expected to fit, so a refusal changes nothing.
+        The capacity check is an estimate, so a target can still fill up. Raises `TargetFullError` if all do.
         """
         plan, restored, failures = self._plan, [], []
+        if plan.path is not None and not plan.dry_run:
+            apply_settings(plan.path, early)
         for target in targets:
             try:
-                if self._checks_capacity:
-                    alive = partial(unexpired_fraction, self._backup, target.data)
-                    # A real run reports the actual number of evictions instead.
-                    if (warning := check_capacity(target.data, target.state, alive)) and plan.dry_run:
-                        self.warnings.append(self._describe_shortage(target, warning))
                 if plan.dry_run:
                     run_blocking(target.client, without_changes(target.indexes.copy(target.definitions)))
-                    self._restorer.restore(target.data, target.endpoint)
+                    self._restorer.restore(target.data, target.endpoint, slots=plan.slots_of(target.data))
                 else:
-                    if plan.path is not None:
-                        apply_settings(plan.path, early)
-                        early = Settings()
                     self._restore(target)
             except TargetFullError as exc:
                 failures.append(self._describe_shortage(target, str(exc)))
@@ -331,7 +386,8 @@ class RestoreRun:
         if not restored:
             raise TargetFullError("; ".join(failures))
         if failures and not plan.dry_run:
-            failures.append("the other data was restored; use --missing to restore the rest")
+            rerun = "rerun the same command" if plan.lost else "use --missing"
+            failures.append(f"the other data was restored; {rerun} to restore the rest")
         self._failures += failures
         return restored
 
@@ -355,7 +411,8 @@ class RestoreRun:
         load_functions(target.client, [target.data.functions[name] for name in target.functions])
         # Created before the keys arrive, the indexes need a backfill only for the target's own keys.
         run_blocking(target.client, target.indexes.copy(target.definitions))
-        self._restorer.restore(target.data, target.endpoint)
+        slots = self._plan.slots_of(target.data)
+        self._restorer.restore(target.data, target.endpoint, slots=slots)
         before, evicted = target.state, 0
         for _attempt in range(RETRY_ROUNDS_MAX):
             retry_on(
@@ -363,7 +420,7 @@ class RestoreRun:
             )
             state = _wait_for_state(target.endpoint)
             evicted += state.evicted_since(before)
-            if not (lost_slots := state.lost_slots(before)):
+            if not (lost_slots := state.lost_slots(before) & slots):
                 self._record_evictions(target, evicted)
                 target.indexes.wait_for_backfill(target.client)
                 return
@@ -373,7 +430,7 @@ class RestoreRun:
                 )
                 load_functions(client, [target.data.functions[name] for name in names])
                 run_blocking(client, target.indexes.copy(target.definitions))
-            self._restorer.restore(target.data, target.endpoint, lost_slots=lost_slots)
+            self._restorer.restore(target.data, target.endpoint, slots=lost_slots, is_retry=True)
             before = state
         raise TargetError("the target's servers keep restarting or failing over")
 
@@ -389,7 +446,7 @@ class RestoreRun:
         """Connect to the target, read its state, and check that `data` may be restored there."""
         plan = self._plan
         client = clients.enter_context(connect_endpoint("target", endpoint, timeout_s=TIMEOUT_S))
-        state = fetch_target_state(client)
+        state = fetch_target_state(client, plan.slots_of(data))
         if plan.dry_run:
             # A primary without a lease rejects writes, but a dry run only reads, so check explicitly.
             verify_primaries(client.options, client.primaries)
@@ -403,9 +460,15 @@ class RestoreRun:
                     "existing keys"
                 )
             self._report(f"{reason}, so --missing or --replace will be needed")
-        functions = {} if plan.patterns else data.functions
-        names = functions_to_restore(client, functions, replace=plan.replace)
-        definitions = Definitions() if plan.patterns else self._backup.search_definitions(data)
+        names, definitions = list[str](), Definitions()
+        if plan.slots_of(data) != ALL_SLOTS:
+            # The remaining shards have newer functions and indexes than the backup. Indexes spread by
+            # themselves.
+            data = attrs.evolve(data, functions=functions_missing_on_some_primaries(client))
+            names = [*data.functions]
+        elif not plan.patterns:
+            names = functions_to_restore(client, data.functions, replace=plan.replace)
+            definitions = self._backup.search_definitions(data)
         indexes = IndexCopier(plan.replace, self.warnings.append)
         return RestoreTarget(data, endpoint, client, state, names, definitions, indexes)
 
@@ -517,13 +580,21 @@ class RestoreRun:
         if not evicted:
             return
         advice = self._advise_compression(target, has_evicted=True)
-        if target.state.keys:
+        if target.state.keys and not self._accepts_evictions:
             # The evicted keys may include existing keys that are not in the backup, so this is a failure.
             self._evicted += evicted
             self._eviction_advice += advice
         else:
             warning = f"the target reached its maxmemory and evicted {pluralize(evicted, 'key')}{advice}"
             self.warnings.append(self._name_data_set(target, warning))
+
+
+def _slots_in(data: DataSet) -> int:
+    """Return the bitmap of the slots that a data set covers."""
+    covered = [part.covered_slots for part in data.parts]
+    if None in covered:
+        return ALL_SLOTS
+    return to_bitset(compress_to_ranges(slot for slots in covered for slot in slots or ()))
 
 
 def _describe_overflow(state: TargetState) -> str:

@@ -190,10 +190,10 @@ def keys_by_slot(client: Cluster[bytes], primary: Address, slots: int) -> dict[i
     return totals
 
 
-def fetch_functions(client: Cluster[bytes]) -> dict[str, str]:
+def fetch_functions(client: Cluster[bytes], node: Address | None = None) -> dict[str, str]:
     """Return the code of each function library by name. Raises SourceError or ClusterError."""
     try:
-        libraries = client.execute("FUNCTION", "LIST", "WITHCODE", node=client.primaries[0])
+        libraries = client.execute("FUNCTION", "LIST", "WITHCODE", node=node or client.primaries[0])
     except ResponseError as exc:
         if "unknown command" in exc.message.lower():
             # Servers before Redis 7 have no functions.

@@ -84,14 +84,18 @@ class TargetState:
         )
 
 
-def fetch_target_state(client: Cluster[bytes]) -> TargetState:
-    """Query a target's state. Raises ClusterError or TargetError."""
+def fetch_target_state(client: Cluster[bytes], slots: int = ALL_SLOTS) -> TargetState:
+    """Query a target's state. Only the owners of the bitmap `slots` count towards its free memory.
+
+    Raises ClusterError or TargetError.
+    """
     is_cluster = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
     owners = slot_owners(client) if is_cluster else {client.primaries[0]: ALL_SLOTS}
     fields = {node: info(client, node, "default") for node in owners}
     free_bytes = [
         int(each.get("maxmemory", 0)) - int(each.get("used_memory", 0)) + compression_overhead_bytes(each)
-        for each in fields.values()
+        for node, each in fields.items()
+        if owners[node] & slots
     ]
     is_limited = all(int(each.get("maxmemory", 0)) for each in fields.values())
     return TargetState(

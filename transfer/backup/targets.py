@@ -5,6 +5,7 @@ from pathlib import Path
 
 import attrs
 
+from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
@@ -22,6 +23,17 @@ def select_data_sets(data: Iterable[DataSet], only: Sequence[str]) -> list[DataS
                 f"the backup has no data set {name}: valid values for --only are {join_with_and(list(names))}"
             )
     return [each for name, each in names.items() if not only or name in only]
+
+
+def select_lost_data(data: Sequence[DataSet], lost: KeyspaceGaps) -> list[DataSet]:
+    """Return the data sets with the `lost` slots and ports. Raises InputError if the backup lacks one."""
+    ports = {*lost.ports, *([0] if lost.slots else [])}
+    for port in sorted(ports - {each.plain_port for each in data}):
+        option = f"--lost-port {port}" if port else "--lost-slots"
+        raise InputError(
+            f"the backup has no data set {port or 'slots'}: use another backup, or omit {option}"
+        )
+    return [each for each in data if each.plain_port in ports]
 
 
 def resolve_targets(
