@@ -191,7 +191,7 @@ class Bus:
         if isinstance(request, AddNodesRequest):
             problem = await self._members.add_nodes(request, host_id)
         elif isinstance(request, RemoveHostRequest):
-            problem = await remove_host(self.runner, request.host_id)
+            problem = await remove_host(self.runner, request.host_id, request.abandon)
         elif isinstance(request, MoveReplica):
             problem = await self._members.move_replica(request.node_id, request.shard_id)
         else:

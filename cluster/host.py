@@ -166,6 +166,12 @@ class Host:
         return self._duties.placement
 
     @property
+    def hosts_with_expired_leases(self) -> frozenset[HostId]:
+        """The fenced hosts that can accept no more writes. Empty unless this host is the coordinator."""
+        controller = self._duties.controller
+        return frozenset() if controller is None else controller.incarnations.lease_expired
+
+    @property
     def unconfirmed_releases(self) -> list[HostRecord]:
         """The hosts that have not reported to this coordinator that they run release 0.5.0 or later."""
         controller = self._duties.controller

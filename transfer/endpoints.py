@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.hints import format_command
 from pycluster.transfer.errors import StaleDataError, TransferError
 
 if TYPE_CHECKING:
@@ -95,6 +96,11 @@ def shard_address(directory: "ClusterDirectory", config: "ClusterConfig", plain_
     if plain_port in (*config.redis_ports, *config.memcached_only_ports):
         # No node serves the Redis protocol at these ports.
         return _primary_address(directory, plain_port)
+    if plain_port in config.relayed_ports:
+        from pycluster.supervisor.directory.bus_state import load_cluster_map
+
+        if all(shard.plain_port != plain_port for shard in load_cluster_map(directory).shards):
+            raise _no_shard_error(directory, plain_port)
     return config.host, plain_port
 
 
@@ -139,10 +145,17 @@ def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[st
     cluster_map = load_cluster_map(directory)
     shard = next((shard for shard in cluster_map.shards if shard.plain_port == plain_port), None)
     if shard is None:
-        raise SupervisorError(f"port {plain_port} is being opened or closed; try again")
+        raise _no_shard_error(directory, plain_port)
     member = cluster_map.members_by_id[shard.primary_id]
     host = cluster_map.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
     return host, member.port
+
+
+def _no_shard_error(directory: "ClusterDirectory", plain_port: int) -> SupervisorError:
+    return SupervisorError(
+        f"port {plain_port} has no shard: try again if it is being opened or closed; if its hosts were lost, "
+        f"recreate it with `{format_command('recover', directory.path)}`"
+    )
 
 
 def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:

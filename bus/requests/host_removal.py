@@ -3,10 +3,10 @@
 import trio
 
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.cluster.consensus.recovery import lost_shards
 from pycluster.cluster.map.changes import Change, ChangeVoter, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.host_changes import RemoveHost
+from pycluster.cluster.map.lost_hosts import AbandonNodes, lost_shards
 from pycluster.cluster.map.placement_changes import SetDraining
 from pycluster.runtime import clock
 
@@ -16,7 +16,7 @@ elsewhere must be in sync.
 """
 
 
-async def remove_host(runner: HostRunner, host_id: HostId) -> str:
+async def remove_host(runner: HostRunner, host_id: HostId, abandon: AbandonNodes | None = None) -> str:
     """Remove a lost host and its nodes. Return an error message, or an empty string on success."""
     host = runner.host.cluster_map.hosts_by_id.get(host_id)
     if host is None:
@@ -24,6 +24,8 @@ async def remove_host(runner: HostRunner, host_id: HostId) -> str:
     removal = RemoveHost(host_id=host_id)
     if not host.is_fenced:
         return _rejection_reason(runner.host.cluster_map, removal)
+    if abandon is not None and (problem := await _abandon_nodes(runner, abandon)):
+        return problem
     if runner.host.cluster_map.placement.is_auto:
         return await _declare_lost(runner, host_id)
     with trio.move_on_after(REMOVAL_TIMEOUT_S):
@@ -32,6 +34,22 @@ async def remove_host(runner: HostRunner, host_id: HostId) -> str:
         await _propose_until_committed(runner, removal)
         return ""
     return _rejection_reason(runner.host.cluster_map, removal) or runner.commit_error
+
+
+async def _abandon_nodes(runner: HostRunner, change: AbandonNodes) -> str:
+    """Commit `change` once the lost hosts can accept no more writes."""
+
+    def have_leases_expired() -> bool:
+        members = runner.host.cluster_map.hosts_by_id.keys() & change.host_ids
+        return members <= runner.host.hosts_with_expired_leases
+
+    if problem := _rejection_reason(runner.host.cluster_map, change):
+        return problem
+    with trio.move_on_after(REMOVAL_TIMEOUT_S):
+        await runner.wait_until(have_leases_expired)
+        await _propose_until_committed(runner, change)
+        return ""
+    return _rejection_reason(runner.host.cluster_map, change) or runner.commit_error
 
 
 async def _declare_lost(runner: HostRunner, host_id: HostId) -> str:

@@ -4,27 +4,35 @@ import time
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime import clock
+from pycluster.runtime.polling import poll
 from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed
-from pycluster.supervisor.directory.bus_state import load_persistent_state
-from pycluster.supervisor.directory.host_names import find_host
+from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
+from pycluster.supervisor.directory.bus_state import load_cluster_map, load_persistent_state
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.host_names import find_host, matching_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
 
 if TYPE_CHECKING:
+    from pycluster.cluster.consensus.persistent_state import PersistentState
     from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+    from pycluster.supervisor.diagnostics.host_loss import HostLoss
 
 LEASE_POLL_INTERVAL_S = 0.02
-REMOVE_TIMEOUT_S = 30.0
+FAILOVER_TIMEOUT_S = 10.0
+"""How long to wait for failovers that need no help, in addition to two node timeouts."""
+REMOVE_TIMEOUT_S = 50.0
 """Timeout for a request to the bus; longer than the bus needs for any reply."""
 
 
@@ -33,7 +41,6 @@ REMOVE_TIMEOUT_S = 30.0
     "--lost",
     "names",
     multiple=True,
-    required=True,
     metavar="HOST",
     help="A permanently lost host: its address or a prefix of its id. May be repeated.",
 )
@@ -45,6 +52,9 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     If the remaining hosts have no quorum and therefore refuse writes, this host becomes the only voter.
     With `up --placement auto`, the lost replicas are rebuilt on the remaining hosts.
 
+    Slots and ports that existed only on the lost hosts are recreated empty, and the `restore` command that
+    fills them is printed. Without --lost, only slots and ports that have no shard are recreated.
+
     Make sure that the lost hosts are really off. A host that is still running could keep accepting writes,
     and those writes would be lost.
 
@@ -53,44 +63,163 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
       pycluster recover --lost 10.0.0.3
       pycluster recover --lost 10.0.0.2 --lost 10.0.0.3
     """
-    from pycluster.cluster.consensus.recovery import lost_shards
-
-    directory, _config = open_cluster(path)
+    directory, config = open_cluster(path)
     if is_removed(directory):
         raise InputError(REMOVED_MESSAGE)
     state = load_persistent_state(directory)
-    if len(state.committed_map.hosts) == 1:
-        raise InputError("this cluster has no other hosts")
+    gaps = KeyspaceGaps.find(config, state.committed_map.shards)
+    lost = _find_lost_hosts(names, state, is_resumed=bool(gaps))
+    lost_ids = {host.host_id for host in lost}
+    has_quorum = _check_quorum(directory, state.committed_map, lost_ids)
+    cluster_map, loss = _assess(directory, config, lost_ids, has_quorum=has_quorum)
+    gaps = gaps.including(loss.emptied)
+    restore = format_command(gaps.restore_command, path)
+    lines = _describe_consequences(cluster_map, lost)
+    lines += describe_reachable_hosts(cluster_map, lost) if has_quorum else []
+    lines += loss.describe_partial_losses(partial(format_command, path=path))
+    if gaps:
+        _check_supervisor(directory, config, path)
+        lines.append(f"{gaps}: the data is lost, because no remaining host has a copy")
+        lines += _describe_recreation(directory, config, lost_ids, gaps)
+        # This precedes the first change, because a repeated `recover` cannot know what is already recreated.
+        lines.append(f"afterwards, fill only the lost data from a backup with `{restore}`")
+    for line in lines:
+        click.echo(escape_line(line), err=True)
+    if not yes:
+        _confirm(has_hosts=bool(lost), has_quorum=has_quorum, gaps=gaps)
+    ignore_hangup()
+    if has_quorum:
+        _remove_hosts(directory, lost, loss)
+    else:
+        _request(directory, path, {"t": "Recover", "lost": sorted(lost_ids)})
+        click.echo("recovered: this host is now the only voter")
+    if gaps:
+        _recreate(directory, config, path, restore)
+    if cluster_map.placement.is_auto:
+        _print_rebuild(directory, path)
+    else:
+        click.echo(f"check for missing replicas with `{format_command('doctor', path)}`")
+    if gaps:
+        click.echo(f"fill only the lost data from a backup with `{restore}`")
+
+
+def _find_lost_hosts(
+    names: Sequence[str], state: "PersistentState", *, is_resumed: bool
+) -> list["HostRecord"]:
+    """Return the named hosts and those that were declared lost earlier. Raises `InputError`.
+
+    With `is_resumed`, an interrupted `recover` may have removed the named hosts already.
+    """
     cluster_map = state.committed_map
-    lost = list(dict.fromkeys(_find_host(name, cluster_map, state.host_id) for name in names))
-    remaining = {host.host_id for host in cluster_map.hosts} - {host.host_id for host in lost}
-    loses_quorum = not cluster_map.has_quorum(remaining)
+    if not is_resumed and len(cluster_map.hosts) == 1:
+        raise InputError("nothing to recover: this cluster has no other hosts, and no shard is missing")
+    if not is_resumed and not names:
+        raise InputError("no shard is missing; name each permanently lost host with --lost")
+    lost = [cluster_map.hosts_by_id[host_id] for host_id in sorted(cluster_map.lost_hosts - {state.host_id})]
+    for name in names:
+        if is_resumed and not matching_hosts(name, cluster_map):
+            click.echo(f"--lost {name!r} matches no host; it may have been removed already", err=True)
+        else:
+            lost.append(_find_host(name, cluster_map, state.host_id))
+    return list(dict.fromkeys(lost))
+
+
+def _check_quorum(directory: ClusterDirectory, cluster_map: "ClusterMap", lost: set[str]) -> bool:
+    """Return whether the cluster has a quorum. Raise `InputError` if other than `lost` hosts prevent it."""
+    loses_quorum = not cluster_map.has_quorum(cluster_map.hosts_by_id.keys() - lost)
     has_quorum = has_lease(directory.path, renewed=loses_quorum)
     if not has_quorum and not loses_quorum:
         raise InputError(
             "the remaining hosts can form a quorum without the lost ones: start them, or check the "
             "network between them. If more hosts are lost, name each one with its own --lost"
         )
-    for line in _describe_consequences(cluster_map, lost):
-        click.echo(line, err=True)
-    if has_quorum:
-        for line in describe_reachable_hosts(cluster_map, lost):
-            click.echo(line, err=True)
-        if not yes:
-            click.confirm("Are these hosts permanently off?", abort=True, err=True)
-        _remove_hosts(directory, lost)
-    else:
-        for shard in lost_shards(cluster_map, {host.host_id for host in lost}):
-            click.echo(
-                f"{shard.display_name}: the data will be lost, because no remaining host has a replica",
-                err=True,
+    return has_quorum
+
+
+def _assess(
+    directory: ClusterDirectory, config: ClusterConfig, lost: set[str], *, has_quorum: bool
+) -> tuple["ClusterMap", "HostLoss"]:
+    """Return the current map and the loss. With a quorum, regular failovers get time to finish first."""
+    from pycluster.bus.spec import spec_fields_from_settings
+    from pycluster.supervisor.diagnostics.host_loss import assess_loss, query_has_keys
+
+    rules = spec_fields_from_settings(config.settings)
+    for _ in poll(FAILOVER_TIMEOUT_S + 2 * rules["node_timeout_ms"] / 1_000 if has_quorum else 0):
+        cluster_map = load_cluster_map(directory)
+        fenced = {host.host_id for host in cluster_map.hosts if host.is_fenced}
+        has_keys = partial(query_has_keys, config, cluster_map)
+        gone = lost & fenced if has_quorum else lost
+        loss = assess_loss(cluster_map, gone, ack_replicas=rules["ack_replicas"], has_keys=has_keys)
+        if not loss.promoted:
+            break
+    for shard in loss.promoted if has_quorum else ():
+        if down := {each.host_id for each in cluster_map.members_by_shard[shard.shard_id]} & fenced - lost:
+            raise InputError(
+                f"{shard.display_name}: host {min(down):.8} has a replica, but is down too: start it, or "
+                "name all lost hosts in one command, each with its own --lost"
             )
-        if not yes:
-            click.confirm("Are these hosts off, and will they stay off?", abort=True, err=True)
-        _force_recovery(directory, path, [host.host_id for host in lost])
-        click.echo("recovered: this host is now the only voter")
-    if cluster_map.placement.is_auto:
-        _print_rebuild(directory, path)
+    return cluster_map, loss
+
+
+def _check_supervisor(directory: ClusterDirectory, config: ClusterConfig, path: Path) -> None:
+    """Raise `SupervisorError` unless this host can recreate shards."""
+    if not config.nodes:
+        raise InputError("a witness cannot recreate lost shards: run `recover` on a host with nodes")
+    if not _request(directory, path, {"t": "Ping"}).get("recreates_shards"):
+        raise SupervisorError(
+            "this host runs a release that cannot recreate lost shards: first restart it with "
+            f"`{format_command('down', path)} && {format_command('up --detach', path)}`"
+        )
+
+
+def _describe_recreation(
+    directory: ClusterDirectory, config: ClusterConfig, lost: set[str], gaps: KeyspaceGaps
+) -> list[str]:
+    """Describe where the lost ports will run, and the evictions that their nodes cause."""
+    from pycluster.cluster.consensus.recovery import state_without_lost_hosts
+    from pycluster.supervisor.directory.node_settings import eviction_policy
+    from pycluster.supervisor.provisioning.data_loss import predict_impact
+    from pycluster.supervisor.provisioning.new_nodes import plan_missing_shards
+
+    surviving = state_without_lost_hosts(load_persistent_state(directory), lost).committed_map
+    after = config.with_nodes(plan_missing_shards(config, surviving))
+    lines = ["the remaining nodes will serve these slots, without their keys"] if gaps.slots else []
+    for port in sorted({*gaps.ports} - {shard.plain_port for shard in surviving.shards}):
+        lines.append(
+            f"port {port} will be recreated empty, with this host's settings ({eviction_policy(after, port)})"
+            if port in config.plain_ports
+            else f"warning: this host does not serve port {port}, and cannot recreate it: afterwards, run "
+            "`recover` on a host that does, or open the port again with `up`"
+        )
+    impact = predict_impact(directory, config, after)
+    return [*lines, *impact.notes, *(f"warning: {each}" for each in impact.losses)]
+
+
+def _confirm(*, has_hosts: bool, has_quorum: bool, gaps: KeyspaceGaps) -> None:
+    if has_hosts:
+        question = "permanently off" if has_quorum else "off, and will they stay off"
+        click.confirm(f"Are these hosts {question}?", abort=True, err=True)
+    if gaps:
+        click.confirm(f"Give up the data of {gaps}?", abort=True, err=True)
+
+
+def _recreate(directory: ClusterDirectory, config: ClusterConfig, path: Path, restore: str) -> None:
+    """Have the supervisor recreate the shards. It completes that even if this command is interrupted."""
+    from pycluster.supervisor.state.convergence import wait_for_view
+
+    try:
+        _request(directory, path, {"t": "RecreateShards", "restore_command": restore})
+    except SupervisorError as exc:
+        raise SupervisorError(
+            f"cannot recreate all lost shards: {exc}. Continue with `{format_command('recover', path)}`, "
+            f"here or on another host, and then run `{restore}`"
+        ) from exc
+    for _ in poll(FAILOVER_TIMEOUT_S):
+        if all(shard.primary for shard in load_cluster_map(directory).shards if shard.holds_data):
+            break
+    else:
+        click.echo(f"warning: a shard has no primary yet; see `{format_command('status', path)}`", err=True)
+    wait_for_view(directory, config)
 
 
 def _print_rebuild(directory: ClusterDirectory, path: Path) -> None:
@@ -123,16 +252,20 @@ def has_lease(path: Path, *, renewed: bool) -> bool:
     return True
 
 
-def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> None:
-    """Request that the coordinator remove the lost hosts."""
+def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"], loss: "HostLoss") -> None:
+    """Request that the coordinator remove the lost hosts, giving up no more data than `loss`."""
     import trio
 
     from pycluster.bus.runner.shared_lease import host_display_name
+    from pycluster.cluster.map.lost_hosts import AbandonNodes
     from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
     from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 
+    abandon = AbandonNodes(
+        host_ids=tuple(host.host_id for host in lost), shard_ids=tuple(each.shard_id for each in loss.shards)
+    )
     for host in lost:
-        request = RemoveHostRequest(host_id=host.host_id)
+        request = RemoveHostRequest(host_id=host.host_id, abandon=abandon if loss.shards else None)
         try:
             answer = trio.run(
                 partial(query_bus, directory.bus_socket, request, MembershipReply, timeout_s=REMOVE_TIMEOUT_S)
@@ -140,12 +273,19 @@ def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"]) -> 
         except BusUnresponsiveError as exc:
             raise SupervisorError(f"the bus is not responding: {exc}") from exc
         if answer.problem:
-            raise SupervisorError(f"cannot remove host {host_display_name(host)}: {answer.problem}")
+            hint = ""
+            if not all(each.is_fenced for each in lost):
+                hint = "; run `recover` again when `status` shows the lost hosts as unreachable"
+            elif loss.shards:
+                hint = (
+                    "; check that the remaining hosts run pycluster 0.6.0 or later, and run `recover` again"
+                )
+            raise SupervisorError(f"cannot remove host {host_display_name(host)}: {answer.problem}{hint}")
 
 
-def _force_recovery(directory: ClusterDirectory, path: Path, lost: Sequence[str]) -> None:
+def _request(directory: ClusterDirectory, path: Path, request: dict[str, Any]) -> dict[str, Any]:
     try:
-        control.request(directory.control_socket, {"t": "Recover", "lost": [*lost]})
+        return control.request(directory.control_socket, request)
     except NotRunningError as exc:
         raise SupervisorError(
             f"no supervisor is running on this host: start one with `{format_command('up', path)}`"

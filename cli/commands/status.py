@@ -25,6 +25,7 @@ from pycluster.supervisor.diagnostics.history import (
 )
 from pycluster.supervisor.diagnostics.history_gaps import collect_recent_history
 from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, is_removed
+from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.outage import REMOVAL, Outage, find_outage
 from pycluster.supervisor.diagnostics.refused_clients import describe_refused_clients
 from pycluster.supervisor.diagnostics.rejoining import check_addresses
@@ -47,6 +48,7 @@ from pycluster.supervisor.report.report import (
     DatabaseReport,
     NodeReport,
     ProcessReport,
+    UnavailableShardReport,
     unavailable_shards,
 )
 from pycluster.supervisor.report.table import (
@@ -153,6 +155,14 @@ def missing_replica_warnings(report: ClusterReport, config: ClusterConfig, path:
     ]
 
 
+def _ports_without_shard(host: HostState) -> list[UnavailableShardReport]:
+    if not host.config.relayed_ports or host.saved is None:
+        return []
+    waits_for = f"a new shard; recreate it empty with `{format_command('recover', host.directory.path)}`"
+    ports = KeyspaceGaps.find(host.config, host.saved.committed_map.shards).ports
+    return [UnavailableShardReport(slots="", plain_port=port, waits_for=waits_for) for port in ports]
+
+
 def cluster_report(host: HostState) -> ClusterReport:
     """Collect the cluster's current state, its unavailable shards and its failover history."""
     directory, config = host.directory, host.config
@@ -177,7 +187,7 @@ def cluster_report(host: HostState) -> ClusterReport:
         report,
         nodes=known[: len(report.nodes)],
         elsewhere=known[len(report.nodes) :],
-        waits=unavailable_shards(bus),
+        waits=(*unavailable_shards(bus), *_ports_without_shard(host)),
         replication_stalls=tuple(map(str, bus.stalls)) if bus else (),
         index_faults=tuple(str(each) for each in backfills if each.is_fault),
         new_indexes=tuple(str(each) for each in backfills if not each.is_fault),

@@ -5,7 +5,7 @@ version and the ballot jump far above anything that the lost hosts can have reac
 anyway, it learns that it no longer belongs to the cluster, and its nodes redirect their clients to the
 remaining hosts.
 
-The new map makes the surviving host the only voter, cancels all slot migrations, and drops the shards that
+The new map makes the surviving host the only voter, aborts all slot imports, and drops the shards that
 existed only on the lost hosts.
 """
 
@@ -15,7 +15,8 @@ import attrs
 
 from pycluster.cluster.consensus.acceptor import AcceptorState
 from pycluster.cluster.consensus.persistent_state import PersistentState
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.lost_hosts import without_nodes
 from pycluster.cluster.messages.peers import Ballot
 
 RECOVERY_VERSION_JUMP = 2**20
@@ -41,62 +42,13 @@ def state_without_lost_hosts(state: PersistentState, lost: Collection[HostId]) -
     )
 
 
-def lost_shards(cluster_map: ClusterMap, lost: Collection[HostId]) -> list[ShardRecord]:
-    """Return the shards whose nodes are all on `lost` hosts."""
-    return [
-        shard
-        for shard in cluster_map.shards
-        if all(member.host_id in lost for member in cluster_map.members_by_shard[shard.shard_id])
-    ]
-
-
 def _surviving_map(cluster_map: ClusterMap, host_id: HostId, lost: Collection[HostId]) -> ClusterMap:
     version = cluster_map.version + RECOVERY_VERSION_JUMP
-    lost_shard_ids = {shard.shard_id for shard in lost_shards(cluster_map, lost)}
-    members = tuple(member for member in cluster_map.members if member.host_id not in lost)
-    nodes = {member.node_id for member in members}
-    shards = []
-    for shard in cluster_map.shards:
-        if shard.shard_id in lost_shard_ids:
-            continue
-        if shard.imports or shard.open_slots:
-            # Abort all migrations; the slots stay with their current owners.
-            shard = attrs.evolve(shard, entry_version=version, imports=(), open_slots=())
-        if not nodes.issuperset(
-            (shard.primary_id, *(incarnation.node_id for incarnation in shard.in_sync_set))
-        ):
-            shard = _with_surviving_nodes(shard, cluster_map, nodes, version)
-        shards.append(shard)
+    node_ids = {member.node_id for member in cluster_map.members if member.host_id in lost}
     return attrs.evolve(
-        cluster_map,
-        version=version,
+        without_nodes(attrs.evolve(cluster_map, version=version), node_ids),
         voters=(host_id,),
         previous_voters=(host_id,),
         voters_version=version,
         hosts=tuple(host for host in cluster_map.hosts if host.host_id not in lost),
-        members=members,
-        shards=tuple(shards),
-    )
-
-
-def _with_surviving_nodes(
-    shard: ShardRecord, cluster_map: ClusterMap, nodes: Collection[str], version: int
-) -> ShardRecord:
-    """Return the shard's entry restricted to the surviving `nodes`."""
-    in_sync = tuple(incarnation for incarnation in shard.in_sync_set if incarnation.node_id in nodes)
-    if shard.primary_id in nodes:
-        return attrs.evolve(shard, entry_version=version, in_sync_set=in_sync)
-    # This primary is provisional. With no incarnation named, a failover compares all nodes and promotes the
-    # one with the most data.
-    candidates = [incarnation.node_id for incarnation in in_sync]
-    candidates += [
-        each.node_id for each in cluster_map.members_by_shard[shard.shard_id] if each.node_id in nodes
-    ]
-    return attrs.evolve(
-        shard,
-        entry_version=version,
-        config_epoch=version,
-        primary_id=candidates[0],
-        primary_run_id=None,
-        in_sync_set=(),
     )

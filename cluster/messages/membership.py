@@ -4,6 +4,7 @@ import attrs
 from attrs.validators import instance_of
 
 from pycluster.cluster.map.cluster_map import HostId
+from pycluster.cluster.map.lost_hosts import AbandonNodes
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.plan import PlannedNode
 from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id
@@ -51,11 +52,16 @@ class MoveReplica:
 @message_class
 @attrs.frozen(kw_only=True)
 class RemoveHostRequest:
-    """Requests that a permanently lost host and its nodes be removed."""
+    """Requests that a permanently lost host and its nodes be removed.
+
+    The request fails if a shard needs the host, unless `abandon` gives up that shard's lost nodes. Releases
+    before 0.6.0 ignore `abandon`.
+    """
 
     wire_name = "ReleaseHost"
 
     host_id: HostId = attrs.field(validator=is_hex_id)
+    abandon: AbandonNodes | None = attrs.field(default=None, metadata={LATER: True})
 
 
 @message_class

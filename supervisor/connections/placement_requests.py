@@ -7,7 +7,7 @@ import attrs
 import trio
 
 from pycluster.cluster.messages.host_requests import BackupScheduleRequest
-from pycluster.cluster.messages.requests import RequestDone
+from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.cluster.placement.messages import (
     ChangePlacement,
     DrainHosts,
@@ -50,7 +50,7 @@ def local_client(directory: ClusterDirectory, *, timeout_s: float = REPLY_TIMEOU
 
 
 async def send_to_bus(
-    directory: ClusterDirectory, request: PlacementRequest, timeout_s: float = REPLY_TIMEOUT_S
+    directory: ClusterDirectory, request: PlacementRequest | ChangeSlots, timeout_s: float = REPLY_TIMEOUT_S
 ) -> object:
     """Send a request to this host's bus, and return the first reply. Raises `SupervisorError`."""
     try:

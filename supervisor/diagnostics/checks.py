@@ -170,11 +170,13 @@ def _check_running_cluster(
     if outage := find_outage(host.directory):
         remedy = Remedy("start the missing hosts, or repair the network between their bus ports")
         yield Finding(kind="quorum", where="this host", problem=outage.reason, remedy=remedy)
+    # One command names all hosts, because together they may hold every copy of a shard.
+    lost = " ".join(f"--lost {name.split()[0]}" for name in fenced_hosts(host))
     for name in fenced_hosts(host):
         remedy = Remedy(
             f"start that host with `{program_name()} up --detach` or `{program_name()} witness`, or repair "
-            "the network; if it is permanently lost, run "
-            f"`{cluster.format_cmd(f'recover --lost {name.split()[0]}')}`"
+            "the network; if the unreachable hosts are permanently lost, run "
+            f"`{cluster.format_cmd(f'recover {lost}')}`"
         )
         problem = "unreachable from the other hosts"
         yield Finding(kind="host-away", where=f"host {name}", problem=problem, remedy=remedy)

@@ -10,13 +10,14 @@ from pycluster.cluster.slots import SlotRange, compress_to_ranges, to_bitset
 from pycluster.cluster.view import NodeId, NodeRecord, OpenSlot, Role
 from pycluster.supervisor.diagnostics.context import BUS_NAME, CheckContext, Users, address_of, on_same_host
 from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.remedies import (
     Remedy,
     remote_host_remedy,
     restart_cluster_remedy,
     start_cluster_remedy,
 )
-from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots
 from pycluster.supervisor.wording import join_truncated
 
 MAP_VERSION_FIELD = "cluster_current_epoch"
@@ -24,17 +25,18 @@ MAP_VERSION_FIELD = "cluster_current_epoch"
 
 
 def check_shards(cluster: CheckContext) -> Iterator[Finding]:
-    """Find unassigned slots, shards without a replica, and shards without a replica on another host."""
+    """Find slots and ports without a shard, and shards without a replica or without one on another host."""
     view = cluster.view
-    if view.sharded.nodes and (
-        free := unassigned_slots(slots for node in view.nodes for slots in node.slots)
-    ):
-        yield Finding(
-            kind="no-owner",
-            where=format_slots(free),
-            problem="not assigned to any shard",
-            remedy=cluster.fix_slots_remedy,
-        )
+    if gaps := KeyspaceGaps.find(cluster.config, view.nodes):
+        if not cluster.names:
+            remedy = remote_host_remedy("a host with nodes", "recover")
+        elif cluster.config.bus_port or gaps.ports or not view.sharded.nodes:
+            remedy = Remedy(
+                "recreate the lost data empty", cluster.format_cmd("recover"), needs_supervisor=True
+            )
+        else:
+            remedy = cluster.fix_slots_remedy
+        yield Finding(kind="no-owner", where=str(gaps), problem="not assigned to any shard", remedy=remedy)
     primaries = [node for node in view.nodes if node.role is Role.PRIMARY and (node.slots or node.plain_port)]
     wants_replicas = cluster.config.replicas > 0 or any(node.role is Role.REPLICA for node in view.nodes)
     has_other_hosts = len({(node.bus_host, node.bus_port) for node in view.nodes if node.bus_port}) > 1

@@ -1,4 +1,4 @@
-"""Plans the nodes requested by `add-node`."""
+"""Plans the nodes that `add-node` and `recover` add."""
 
 from typing import Any, Self
 
@@ -6,8 +6,10 @@ import attrs
 
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
+from pycluster.cluster.map.lost_hosts import slot_recipients
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import clock
+from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.member_names import find_member
 from pycluster.supervisor.errors import InputError
@@ -105,6 +107,25 @@ class AddNodesOptions:
         if in_use := [str(port) for port in ports if port in taken or bind_errno(config.bind, port)]:
             raise InputError(f"{describe_ports_in_use(in_use)}; choose other ports with --port")
         return ports
+
+
+def plan_missing_shards(config: ClusterConfig, cluster_map: ClusterMap) -> list[NodePlan]:
+    """Plan a shard for each of this host's ports that has none, and one for slots that no shard can take.
+
+    Each gets only the replicas that must acknowledge its writes, and none if automatic placement can start
+    them on other hosts. Raises `InputError`.
+    """
+    gaps = KeyspaceGaps.find(config, cluster_map.shards)
+    ports = [*gaps.ports, *([0] if gaps.slots and not slot_recipients(cluster_map) else [])]
+    hosts = {member.host_id for member in cluster_map.members} - cluster_map.draining_hosts
+    is_placed = cluster_map.placement.is_auto and len(hosts) > 1
+    ack_replicas = spec_fields_from_settings(config.settings)["ack_replicas"]
+    plans: list[NodePlan] = []
+    for port in ports:
+        options = AddNodesOptions(replicas=0 if port and is_placed else ack_replicas)
+        shard = options.plan_nodes(config.with_nodes(plans), cluster_map)
+        plans += (attrs.evolve(plan, plain_port=port) for plan in shard)
+    return plans
 
 
 def _check_replica_policy(config: ClusterConfig, port: int, primary: MemberRecord) -> None:

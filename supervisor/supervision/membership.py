@@ -128,11 +128,13 @@ class Membership:
         *,
         ports_of: ClusterConfig | None = None,
         defers_shares: bool = False,
+        on_joined: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """Add and start nodes, and wait until they serve.
 
         The memcached and proxy ports of `ports_of` replace the cluster's in the same step. With
-        `defers_shares`, existing nodes keep their share of `--cache` until the caller updates it.
+        `defers_shares`, existing nodes keep their share of `--cache` until the caller updates it. `on_joined`
+        runs once the nodes are in the cluster map.
 
         Raises:
             SupervisorError: the nodes could not be added, and the change was rolled back.
@@ -154,6 +156,8 @@ class Membership:
             raise
         self._tree.apply_config(after)
         self._tree.start_added_nodes()
+        if on_joined is not None:
+            await on_joined()
         with trio.move_on_after(START_TIMEOUT_S):
             await self._tree.wait_serving(plans)
             if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(after):

@@ -65,6 +65,7 @@ from pycluster.supervisor.supervision.restarts import NodeRestarter
 from pycluster.supervisor.supervision.secret_rotation import SecretRotation
 from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
 from pycluster.supervisor.supervision.settings_sync import SettingsSync
+from pycluster.supervisor.supervision.shard_recreation import recreate_shards
 from pycluster.supervisor.supervision.startup_monitor import StartupMonitor, start_timeout_s
 from pycluster.supervisor.supervision.unapplied_settings import UnappliedSettings
 
@@ -326,6 +327,7 @@ class SupervisorRun:
                     "token": self._token,
                     "is_coming_up": not self._serving,
                     "runs_followers": True,
+                    "recreates_shards": True,
                 }
             case "Status":
                 return {"t": "Report", "report": (await self.report()).to_plain()}
@@ -387,6 +389,10 @@ class SupervisorRun:
                 return {"t": "Done", "password": password}
             case "Recover":
                 return await self._recover([str(each) for each in request["lost"]])
+            case "RecreateShards":
+                async with self._change_lock:
+                    await recreate_shards(self._tree, self._membership, str(request["restore_command"]))
+                return {"t": "Done"}
             case "Down":
                 log.info("stopping on request from the command line")
                 self.replacement = None

@@ -9,14 +9,18 @@ import attrs
 import trio
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.map.lost_hosts import slot_recipients
 from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.diagnostics.outage import REMOVAL, find_outage, without_serving_state
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
 from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.processes.log_tail import last_log_message, log_size
 from pycluster.supervisor.report.report import STARTING, ClusterReport
 from pycluster.supervisor.shutdown.nodes import disk_problem
 from pycluster.supervisor.state.convergence import wait_for_first_sync
+from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.supervision.children import Child, ChildEvent, State
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated
@@ -144,10 +148,25 @@ class StartupMonitor:
         """Return once all local processes are running and only other hosts are missing."""
         await trio.sleep(HOST_DISCOVERY_GRACE_S)
         while True:
-            if self._all_processes_running() and (awaited_hosts := lease_problem(self._directory)):
+            if self._all_processes_running() and (
+                awaited_hosts := lease_problem(self._directory) or self._coverage_problem()
+            ):
                 self.awaited_hosts = awaited_hosts
                 return
             await trio.sleep(POLL_INTERVAL_S)
+
+    def _coverage_problem(self) -> str:
+        """Describe lost slots that keep all nodes from serving. `recover` needs a running supervisor."""
+        config = self._tree.config
+        if not config.bus_port or config.settings.get("cluster-require-full-coverage") != "yes":
+            return ""
+        if (state := HostState(self._directory, config).saved) is None:
+            return ""
+        reachable = slot_recipients(state.committed_map)
+        if not (slots := unassigned_slots(each for shard in reachable for each in shard.slots)):
+            return ""
+        doctor = format_command("doctor", self._directory.path)
+        return f"no reachable host has {format_slots(slots)}; run `{doctor}` for a fix"
 
     def _all_processes_running(self) -> bool:
         return not self._tree.is_loading and all(

@@ -10,11 +10,12 @@ from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster
 
 from pycluster.bus.hosts import NON_MEMBER_MESSAGE_TYPES
 from pycluster.cluster.consensus.persistent_state import initial_state
-from pycluster.cluster.consensus.recovery import lost_shards, state_without_lost_hosts
+from pycluster.cluster.consensus.recovery import state_without_lost_hosts
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.changes import Change, SetHostFenced, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.map.host_changes import RemoveHost
+from pycluster.cluster.map.lost_hosts import lost_shards
 from pycluster.cluster.rules import FailoverRules
 
 LOST = "b" * 40
