@@ -30,6 +30,13 @@ class UnconfirmedError(Exception):
     """The server rejects a command, or is a replica that does not catch up."""
 
 
+class _Info(dict[str, str]):
+    """The fields of `INFO`, some of which another server may lack."""
+
+    def __missing__(self, name: str) -> str:
+        raise UnconfirmedError(f"INFO did not report {name}")
+
+
 class _FileKind(NamedTuple):
     """A kind of file, with the command that writes it and its `INFO` fields."""
 
@@ -46,7 +53,7 @@ _AOF = _FileKind(
     ("aof_rewrite_in_progress", "aof_rewrite_scheduled"),
     "aof_last_bgrewrite_status",
 )
-_BUSY_ERRORS = ("already in progress", "child process is active")
+_BUSY_ERRORS = ("already in progress", "child process is active", "-BUSY ")
 
 
 def persist_steps(primary_info: Mapping[str, str]) -> Steps:
@@ -60,7 +67,7 @@ def persist_steps(primary_info: Mapping[str, str]) -> Steps:
     has_aof = (yield from _call("CONFIG", "GET", "appendonly")) == "yes"
     if not has_aof and not (yield from _call("CONFIG", "GET", "save")):
         return
-    info = yield from _catch_up(primary_info)
+    info = yield from _catch_up(_Info(primary_info))
     if not has_aof:
         yield from _write_file(_SNAPSHOT, info)
     elif not (yield from _wait_for_fsync(int(info["master_repl_offset"]))):
@@ -127,12 +134,13 @@ def _disk_error(kind: _FileKind) -> DiskError:
     return DiskError(f"cannot write its {kind.name}; free disk space there, or fix the error in its log")
 
 
-def _info() -> Generator[tuple[str, ...], str, Mapping[str, str]]:
-    return parse_info_fields((yield from _call("INFO")))
+def _info() -> Generator[tuple[str, ...] | None, str, Mapping[str, str]]:
+    return _Info(parse_info_fields((yield from _call("INFO"))))
 
 
-def _call(*args: str) -> Generator[tuple[str, ...], str, str]:
-    reply = yield args
+def _call(*args: str) -> Generator[tuple[str, ...] | None, str, str]:
+    while (reply := (yield args)).startswith("-BUSY "):
+        yield None
     if reply.startswith("-"):
         raise UnconfirmedError(f"it rejects {args[0]}: {reply[1:]}")
     return reply

@@ -155,6 +155,8 @@ def test_failure_to_save_a_full_sync_is_reported_and_retried(
     assert find_problems(fields).disk.endswith("the data of its last full sync is not on disk")
     if "appendonly" in settings:
         # The backoff of rewrites soon reaches a minute, so follow the advice of `doctor`.
-        replica.client.pipeline(transaction=False).bgrewriteaof().execute(raise_on_error=False)
+        pipeline = replica.client.pipeline(transaction=False)
+        pipeline.bgrewriteaof()
+        pipeline.execute(raise_on_error=False)
     wait_until(lambda: not replica.client.info()["full_sync_unsaved"], "the retry")
     assert replica.client.info()["aof_enabled"] == ("appendonly" in settings)

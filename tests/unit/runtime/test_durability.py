@@ -60,3 +60,18 @@ def test_aof_error_ends_the_wait(field: str) -> None:
 def test_replica_without_the_data_of_its_primary_is_not_confirmed(info: str) -> None:
     with pytest.raises(UnconfirmedError):
         run(info)
+
+
+def test_command_is_repeated_after_a_busy_script() -> None:
+    steps = persist_steps({})
+    command = next(steps)
+    assert steps.send("-BUSY Redis is busy running a script") is None
+    assert steps.send("") == command
+
+
+def test_server_without_the_info_fields_is_not_confirmed() -> None:
+    steps = persist_steps({})
+    next(steps)
+    assert steps.send("yes") == ("INFO",)
+    with pytest.raises(UnconfirmedError, match="master_repl_offset"):
+        steps.send("role:master")
