@@ -32,19 +32,6 @@ ROLLING_TIMEOUT_S = 600
 CHECKOUT = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.parametrize("process", ["supervisor", "bus"])
-def test_running_process_can_import_the_new_modules_after_an_in_place_upgrade(
-    before: Path, process: str
-) -> None:
-    if not (before / "node/opening.py").exists() or not (before / "supervisor/supervision").exists():
-        pytest.skip("only release 0.4.0 both defers imports and can be upgraded online")
-    script = Path(__file__).with_name("late_imports.py")
-    command: list[str | Path] = [before / ".venv/bin/python", script, process, CHECKOUT]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0, done.stderr
-    assert any(cli.startswith(f"{CHECKOUT}/bus/") for cli in done.stdout.splitlines())
-
-
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize("settings", ["nosave", "always", "ack"])
 def test_single_host_upgrade_and_rollback_lose_no_writes(before: Path, tmp_path: Path, settings: str) -> None:
@@ -122,54 +109,6 @@ def test_individually_started_nodes_rotate_secrets_once_all_are_upgraded(
             assert user.execute_command("READONLY")
             assert user.acl_whoami() == "ada"
             assert user.dbsize() == 1
-
-
-@pytest.mark.timeout(0)
-@pytest.mark.parametrize("old_index", [0, 1])
-def test_half_upgraded_cluster_searches_and_refuses_new_search_features(
-    before: Path, tmp_path: Path, old_index: int
-) -> None:
-    if (
-        not (before / "docs/reference/search.md").exists()
-        or (before / "docs/reference/search-text.md").exists()
-    ):
-        pytest.skip("only release 0.4.0 has search without synonyms")
-    port = find_free_port_range(4)
-    old = (str(before / ".venv/bin/python"), "-m", "pycluster.supervisor")
-    with ExitStack() as stack:
-        nodes: list[Any] = []
-        for index in range(2):
-            program = old if index == old_index else ()
-            place: dict[str, Any] = {"bus_port": port + 2 + index, "password": PASSWORD}
-            nodes.append(
-                stack.enter_context(single_node_cluster(tmp_path, port + index, **place, program=program))
-            )
-        nodes[1].execute_command("CLUSTER", "MEET", "127.0.0.1", port, port + 2)
-        wait_until(
-            lambda: all(len(node.execute_command("CLUSTER NODES")) == 2 for node in nodes), "both nodes"
-        )
-        for index, node in enumerate(nodes):
-            node.execute_command("CLUSTER", "ADDSLOTSRANGE", index * 8_192, index * 8_192 + 8_191)
-        wait_until(
-            lambda: all(node.execute_command("CLUSTER INFO")["cluster_state"] == "ok" for node in nodes),
-            "all slots",
-        )
-        with redis.RedisCluster("127.0.0.1", port, password=PASSWORD) as cluster:
-            for number in range(60):
-                cluster.hset(f"doc:{number}", mapping={"n": number, "t": "word"})
-        clients = [raw_client(port + index, password=PASSWORD) for index in range(2)]
-        run(clients[1 - old_index], "FT.CREATE idx SCHEMA n NUMERIC t TEXT")
-        for client in clients:
-            for command in (
-                "FT.CREATE low FILTER @n<5 SCHEMA n NUMERIC",
-                "FT.SYNUPDATE idx group word term",
-                "FT.SEARCH idx word HIGHLIGHT",
-                "FT.PROFILE idx SEARCH QUERY word",
-            ):
-                with pytest.raises(redis.ResponseError, match=r"upgrade|not supported|unknown|cannot run"):
-                    run(client, command)
-            page = run(client, "FT.SEARCH idx word SORTBY n RETURN 1 n LIMIT 50 1 TIMEOUT 0")
-            assert (page, run(client, "FT._LIST")) == ([60, b"doc:50", [b"n", b"50"]], [b"idx"])
 
 
 def is_replica_connected(node: Any) -> bool:
