@@ -19,7 +19,7 @@ DIRECTORY_DEFAULT = "pycluster-data"
 BIND_DEFAULT = "127.0.0.1"
 _PURPOSE_DESCRIPTIONS = {
     "redis": "one Redis server, for queues and any other program",
-    "cache": "all shards, for caches, sessions and rate limits",
+    "cache": "all shards, for caches and sessions",
 }
 
 

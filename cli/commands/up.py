@@ -144,7 +144,7 @@ OPTION_GROUPS = {
     "cache_ports",
     metavar="PORT[,timeout=SECONDS]",
     multiple=True,
-    help="Serves all shards to clients without cluster support, for caches, sessions and rate limits, and "
+    help="Serves all shards to clients without cluster support, for caches and sessions, and "
     "hides failovers. PORT=0 closes PORT.",
 )
 @click.option(

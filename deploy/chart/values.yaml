@@ -74,7 +74,7 @@ redisPort:
   # How many seconds a request waits for an unavailable primary.
   timeout: 5
 
-# The Service RELEASE-cache: all shards as one server, for caches, sessions and rate limits. It requires cluster.enabled.
+# The Service RELEASE-cache: all shards as one server, for caches and sessions. It requires cluster.enabled.
 # For an existing release, also add `cluster-databases 16` to extraConfig if clients select a database.
 cachePort:
   enabled: false

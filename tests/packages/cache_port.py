@@ -8,6 +8,28 @@ from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
+REFUSED_COMMANDS = [
+        "RENAME a b",
+        "SMOVE a b member",
+        "SUNIONSTORE a a b",
+        "BRPOP a b 1",
+        "WATCH a b",
+        "WATCH a, MULTI, SET b 1, EXEC",
+        "MULTI, RENAME a b, EXEC",
+        "MULTI, DBSIZE",
+        "MULTI, CLIENT ID",
+        "BGREWRITEAOF",
+        "SORT a BY weight:*",
+        "EVAL return 2 a b",
+        "EVAL return(redis.call('get','a')) 0",
+        "EVAL return(redis.call('keys','*')) 1 a",
+        "EVAL return(redis.call('mget','a','b')) 1 a",
+    "MULTI, SET a 1, EVAL return(redis.call('keys','*')) 1 a, EXEC",
+"MULTI, SET b 1, EVAL return(redis.call('mget','a','b')) 1 a, EXEC",
+"SADD _kombu.binding.celery queue",
+]
+"""Sequences of commands, of which a cache port refuses the last one."""
+
 
 class CachePort:
     """A cache port for two shards, which acknowledge a write once their replica has it.

@@ -7,6 +7,7 @@ import re
 from functools import reduce
 
 import pytest
+from packages.cache_port import REFUSED_COMMANDS
 import redis
 from differential.wire import Wire
 from proxy.clusters import connect
@@ -46,31 +47,12 @@ def test_set_operation_with_a_wrong_type_stores_nothing(client):
     assert client.get("result") == b"kept"
 
 
-@pytest.mark.parametrize(
-    "commands",
-    [
-        "RENAME a b",
-        "SMOVE a b member",
-        "SUNIONSTORE a a b",
-        "BRPOP a b 1",
-        "WATCH a b",
-        "WATCH a, MULTI, SET b 1, EXEC",
-        "MULTI, RENAME a b, EXEC",
-        "MULTI, DBSIZE",
-        "MULTI, CLIENT ID",
-        "BGREWRITEAOF",
-        "SORT a BY weight:*",
-        "EVAL return 2 a b",
-        "EVAL return(redis.call('get','a')) 0",
-        "EVAL return(redis.call('keys','*')) 1 a",
-        "EVAL return(redis.call('mget','a','b')) 1 a",
-    ],
-)
+@pytest.mark.parametrize("commands", REFUSED_COMMANDS)
 def test_refusal_names_the_redis_port_and_is_counted(cache_port, client, commands):
     before = client.info("proxy")["proxy_refused_commands"]
     with Wire(cache_port.port) as wire:
         *_, reply = [wire.call(*command.encode().split()).raw for command in commands.split(", ")]
-    assert reply.startswith(b"-")
+    assert re.match(rb"(\*2\r\n\+OK\r\n)?-(REFUSED|CROSSSLOT) ", reply)
     assert b"--redis-port" in reply
     assert b"proxy port" not in reply
     assert client.info("proxy")["proxy_refused_commands"] == before + 1

@@ -148,7 +148,7 @@ LARAVEL_JOB = '{"uuid":"1","displayName":"Mail","job":"Handler@call","maxTries":
     ],
 )
 def test_command_that_enqueues_a_job_is_refused(client, library, command):
-    with pytest.raises(redis.ResponseError, match=f"^{library} cannot use a cache port"):
+    with pytest.raises(redis.ResponseError, match=f"^REFUSED {library} cannot use a cache port"):
         client.execute_command(*command)
 
 

@@ -24,7 +24,7 @@ pub enum Purpose {
     General,
     /// `--redis-port`: a replacement for one standalone server, with its own shard.
     Redis,
-    /// `--cache-port`: all shards, for caches, sessions and rate limits.
+    /// `--cache-port`: all shards, for caches and sessions.
     Cache,
 }
 

@@ -80,7 +80,7 @@ impl Refusals {
     }
 }
 
-/// Records, at a cache port, that `command` needs a Redis port. Returns `error`.
+/// Records, at a cache port, that `command` needs a Redis port. Returns the error for the client.
 #[cold]
 pub(crate) fn refuse(
     client: &Client,
@@ -102,8 +102,18 @@ pub(crate) fn refuse(
             latest_us: backend.now_us(),
         };
         lock(&backend.shared.refusals).record(refused);
+        return with_refusal_code(error);
     }
     error
+}
+
+/// Replaces the generic code `ERR` with `REFUSED`. phpredis returns `false` for `ERR` instead of throwing an
+/// exception, and frameworks that never get this error from Redis do not check the result.
+pub(crate) fn with_refusal_code(error: CommandError) -> CommandError {
+    match error.as_bytes().strip_prefix(b"ERR ") {
+        Some(message) => CommandError::new([b"REFUSED ", message].concat()),
+        None => error,
+    }
 }
 
 /// Returns the error for the client if a node has refused a command because the cluster has several shards.

@@ -145,7 +145,7 @@ pub(super) fn push(
         client.batch.is_closed |= operation.is_barrier;
     }
     client.batch.push_request(operation, args);
-    if may_use_other_keys && is_cache_port && (runs_script || spec.name.starts_with("sort")) {
+    if may_use_other_keys && is_cache_port && cache_port::can_use_undeclared_keys(spec) {
         let first = client.batch.operations.len() - 1;
         client.batch.group_from(first, cache_port::Completion::Checked(spec.name).into());
     }

@@ -9,6 +9,7 @@ use pycluster_resp::{Args, Protocol, Reply, parse_i64};
 
 use super::{Completion, client_list, tracking, unsupported};
 use crate::backend::{Backend, Profile};
+use crate::cache_port::with_refusal_code;
 use crate::client::{Access, Client, Kind, Operation};
 use crate::routes::Route;
 use crate::shared::Purpose;
@@ -89,9 +90,13 @@ pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: R
                 && error == CommandError::DB_INDEX_OUT_OF_RANGE.as_bytes() =>
         {
             let count = USUAL_DATABASES.max(database + 1);
-            client.output.error(&format!(
+            let mut error = CommandError::new(format!(
                 "ERR DB index is out of range; add databases with `pycluster up --cluster-databases {count}`"
             ));
+            if backend.options.purpose == Purpose::Cache {
+                error = with_refusal_code(error);
+            }
+            client.output.error_bytes(error.as_bytes());
         }
         (Some(_), _) => client.output.raw(&reply),
         (None, Change::Auth(credentials)) => {

@@ -18,7 +18,7 @@ use super::merge::Merge;
 use super::search::is_search_command;
 use super::{Completion, unsupported};
 use crate::backend::{Backend, Lane};
-use crate::cache_port::{check_split_transaction, refuse};
+use crate::cache_port::{self, can_use_undeclared_keys, check_split_transaction, node_refusal, refuse};
 use crate::client::{Batch, Client, Kind, Operation, QueuedCommands, Scope};
 use crate::shared::Purpose;
 use crate::table::Key;
@@ -192,7 +192,10 @@ pub(super) fn complete_split(
     for command in commands {
         let indexes = command.transactions.iter().map(|index| usize::from(*index));
         let parts: Vec<_> = indexes.map(|index| remaining[index].next().unwrap_or(replies[index])).collect();
-        command.merge.write(&parts, backend, &mut client.output);
+        match parts.iter().find_map(|part| node_refusal(client, backend, "exec", part)) {
+            Some(error) => client.output.error_bytes(error.as_bytes()),
+            None => command.merge.write(&parts, backend, &mut client.output),
+        }
     }
 }
 
@@ -269,6 +272,11 @@ fn push_whole(
         builder.operation.details_mut().watch_link = Some(watch.link);
     }
     builder.finish();
+    if backend.options.purpose == Purpose::Cache
+        && transaction.commands.iter().any(|(spec, ..)| can_use_undeclared_keys(spec))
+    {
+        batch.group_from(batch.operations.len() - 1, cache_port::Completion::CheckedTransaction.into());
+    }
 }
 
 /// Runs one transaction per slot, and then one for the commands without keys.
