@@ -41,10 +41,13 @@ def main(paths: tuple[Path, ...], root: Path) -> None:
         headline = next(filter(_has_headline, comparisons), None)
         files = {name: (root / name).read_text(encoding="utf-8") for name in INPUTS}
         published = published_runs.from_json(files[RUNS])
-        published = update_runs(published, comparisons, headline, _release_names(files[CHANGELOG]))
+        peer_names = _release_names(files[CHANGELOG])
+        published = update_runs(published, comparisons, headline, peer_names)
         goals = files[GOALS]
         for comparison in reversed(comparisons):
             goals = update_goals(goals, comparison)
+        if headline is not None:
+            goals = pages.replace_block(GOALS, goals, "speed", _peer_goals(headline, peer_names))
         generated = pages.render(published, files[SECTIONS], files[pages.PAGE])
         for name, text in {**generated, RUNS: published_runs.to_json(published), GOALS: goals}.items():
             (root / name).write_text(text, encoding="utf-8")
@@ -82,7 +85,6 @@ def update_runs(
     return Published(
         runs=runs,
         headline=_with_rows(summarize(headline, peer_names), set(pages.SUMMARIES[pages.CPU].rows)),
-        goals=tuple(_peer_goals(headline, peer_names).split("\n")),
     )
 
 

@@ -52,12 +52,10 @@ class Published:
     Attributes:
         runs: All current results, most recently published first.
         headline: The rows of the summary's CPU table and chart, which must come from a single run.
-        goals: The lines of the report on the speed goals. They are judged before the results are rounded.
     """
 
     runs: tuple[PublishedRun, ...]
     headline: PublishedRun
-    goals: tuple[str, ...]
 
 
 def summarize(comparison: Comparison, peer_names: Mapping[str, str]) -> PublishedRun:
@@ -102,7 +100,6 @@ def from_json(text: str) -> Published:
     return Published(
         runs=tuple(map(_parse_run, data["runs"])),
         headline=_parse_run(data["headline"]),
-        goals=tuple(data["goals"]),
     )
 
 

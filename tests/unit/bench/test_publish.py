@@ -53,7 +53,7 @@ def publish(root: Path, names: tuple[str, ...], machine: str) -> str:
 
 def server_results(report: str) -> str:
     """Return the tables of the published runs. Tables in other sections use the same row names."""
-    return report[report.index("## Server results") : report.index("## Speed goals")]
+    return report[report.index("## Server results") : report.index("## Proxy")]
 
 
 def test_generated_files_are_current(tmp_path: Path) -> None:
@@ -77,10 +77,11 @@ def test_commit_of_a_release_is_published_under_its_version(tmp_path: Path) -> N
 
 def test_headline_rows_update_the_goals_and_the_chart(tmp_path: Path) -> None:
     page = publish(tmp_path, HEADLINE_ROWS, "first machine")
-    assert "| `get-100-p16` | the floor server | 1.25x (1.25 to 1.25) | 1.3x | 1.2x | floor |" in page
-    assert "| the faster of Valkey and Redis | 0.62x (0.62 to 0.62) | 0.65x | 0.55x | floor |" in page
-    assert "- **Missed:** `get-100-p16`, " in page
+    assert "| Floor |" not in page
     goals = (tmp_path / GOALS).read_text()
+    assert "| `get-100-p16` | the floor server | 1.25x (1.25 to 1.25) | 1.3x | 1.2x | floor |" in goals
+    assert "| the faster of Valkey and Redis | 0.62x (0.62 to 0.62) | 0.65x | 0.55x | floor |" in goals
+    assert "- **Missed:** `get-100-p16`, " in goals
     assert "| 1x | 0.65x | target |\n|  | throughput (op/s) | 1x | 1.3x | missed |" in goals
     assert list(ElementTree.parse(tmp_path / CHARTS[0]).getroot().itertext()).count("0.50") == len(
         HEADLINE_ROWS
