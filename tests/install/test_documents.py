@@ -8,7 +8,13 @@ import pytest
 CHECKOUT = Path(__file__).resolve().parents[2]
 README = CHECKOUT / "README.md"
 PAGES = sorted((CHECKOUT / "docs").rglob("*.md"))
-DOCUMENTS = [README, CHECKOUT / "CHANGELOG.md", *sorted((CHECKOUT / "bench").glob("*.md")), *PAGES]
+DOCUMENTS = [
+    README,
+    CHECKOUT / "examples/shop/README.md",
+    CHECKOUT / "CHANGELOG.md",
+    *sorted((CHECKOUT / "bench").glob("*.md")),
+    *PAGES,
+]
 INTERNALS = [CHECKOUT / "docs" / "architecture.md", *sorted((CHECKOUT / "docs" / "internals").glob("*.md"))]
 UNTRACKED_FOLDERS = ("build/", "dist/", "target/", ".venv/")
 
