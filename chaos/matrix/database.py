@@ -5,6 +5,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, Self
 
 from pycluster.chaos.postgres import START_TIMEOUT_S, PostgresError, PostgresServer, find_programs
+from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
@@ -17,7 +18,7 @@ _STANDBY_NAME = "successor"
 def postgres_problem() -> str:
     """Return why this machine cannot run a follower and its database, or an empty string."""
     if find_spec("psycopg") is None:
-        return "needs psycopg: pip install 'pycluster[postgres]'"
+        return f"needs psycopg: run `{install_command(PSYCOPG_REQUIREMENT)}`"
     try:
         find_programs()
     except PostgresError as exc:

@@ -14,6 +14,7 @@ from click.core import ParameterSource
 
 from pycluster.cdc.errors import ConfigurationError, FollowerError
 from pycluster.cli.options.common import directory_option
+from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
 from pycluster.runtime.reporting import logs
 from pycluster.supervisor.errors import InputError, SupervisorError
 
@@ -96,7 +97,7 @@ def follow(
     """Invalidate cached values when PostgreSQL rows change.
 
     Reads the database's logical replication stream until it is stopped, and reconnects after outages. DSN is
-    a libpq connection string; ~/.pgpass and the PG* variables apply. Requires `pycluster[postgres]`.
+    a libpq connection string; ~/.pgpass and the PG* variables apply. Requires psycopg 3.
 
     Exit status: 0 when stopped, 2 for invalid input or a database that is not set up.
 
@@ -198,7 +199,9 @@ def _parse_options(
     try:
         from pycluster.cdc.dsn import Dsn
     except ImportError as exc:
-        raise InputError(f"cannot load psycopg ({exc}); run pip install 'pycluster[postgres]'") from exc
+        raise InputError(
+            f"cannot load psycopg ({exc}); run `{install_command(PSYCOPG_REQUIREMENT)}`"
+        ) from exc
     columns = parse_tables(tables)
     if dsn_file is not None:
         dsns = [*dsns, *read_dsn_file(dsn_file)]

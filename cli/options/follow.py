@@ -8,6 +8,7 @@ from typing import Any, Self, TypeVar
 import attrs
 import click
 
+from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -184,7 +185,9 @@ def _validated_name(dsn: str, name: str | None, tables: tuple[str, ...], replica
     try:
         from pycluster.cdc.dsn import Dsn
     except ImportError as exc:
-        raise InputError(f"cannot load psycopg ({exc}); run pip install 'pycluster[postgres]'") from exc
+        raise InputError(
+            f"cannot load psycopg ({exc}); run `{install_command(PSYCOPG_REQUIREMENT)}`"
+        ) from exc
     if name is not None and "://" in name:
         raise InputError("--follow-name needs a name, not a connection string")
     try:

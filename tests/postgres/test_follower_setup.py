@@ -201,7 +201,7 @@ def test_name_of_another_database_is_refused_and_forget_frees_everything(databas
 def test_missing_extra_is_named():
     code = "import sys; sys.modules['psycopg'] = None; from pycluster.cli.main import main; main(['follow'])"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert (result.returncode, "pycluster[postgres]" in result.stderr) == (2, True)
+    assert (result.returncode, "-m pip install 'psycopg[binary]" in result.stderr) == (2, True)
 
 
 def test_command_has_the_partition_limits_of_the_client():
