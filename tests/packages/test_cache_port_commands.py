@@ -7,9 +7,9 @@ import re
 from functools import reduce
 
 import pytest
-from packages.cache_port import REFUSED_COMMANDS
 import redis
 from differential.wire import Wire
+from packages.cache_port import REFUSED_COMMANDS
 from proxy.clusters import connect
 from support.waiting import wait_until
 
@@ -56,6 +56,12 @@ def test_refusal_names_the_redis_port_and_is_counted(cache_port, client, command
     assert b"--redis-port" in reply
     assert b"proxy port" not in reply
     assert client.info("proxy")["proxy_refused_commands"] == before + 1
+
+
+def test_refused_command_aborts_its_transaction(client):
+    with pytest.raises(redis.ResponseError, match="--redis-port"):
+        client.pipeline().set("a", 1).rename("a", "b").execute()
+    assert client.dbsize() == 0
 
 
 def test_other_errors_are_not_counted(client):

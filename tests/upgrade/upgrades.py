@@ -3,7 +3,6 @@
 `scripts/upgrade` runs this file. It has no `test_` prefix, so the normal test run does not collect it.
 """
 
-import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
@@ -15,7 +14,6 @@ import redis
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from planned.plans import SETTINGS
 from planned.writer import Writer
-from search.sharded import raw_client, run
 from support.command_line import CommandLine
 from support.single_node import accepts_secret, legacy_secret, single_node_cluster
 from support.waiting import wait_until

@@ -141,10 +141,20 @@ pub(super) fn queue(
         return Err(refuse(client, backend, spec.name, error));
     }
     check_for_queue(client, backend, spec, args)?;
+    let placement = Placement::of(spec, args);
+    // EXEC would fail too, but phpredis does not report the error of a failed EXEC.
+    if backend.options.purpose == Purpose::Cache {
+        let watch = client.state_mut().watch;
+        if placement.union(watched_placement(watch)) == Placement::Several
+            && (watch.is_some() || Split::of(spec, args).is_none())
+        {
+            return Err(refuse(client, backend, spec.name, CROSS_SLOT_ERROR));
+        }
+    }
     if let Some(transaction) =
         client.state_mut().transaction.as_mut().filter(|transaction| !transaction.is_aborted)
     {
-        transaction.commands.push((spec, transaction.store.push(args), Placement::of(spec, args)));
+        transaction.commands.push((spec, transaction.store.push(args), placement));
     }
     client.respond(|reply| reply.simple("QUEUED"));
     Ok(())
