@@ -34,5 +34,8 @@ def group_by_problem(problems: Iterable[tuple[str, str]], separator: str) -> lis
 
 def did_you_mean_suffix(typed: str, known: Iterable[str], prefix: str = "") -> str:
     """Return the message suffix `; did you mean NAME?`, or an empty string if there is no close match."""
-    matches = get_close_matches(typed.lower(), list(known), n=1, cutoff=0.8)
+    typed, names = typed.lower(), sorted(set(known))
+    # A name without its first word, as `compression` for `value-compression`, is not a close match.
+    completions = [name for name in names if name.endswith(f"-{typed}")]
+    matches = completions if len(completions) == 1 else get_close_matches(typed, names, n=1, cutoff=0.8)
     return f"; did you mean {prefix}{matches[0]}?" if matches else ""

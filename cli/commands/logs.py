@@ -42,8 +42,8 @@ _PROCESS_NAME_PATTERN = re.compile(r"^(\S+ [A-Z]+ )(?:node:\d+|bus|supervisor|pr
 def logs(*, node: str | None, path: Path, follow: bool, lines: int) -> None:
     """Show the logs of one process or of all processes.
 
-    NODE is a port, a node id, `bus`, `proxy`, `follower` or `supervisor`. Without NODE, all logs of this host
-    are merged by time.
+    NODE is a port, a node id, `bus`, `proxy`, `follower` or `supervisor`. A Redis port selects the proxy and
+    that port's nodes. Without NODE, all logs of this host are merged by time.
 
     \b
     Examples:
@@ -52,7 +52,7 @@ def logs(*, node: str | None, path: Path, follow: bool, lines: int) -> None:
     """
     directory, config = open_cluster(path)
     tails = [Tail(name, file) for name, file in log_files(directory, config, node)]
-    width = max(len(tail.name) for tail in tails) if node is None else 0
+    width = max(len(tail.name) for tail in tails) if len(tails) > 1 else 0
     _print_lines({tail.name: tail.last_lines(lines) for tail in tails}, width)
     reader = select.poll()
     reader.register(sys.stdout, 0)
@@ -63,7 +63,7 @@ def logs(*, node: str | None, path: Path, follow: bool, lines: int) -> None:
 
 
 def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | None) -> list[tuple[str, Path]]:
-    """Return the name and log file of one process, or of all. Raise `InputError` for an unknown process."""
+    """Return the names and log files of a process, a port or the host. Raise `InputError` if unknown."""
     host_logs = [("supervisor", directory.supervisor_log), ("bus", directory.bus_log)]
     if config.metrics_port or config.console_port:
         host_logs.append(("metrics", directory.metrics_log))
@@ -76,6 +76,10 @@ def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | No
     for host_name, file in host_logs:
         if name == host_name:
             return [(name, file)]
+    port_logs = [("proxy", directory.proxy_log)] if config.has_proxy_port(name) else []
+    port_logs += [(plan.name, directory.node_log(plan)) for plan in config.nodes_of_port(name)]
+    if port_logs:
+        return port_logs
     try:
         plan = config.find_node(name)
     except InputError as exc:

@@ -47,6 +47,8 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
     NODE is a port, a node id or `proxy`. A primary first switches over to a replica. If no replica is in
     sync, the primary saves its data and reloads it after the restart; if the save fails, it keeps running.
 
+    The number of a Redis port restarts this host's nodes of that port, one at a time.
+
     Returns once the node is serving again and has all its data.
 
     \b
@@ -54,7 +56,6 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
       pycluster restart 7001
       pycluster restart --rolling --all-hosts
     """
-    from pycluster.supervisor.state.backfills import ProgressNotes, query_backfills
     from pycluster.supervisor.state.convergence import wait_for_view
 
     ignore_hangup()
@@ -78,29 +79,52 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
         raise InputError(
             f"restart refused, because the nodes would fail to start with the current settings: {exc}"
         ) from exc
-    plans = config.active_nodes if node is None else [config.find_node(node)]
+    plans = config.active_nodes if node is None else _find_nodes(config, node)
+    if force and len(plans) > 1:
+        raise InputError(f"--force applies to a single node, but port {node} has {len(plans)} nodes")
     if not force:
         _check_data_fits(directory, config, plans)
     _check_replicas_fit(directory, plans, all_hosts=all_hosts)
     for warn in ack_replicas_warnings(config, min_replica_count(directory, config)):
         click.echo(warn, err=True)
     if node is not None:
-        plan, notes = config.find_node(node), ProgressNotes(partial(click.echo, err=True))
-
-        def show_progress() -> None:
-            notes.show(query_backfills(directory, lambda each: each.awaited_by == plan.node_id))
-
-        with control.require_supervisor(path, f"{plan.name} cannot be restarted"):
-            request = {"t": "Restart", "node": plan.node_id, "force": force}
-            reply = control.request(directory.control_socket, request, on_heartbeat=show_progress)
-        wait_for_view(directory, config)
-        click.echo(f"{plan.name} restarted")
-        if problem := reply.get("problem"):
-            raise SupervisorError(problem)
+        for plan in plans:
+            _restart_node(path, directory, config, plan, force=force)
         return
     with control.require_supervisor(path, "this cluster cannot be restarted"):
         _rolling_restart(directory, config, all_hosts=all_hosts)
     wait_for_view(directory, config)
+
+
+def _find_nodes(config: ClusterConfig, name: str) -> list[NodePlan]:
+    """Return the named node, or this host's nodes of the named port. Raise `InputError` if there is none."""
+    if plans := config.nodes_of_port(name):
+        return plans
+    if config.has_proxy_port(name):
+        raise InputError(
+            f"port {name} has no nodes of its own on this host; use `restart proxy` or `restart --rolling`"
+        )
+    return [config.find_node(name)]
+
+
+def _restart_node(
+    path: Path, directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, *, force: bool
+) -> None:
+    from pycluster.supervisor.state.backfills import ProgressNotes, query_backfills
+    from pycluster.supervisor.state.convergence import wait_for_view
+
+    notes = ProgressNotes(partial(click.echo, err=True))
+
+    def show_progress() -> None:
+        notes.show(query_backfills(directory, lambda each: each.awaited_by == plan.node_id))
+
+    with control.require_supervisor(path, f"{plan.name} cannot be restarted"):
+        request = {"t": "Restart", "node": plan.node_id, "force": force}
+        reply = control.request(directory.control_socket, request, on_heartbeat=show_progress)
+    wait_for_view(directory, config)
+    click.echo(f"{plan.name} restarted")
+    if problem := reply.get("problem"):
+        raise SupervisorError(problem)
 
 
 def _check_data_fits(directory: ClusterDirectory, config: ClusterConfig, plans: Sequence[NodePlan]) -> None:

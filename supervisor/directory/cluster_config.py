@@ -455,6 +455,14 @@ class ClusterConfig:
         """
         return "save" not in self.settings and not self.has_persistence
 
+    def nodes_of_port(self, name: str) -> list[NodePlan]:
+        """Return this host's nodes of the Redis port or plain port with the number `name`."""
+        return [plan for plan in self.active_nodes if plan.plain_port and str(plan.plain_port) == name]
+
+    def has_proxy_port(self, name: str) -> bool:
+        """Return whether the proxy serves a port with the number `name`."""
+        return any(str(each.port) == name for each in self.proxy_ports)
+
     def find_node(self, name: str) -> NodePlan:
         """Find a node by port, address, id or id prefix.
 

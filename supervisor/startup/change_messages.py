@@ -19,6 +19,7 @@ from pycluster.supervisor.hints import (
 )
 from pycluster.supervisor.provisioning.databases import cluster_databases_count
 from pycluster.supervisor.provisioning.eviction_policies import describe_policies
+from pycluster.supervisor.provisioning.ports import console_url
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.connection_help import Credentials
 from pycluster.supervisor.report.limits import NodeLimit, describe_limits
@@ -42,6 +43,8 @@ def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list
     }
     new = removed_settings | _reverted_port_settings(before, after) | new
     added = [f"now serving {address}" for port, address in served.items() if closed.get(port) != address]
+    if (console := console_url(after)) not in ("", console_url(before)):
+        added.append(f"now serving the console at {console}")
     closed_lines = [
         f"closed port {port}{' and deleted its data' if port in before.plain_ports else ''}"
         for port in removed_ports

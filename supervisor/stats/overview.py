@@ -143,7 +143,13 @@ class Overview:
 
     def to_plain(self) -> dict[str, Any]:
         """Convert to JSON fields."""
-        return {"state": self.state, **attrs.asdict(self)}
+        return {"state": self.state, "clients": self.clients, **attrs.asdict(self)}
+
+    @property
+    def clients(self) -> int:
+        """The connections of applications. The clients of a Redis port are counted by its primary."""
+        proxied = sum(row.clients or 0 for row in self.proxies if row.kind != "Redis")
+        return sum(row.clients or 0 for row in self.rows) + proxied
 
     @property
     def headline(self) -> str:
@@ -163,7 +169,7 @@ class Overview:
             *([] if hit_share is None else [f"{100 * hit_share:.0f}% hits"]),
             f"{format_number(memory, 1024)} memory",
             *([f"{ratio} compression"] if ratio else []),
-            f"{sum(row.clients or 0 for row in self.rows)} clients",
+            f"{self.clients} clients",
         ]
         return "  ".join(parts)
 
@@ -258,7 +264,10 @@ def _build_node_row(
         problem=problem,
         rates=Rates.between(before, stats, seconds),
         memory_bytes=stats.number("used_memory"),
-        clients=stats.number("connected_clients"),
+        # A node of release 0.5.0 reports only the total, which includes the cluster's own connections.
+        clients=stats.number(
+            "application_clients" if "application_clients" in stats.info else "connected_clients"
+        ),
         lag_bytes=stats.lag_behind(primary_stats) if primary_stats else None,
         maxmemory_bytes=stats.number("maxmemory"),
         maxmemory_policy=stats.info.get("maxmemory_policy", ""),

@@ -14,6 +14,8 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let hidden =
         server.clients.others().filter(|client| client.session.flags.contains(SessionFlags::HIDDEN_LINK));
     fields.add("connected_clients", server.clients.len().saturating_sub(replicas + hidden.count()));
+    let sessions = server.clients.others().map(|client| &client.session).chain(subject.session);
+    fields.add("application_clients", sessions.filter(|session| is_application(session.flags)).count());
     fields.add("cluster_connections", 0);
     fields.add("maxclients", server.config.maxclients);
     fields.add(
@@ -40,4 +42,11 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("paused_actions", pause.map_or("none", |pause| if pause.all { "all" } else { "write" }));
     let remaining_us = pause.map_or(0, |pause| pause.until_us - server.now.monotonic_us);
     fields.add("paused_timeout_milliseconds", remaining_us / 1_000);
+}
+
+/// Returns whether a connection represents one client of an application: directly, or at a Redis port.
+fn is_application(flags: SessionFlags) -> bool {
+    let cluster =
+        SessionFlags::INTERNAL | SessionFlags::PRIMARY | SessionFlags::REPLICA | SessionFlags::PROXY_LINK;
+    flags.contains(SessionFlags::DEDICATED_LINK) || !flags.intersects(cluster)
 }
