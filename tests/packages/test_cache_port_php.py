@@ -40,8 +40,11 @@ def test_laravel_throws_instead_of_dropping_a_job(php, cache_port, operation):
         assert client.dbsize() == 0
 
 
-def test_refusal_that_symfony_hides_is_counted(php, cache_port):
+def test_symfony_tag_aware_adapter_stores_nothing_if_any_key_can_be_evicted(php, cache_port):
     with connect(cache_port.port) as client:
-        before = client.info("proxy")["proxy_refused_commands"]
-        assert php("symfony tags") == 'returned "stale"'
-        assert client.info("proxy")["proxy_refused_commands"] > before
+        client.config_set("maxmemory-policy", "allkeys-s3fifo")
+        try:
+            assert php("symfony tags") == 'returned "not stored"'
+        finally:
+            client.config_set("maxmemory-policy", "noeviction")
+    assert php("symfony tags") == 'returned "invalidated"'

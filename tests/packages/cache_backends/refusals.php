@@ -15,7 +15,9 @@ require_once 'Symfony/Component/Cache/autoload.php';
 function invalidate_tag(Redis $client): string
 {
     $cache = new RedisTagAwareAdapter($client);
-    $cache->save($cache->getItem('page')->set('old')->tag('pages'));
+    if (!$cache->save($cache->getItem('page')->set('old')->tag('pages'))) {
+        return 'not stored';
+    }
     $cache->invalidateTags(['pages']);
     return $cache->hasItem('page') ? 'stale' : 'invalidated';
 }
