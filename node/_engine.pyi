@@ -368,6 +368,15 @@ class Engine:
         bus.
         """
 
+    def set_switchover_candidate(self, is_candidate: bool) -> None:
+        """Set whether this replica is a candidate in a switchover. If the proxies' channels would move to it,
+        the other nodes pause their publishers.
+        """
+
+    @property
+    def is_pausing_publishers(self) -> bool:
+        """Whether another node has yet to confirm that it has paused its publishers."""
+
     def bus_lost(self) -> None:
         """Report that the bus has disconnected. No updates are produced until
         :meth:`announce_subscriptions`.

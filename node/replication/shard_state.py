@@ -40,6 +40,8 @@ promoted.
 """
 STREAM_IDLE_TIMEOUT_S = 0.02
 """A replication stream that is idle for this long is considered drained, even without EOF."""
+PUBLISHER_PAUSE_TIMEOUT_S = 0.5
+"""How long a switchover waits for the other nodes to pause their publishers. One of them may hang."""
 
 
 class ReplicationLink(Protocol):
@@ -92,6 +94,7 @@ class ShardState:
         self._shard_id = ""
         self._in_sync_set: tuple[RunId, ...] = ()
         self._fence_version = 0
+        self._candidate_version = 0
         self._pause_version = 0
         self._next_in_sync_set: tuple[RunId, ...] = ()
         self._directive: NodeDirective | None = None
@@ -222,6 +225,8 @@ class ShardState:
         """
         was_foreign, self._is_primary, self._shard_id = self._origin.is_foreign, is_primary, shard_id
         self._engine.set_shard(shard_id)
+        if self._entry_version > self._candidate_version:
+            self._engine.set_switchover_candidate(False)
         self._origin.record_shard(shard_id)
         if is_primary:
             self._origin.record_complete_copy()
@@ -265,10 +270,14 @@ class ShardState:
                 ):
                     # The link broke. The next link delivers the rest, and the directive is resent.
                     continue
+                if directive.until_offset:
+                    await self._pause_publishers(directive.fence_version)
                 # The cluster map may have changed in the meantime.
                 if directive.fence_version >= self._entry_version:
                     self._fence_version = directive.fence_version
                     self._link.stand_by()
+                else:
+                    self._engine.set_switchover_candidate(False)
             self.report_state_change()
 
     async def report_engine_changes(self) -> None:
@@ -297,6 +306,13 @@ class ShardState:
         )
         if self._entry_version == entry_version and self._engine.is_confirmed_by(replicas):
             self._next_in_sync_set = replicas
+
+    async def _pause_publishers(self, entry_version: int) -> None:
+        """Keep other shards from publishing while the proxies' subscriptions move to this node."""
+        self._candidate_version = entry_version
+        self._engine.set_switchover_candidate(True)
+        with trio.move_on_after(PUBLISHER_PAUSE_TIMEOUT_S):
+            await self._turns.wait_until(lambda: not self._engine.is_pausing_publishers)
 
     async def _drain_stream(self, until_offset: int) -> None:
         """Apply the primary's stream up to the offset `until_offset`, or until the stream is idle if

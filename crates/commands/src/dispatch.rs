@@ -406,7 +406,8 @@ fn check<const SLOW_PATH: bool, const IS_REPLAY: bool>(
         return Err(Outcome::Done);
     }
     if core.server.waiting.pauses.is_active()
-        && core.server.is_paused_for(flags, slot.or_else(|| slot_of_exec(spec, session)))
+        && (core.server.is_paused_for(flags, slot.or_else(|| slot_of_exec(spec, session)))
+            || core.server.waits_for_subscription_move(session, flags, slot))
     {
         session.waiting = WaitReason::Pause;
         return Err(Outcome::Postponed);

@@ -324,6 +324,15 @@ impl Engine {
         self.core().announce_subscriptions();
     }
 
+    fn set_switchover_candidate(&mut self, is_candidate: bool) {
+        self.core().set_switchover_candidate(is_candidate);
+    }
+
+    #[getter]
+    fn is_pausing_publishers(&mut self) -> bool {
+        self.core().core().server.is_pausing_publishers()
+    }
+
     fn bus_lost(&mut self) {
         self.core().on_bus_lost();
     }

@@ -25,6 +25,8 @@
 //! A *hidden link* is a shared link of a Redis port. CLIENT LIST omits it, and it is closed and refused while the
 //! node has a monitor or a client pause, and briefly after CLIENT KILL.
 
+use crate::SubscriptionKind;
+
 /// The size of the largest request, and of the largest reply to a read, that a shared link carries.
 pub const SHARED_BYTES_MAX: usize = 256 << 10;
 /// The reply that replaces a large reply. It does not close the link.
@@ -60,6 +62,10 @@ pub const SCRIPT_COMMAND: &[u8] = b"LINKSCRIPT";
 pub const RETRIED_COMMAND: &[u8] = b"LINKRETRIED";
 /// `error`: stands for a request that the proxy refuses. The node returns the error, and aborts an open transaction.
 pub const REJECT_COMMAND: &[u8] = b"LINKREJECT";
+/// Makes the node hold back its messages until another link has restored this link's subscriptions.
+pub const REPLACE_COMMAND: &[u8] = b"LINKREPLACE";
+/// The handshake option that precedes a number, which identifies the client of a subscription link on all nodes.
+pub const SUBSCRIBER_OPTION: &str = "subscriber=";
 /// An empty attribute, which precedes a frame that answers no request.
 pub const PUSH_PREFIX: &[u8] = b"|0\r\n";
 /// The reply to [`CLIENT_COMMAND`] for a client that the node has disconnected on purpose.
@@ -77,6 +83,15 @@ pub const EVENT_PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
 /// Returns whether nodes publish keyspace events on `channel`.
 pub fn is_event_channel(channel: &[u8]) -> bool {
     EVENT_PREFIXES.iter().any(|prefix| channel.starts_with(prefix))
+}
+
+/// Returns whether a channel or pattern can match keyspace events. For a pattern, only the text before its first
+/// special character counts.
+pub fn receives_events(kind: SubscriptionKind, name: &[u8]) -> bool {
+    let literal = name.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default();
+    is_event_channel(name)
+        || (kind == SubscriptionKind::Pattern
+            && EVENT_PREFIXES.iter().any(|prefix| prefix.starts_with(literal)))
 }
 
 /// Returns whether a rejection with this error code may succeed later or on another node.

@@ -10,6 +10,7 @@ mod backend;
 mod cache_port;
 mod client;
 mod connection;
+mod consumers;
 mod handoff;
 mod memcached;
 mod redis;

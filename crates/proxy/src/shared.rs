@@ -14,6 +14,7 @@ use pycluster_tls::TlsSetup;
 use super::backend::ScriptCache;
 use super::cache_port::Refusals;
 use super::client::Redirects;
+use super::consumers::Consumers;
 use super::handoff::{Channel, Mailbox};
 use super::routes::Routes;
 
@@ -102,6 +103,7 @@ pub(crate) struct Shared {
     pub scripts: Mutex<ScriptCache>,
     pub redirects: Mutex<Redirects>,
     pub refusals: Mutex<Refusals>,
+    pub consumers: Consumers,
     pub workers: Vec<WorkerHandle>,
     pub(crate) acceptor_waker: Waker,
     /// The time at which a drain closes the remaining clients, or `u64::MAX` while the proxy is not draining.
@@ -148,6 +150,7 @@ impl Shared {
             scripts: Mutex::default(),
             redirects: Mutex::default(),
             refusals: Mutex::default(),
+            consumers: Consumers::new()?,
             workers: (0..options.workers.max(1)).map(handle).collect::<io::Result<_>>()?,
             acceptor_waker: Waker::new()?,
             drain_deadline_us: AtomicU64::new(u64::MAX),

@@ -5,12 +5,18 @@ use std::os::fd::OwnedFd;
 
 use pycluster_resp::memcached_binary::{Header, REQUEST_MAGIC};
 use pycluster_resp::{Protocol, Reply};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, sockopt};
 
 pub const MAX_CLIENTS_ERROR: &str = "ERR max number of clients reached";
 pub const PROTECTED_MODE_ERROR: &str = "DENIED protected mode is on and no password is set, so only clients on this host are served. Set a \
      password (requirepass), or turn protected mode off (protected-mode no) if all clients that can \
      connect are trusted.";
+
+/// Returns whether the peer has closed its sending side or reset the connection, even if input remains unread.
+pub fn has_hung_up(socket: &OwnedFd) -> bool {
+    poll(&mut [PollFd::new(socket, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1)
+}
 
 /// Enables TCP_NODELAY and keepalive. Errors are ignored, because they only increase latency or delay the
 /// detection of a dead peer.

@@ -52,6 +52,13 @@ class FakeEngine(EngineStandIn):
             "counting": [REPLICA_RUN_ID],
         }
 
+    def set_switchover_candidate(self, is_candidate: bool) -> None:
+        pass
+
+    @property
+    def is_pausing_publishers(self) -> bool:
+        return False
+
     def set_shard(self, shard_id: str) -> None:
         pass
 

@@ -3,7 +3,7 @@
 
 use pycluster_protocol::proxy_link::{
     CACHING_COMMAND, CLIENT_COMMAND, DISCONNECTED_REPLY, OWN_LINK_PREFIX, PUSH_PREFIX, READY_COMMAND,
-    REJECT_COMMAND, RETRIED_COMMAND, SCRIPT_COMMAND, TRACKING_COMMAND, is_transient,
+    REJECT_COMMAND, REPLACE_COMMAND, RETRIED_COMMAND, SCRIPT_COMMAND, TRACKING_COMMAND, is_transient,
 };
 use pycluster_protocol::{CommandError, Entry, Flags, Group};
 use pycluster_resp::{Args, Reply, parse_i64};
@@ -42,6 +42,11 @@ pub(super) fn run(core: &mut Core, session: &mut Session, reply: &mut Reply, arg
         }
         (RETRIED_COMMAND, 1) => {
             session.flags.insert(SessionFlags::RETRIED_TOKEN);
+            reply.ok();
+        }
+        (REPLACE_COMMAND, 1) => {
+            core.server.expect_replacement_link(&mut core.keyspace, session);
+            core.server.defer_subscribe_reply(session, reply.queue.len());
             reply.ok();
         }
         (REJECT_COMMAND, 2) => reject(core, session, reply, "", None, CommandError::new(args.get(1))),

@@ -24,6 +24,10 @@ use crate::memcached::find;
 /// Returns whether the rejection of a command must close the session's link. `id` is `None` for an unknown
 /// command.
 pub(super) fn halts_link(session: &Session, name: &str, id: Option<usize>, error: &CommandError) -> bool {
+    // The link's other subscriptions must continue while a shard channel moves.
+    if session.subscriber_id.is_some() && error.code() == b"MOVED" {
+        return false;
+    }
     // Without MULTI, the commands of a transaction would run one by one. Without EXEC, which can be disabled,
     // the commands of other clients would be queued.
     let breaks_transaction = name == "multi" || (id.is_none() && session.flags.contains(SessionFlags::MULTI));

@@ -3,7 +3,7 @@
 use pycluster_protocol::{CommandError, Flags, KeyFlags, KeySpec, SubscriptionKind};
 use pycluster_resp::Push;
 use pycluster_server::clients::SessionFlags;
-use pycluster_server::pubsub::NAME_BYTES_MAX;
+use pycluster_server::pubsub::{MOVE_MARKER, NAME_BYTES_MAX};
 
 use super::{FLAGS, row};
 use crate::Command;
@@ -32,6 +32,11 @@ fn subscribe_to(call: &mut Call<'_>, topic: SubscriptionKind) -> CommandResult {
         return Err(CommandError::new(format!(
             "ERR a channel name or pattern in a cluster can have at most {NAME_BYTES_MAX} bytes"
         )));
+    }
+    if call.server.identity.cluster && call.args.iter_from(1).any(|name| name == MOVE_MARKER) {
+        return Err(CommandError::from_static(
+            "ERR this channel name is reserved for the cluster; use another name",
+        ));
     }
     let from_bytes = call.reply.queue.len();
     for name in call.args.iter_from(1) {

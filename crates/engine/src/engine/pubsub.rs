@@ -5,7 +5,7 @@ use std::os::fd::BorrowedFd;
 
 use pycluster_protocol::SubscriptionKind;
 use pycluster_server::cluster::links::ClosedLink;
-use pycluster_server::pubsub::AnnouncementBatch;
+use pycluster_server::pubsub::{AnnouncementBatch, MOVE_MARKER};
 
 use super::{Engine, EngineError};
 
@@ -56,6 +56,10 @@ impl Engine {
     pub fn confirm_subscriptions(&mut self, sequence: u64) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.core.server.pubsub.announcements.acknowledge(sequence);
+        if self.core.server.is_moving_subscriptions() {
+            // Python notices the progress of a move only after an iteration.
+            self.reactor.waker().wake();
+        }
         Ok(self.reactor.run_post_batch(&mut self.core)?)
     }
 
@@ -69,6 +73,9 @@ impl Engine {
         removed: &[&[u8]],
     ) {
         self.core.server.peers.update_subscriptions(node_id, link, topic, added, removed);
+        if added.contains(&MOVE_MARKER) || removed.contains(&MOVE_MARKER) {
+            self.follow_peer_markers();
+        }
     }
 
     /// Starts a full resync of a peer's subscriptions. The old subscriptions stay in effect until the resync
@@ -84,11 +91,25 @@ impl Engine {
         if let Some(subscriptions) = self.core.server.peers.subscriptions_of(node_id) {
             subscriptions.finish_resync();
         }
+        self.follow_peer_markers();
     }
 
     /// Removes a peer that has left. Returns true if its link was closed because no other peer uses it.
     pub fn remove_peer(&mut self, node_id: &str) -> bool {
-        self.reactor.remove_peer(&mut self.core, node_id)
+        let is_closed = self.reactor.remove_peer(&mut self.core, node_id);
+        self.follow_peer_markers();
+        is_closed
+    }
+
+    fn follow_peer_markers(&mut self) {
+        self.core.server.follow_peer_markers(&mut self.core.keyspace);
+        self.reactor.waker().wake();
+    }
+
+    /// Sets whether this replica is a candidate in a switchover, which may pause the other nodes' publishers.
+    pub fn set_switchover_candidate(&mut self, is_candidate: bool) {
+        self.core.server.set_switchover_candidate(is_candidate);
+        self.reactor.waker().wake();
     }
 
     /// Attaches `stream`, connected to the socket `link`, as the outgoing link for messages to peers.

@@ -29,6 +29,7 @@ impl Engine {
         }
         server.replication.acknowledgement_wanted = true;
         if reason == WritePause::SWITCHOVER {
+            server.send_subscriptions();
             // Append the acknowledgement request now, so that it is the last entry in the stream.
             server.flush_stream();
         }

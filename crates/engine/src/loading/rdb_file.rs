@@ -81,6 +81,7 @@ impl Job for RdbFile {
         (core.server.scripting.libraries, self.invalid_libraries) =
             Libraries::from_sources(self.loader.take_libraries());
         core.server.load_disconnects(&self.loader);
+        core.server.load_subscriptions(&self.loader);
         if let Some(position) = loaded_position(&self.loader) {
             core.restore_replication_history(position, &[]);
         }

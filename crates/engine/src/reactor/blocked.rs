@@ -1,12 +1,14 @@
 //! Serves clients that are blocked on keys, and handles their timeouts.
 
 use pycluster_commands::{Outcome, dispatch};
+use pycluster_protocol::Entry;
 use pycluster_server::Core;
 use pycluster_server::changes::{UNBLOCKED_ERROR, UnblockReason};
 use pycluster_server::clients::{Client, ClientKey, SessionFlags, WaitReason};
 use pycluster_store::keyspace::{Keys, ValueType};
 use pycluster_store::once::StoredReply;
 use pycluster_store::segmented::KeyName;
+use pycluster_system::sockets::has_hung_up;
 
 use super::Reactor;
 
@@ -110,6 +112,10 @@ fn serve_key(core: &mut Core, name: &KeyName) {
         ticket = waiter.ticket;
         let wanted = waiter.waited_for;
         if found == Some(wanted.value_type) || wanted.wake_on_delete {
+            // Epoll can report a push before the earlier EOF of a waiter. That event will cancel the wait.
+            if core.server.clients.get(waiter.client).is_some_and(|client| has_hung_up(&client.socket)) {
+                continue;
+            }
             retry_command(core, waiter.client);
             found = value_type(core, name);
         } else if found.is_none() && !core.server.waiting.blocking.wakes_on_delete(name) {
@@ -194,11 +200,15 @@ fn unblock(core: &mut Core, key: ClientKey, release: UnblockReason) {
     return_client(core, client);
 }
 
+/// Returns the command that a waiting client will retry.
+pub(super) fn pending_command(core: &Core, client: &Client) -> Option<Entry> {
+    let request = client.input.get(..client.pending_request_len?)?;
+    let args = core.server.commands.registry.without_token(client.parser.args(request));
+    core.server.commands.find(&client.session, args.get(0))
+}
+
 fn write_unblock_reply(core: &mut Core, client: &mut Client, release: UnblockReason) {
-    let entry = client.pending_request_len.and_then(|length| {
-        let args = core.server.commands.registry.without_token(client.parser.args(&client.input[..length]));
-        core.server.commands.find(&client.session, args.get(0))
-    });
+    let entry = pending_command(core, client);
     let (mark, start) = (client.reply.mark(), client.reply.queue.len());
     let failed = release != UnblockReason::TimedOut;
     if failed {

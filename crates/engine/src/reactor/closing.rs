@@ -8,7 +8,7 @@ use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
 use pycluster_server::Core;
-use pycluster_server::clients::{Client, SessionFlags};
+use pycluster_server::clients::{Client, SessionFlags, WaitReason};
 use pycluster_system::tcp_liveness::has_undelivered_output;
 use rustix::io::{Errno, ioctl_fionread};
 use rustix::net::{self, RecvFlags, Shutdown};
@@ -73,6 +73,7 @@ impl Reactor {
     pub(crate) fn close_answered_clients(&mut self, core: &mut Core) {
         for key in core.server.clients.keys() {
             let Some(mut client) = core.server.clients.take(key) else { continue };
+            reject_unexecuted_requests(&mut client);
             let is_open = self.flush_before_close(core, &mut client);
             if is_open
                 && awaits_replies(&client)
@@ -119,8 +120,29 @@ impl Reactor {
     }
 }
 
+/// Reports to a proxy that its remaining requests have not run. It could not retry a PUBLISH otherwise.
+fn reject_unexecuted_requests(client: &mut Client) {
+    let session = &mut client.session;
+    let has_ended = session
+        .flags
+        .intersects(SessionFlags::REPLICA | SessionFlags::KILLED | SessionFlags::CLOSE_AFTER_REPLY);
+    let has_unread = || ioctl_fionread(&client.socket).is_ok_and(|count| count > 0);
+    if session.flags.contains(SessionFlags::PROXY_LINK)
+        && !has_ended
+        && (session.waiting == WaitReason::Pause || (session.waiting == WaitReason::No && has_unread()))
+    {
+        session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::INTERRUPTED);
+        client.reply.raw(b"?TRYAGAIN the node is shutting down\r\n");
+    }
+}
+
 fn awaits_replies(client: &Client) -> bool {
-    !client.session.flags.intersects(STREAMING | SessionFlags::KILLED)
+    let mut flags = client.session.flags;
+    if flags.contains(SessionFlags::PROXY_LINK) {
+        // A proxy's subscriber stays connected, so it could not detect a gap.
+        flags.remove(SessionFlags::SUBSCRIBED);
+    }
+    !flags.intersects(STREAMING | SessionFlags::KILLED)
 }
 
 enum Input {

@@ -1,8 +1,10 @@
 //! Drives a client connection: socket events, output caused by other clients, and closing.
 
+use pycluster_protocol::Flags;
 use pycluster_server::Core;
 use pycluster_server::clients::{Client, ClientKey, Interest, SessionFlags, WaitReason};
 
+use super::blocked::pending_command;
 use super::poll::{Event, Source};
 use super::{Reactor, is_drained};
 
@@ -72,6 +74,11 @@ impl Reactor {
         if client.session.waiting.depends_on_other_clients() {
             // Cancel the blocking command so that it consumes nothing. The commands after it are not run.
             core.server.cancel_wait(client);
+        } else if client.session.waiting == WaitReason::Pause
+            && pending_command(core, client).is_some_and(|entry| entry.spec.flags.contains(Flags::BLOCKING))
+        {
+            // After the pause, the command could consume an element that was pushed after the disconnect.
+            client.session.waiting = WaitReason::No;
         }
         if client.session.waiting == WaitReason::No {
             client.drop_input();

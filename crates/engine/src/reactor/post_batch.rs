@@ -23,6 +23,7 @@ impl Reactor {
     /// and arms the timer for the next deadline.
     pub(super) fn finish_batch(&mut self, core: &mut Core) -> io::Result<()> {
         core.server.dispatch_changes(&mut core.keyspace);
+        core.server.advance_subscription_moves(&mut core.keyspace);
         core.server.release_deferred_replies();
         self.handle_timeouts(core);
         self.serve_blocked(core);

@@ -74,6 +74,8 @@ impl Backend {
                 is_tracking: record.is_tracking,
                 expects_stream: record.expects_stream,
                 is_paused: false,
+                retirement: None,
+                is_being_replaced: false,
                 scripts: Default::default(),
                 has_published_notice: record.has_published_notice,
                 blocked_until_us: record.blocked_until_us,

@@ -8,7 +8,7 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::time::Duration;
 
-use pycluster_protocol::proxy_link::SCRIPT_COMMAND;
+use pycluster_protocol::proxy_link::{SCRIPT_COMMAND, SUBSCRIBER_OPTION};
 use pycluster_protocol::{INTERNAL_USER, proxy_token};
 use pycluster_resp::Reply;
 use pycluster_resp::frames::FrameScanner;
@@ -54,6 +54,13 @@ pub(crate) struct Pending {
     pub(crate) leading_replies: u32,
 }
 
+/// The state of a link that sends nothing more, and is read until EOF (`worker/retirement.rs`).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retirement {
+    /// The link's node was the primary of the home shard.
+    pub(crate) was_home: bool,
+}
+
 /// A connection to one incarnation of a node.
 pub(crate) struct Link {
     pub key: Key,
@@ -80,6 +87,9 @@ pub(crate) struct Link {
     pub(crate) expects_stream: bool,
     /// The link is not read, because its owner does not read.
     pub(crate) is_paused: bool,
+    pub(crate) retirement: Option<Retirement>,
+    /// The node has been notified that the successor will replace the link.
+    pub(crate) is_being_replaced: bool,
     /// The latest push was the notice that marks the next message as published by a client.
     pub(crate) has_published_notice: bool,
     /// The scripts that have been loaded through this link.
@@ -93,13 +103,20 @@ pub(crate) struct Link {
 
 impl Link {
     /// Writes the handshake that `auth_proxy` accepts on the node.
-    pub(crate) fn write_handshake(&mut self, node: &NodeRoute, secret: &[u8], purpose: Purpose) {
+    pub(crate) fn write_handshake(
+        &mut self,
+        node: &NodeRoute,
+        secret: &[u8],
+        purpose: Purpose,
+        subscriber_id: u64,
+    ) {
         let profile = &self.pool.profile;
         let token = proxy_token(secret, &node.run_id, profile.certificate_users.as_bytes());
         let version = if profile.is_resp3 || self.lane == Lane::Subscription { "resp3" } else { "resp2" };
         let options = match (self.lane, purpose) {
             (Lane::Shared, Purpose::Redis) => format!("{version} shared hidden"),
             (Lane::Shared, _) => format!("{version} shared"),
+            (Lane::Subscription, _) => format!("{version} private {SUBSCRIBER_OPTION}{subscriber_id}"),
             _ => format!("{version} private"),
         };
         let database = profile.database.to_string();

@@ -7,13 +7,14 @@ mod scripts;
 mod tokens;
 
 pub(crate) use link::Lane;
-pub(crate) use link::{Link, Pending};
+pub(crate) use link::{Link, Pending, Retirement};
 pub(crate) use pool::{Pool, Profile};
 pub(crate) use scripts::ScriptCache;
 pub(crate) use scripts::{Digest, parse_digest};
 pub(crate) use tokens::Token;
 pub(crate) use tokens::TokenSource;
 
+use std::cell::OnceCell;
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -22,13 +23,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use pycluster_hashing::Rng;
+use pycluster_protocol::CommandSpec;
 use pycluster_resp::Reply;
 use pycluster_system::clock::{Now, seeded_rng};
 use rustix::event::epoll;
 use rustix::io::Errno;
 
-use super::client::InvalidatedKeys;
+use super::client::{Client, InvalidatedKeys};
 use super::connection::Connection;
+use super::consumers::may_wake_consumer;
 use super::routes::{Destination, Route, Routes};
 use super::shared::{PortOptions, Settings, Shared, lock};
 use super::table::{Key, Table};
@@ -68,9 +71,11 @@ pub(crate) struct Backend {
     pub(crate) token_sources: Vec<TokenSource>,
     /// The IDs of the nodes that have left a link unanswered for a while.
     pub(crate) slow_nodes: Vec<u64>,
-    /// The clients that have begun to subscribe, and those that have begun to wait for a round, in this iteration.
+    /// The clients that delay the rounds, and those that wait for a round, since this iteration.
     pub subscribers: Vec<Key>,
     pub(crate) round_waiters: Vec<RoundWaiter>,
+    /// Whether a consumer may have disconnected before the latest read from a client.
+    pub(crate) has_disconnected_consumer: OnceCell<bool>,
     /// The clients that open their own links again at the next tick.
     pub(crate) unlinked: Vec<Key>,
     /// The invalidations for REDIRECT targets in this iteration, each with the target's worker and key.
@@ -103,6 +108,7 @@ impl Backend {
             slow_nodes: Vec::new(),
             subscribers: Vec::new(),
             round_waiters: Vec::new(),
+            has_disconnected_consumer: OnceCell::new(),
             unlinked: Vec::new(),
             redirected: Vec::new(),
             reroutes: 0,
@@ -119,10 +125,21 @@ impl Backend {
         self.now.monotonic_us
     }
 
-    /// Records that a client has begun to subscribe.
+    /// Records that a client has begun to subscribe, or to cancel its blocked command. Rounds wait for both.
     pub(crate) fn add_subscriber(&mut self, client: Key) {
         self.subscribers.push(client);
         self.shared.unconfirmed_subscribers.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Returns whether a command needs a round, because it could serve a consumer that has disconnected.
+    #[inline]
+    pub(crate) fn may_serve_disconnected(&self, spec: &CommandSpec) -> bool {
+        may_wake_consumer(spec) && self.has_disconnected_consumer()
+    }
+
+    #[inline(never)]
+    pub(crate) fn has_disconnected_consumer(&self) -> bool {
+        *self.has_disconnected_consumer.get_or_init(|| self.shared.consumers.may_have_disconnected())
     }
 
     /// Resolves a route. An operation that any node can answer avoids the slow nodes.
@@ -158,7 +175,7 @@ impl Backend {
         if self.links.get(key).is_some() {
             return Ok(key);
         }
-        let key = self.open_link(pool, node, Lane::Shared, Key::default())?;
+        let key = self.open_link(pool, node, Lane::Shared, None)?;
         pool.set_link(node, key);
         Ok(key)
     }
@@ -169,7 +186,7 @@ impl Backend {
         pool: &Rc<Pool>,
         node: usize,
         lane: Lane,
-        owner: Key,
+        owner: Option<&Client>,
     ) -> Result<Key, Errno> {
         let node = &self.routes.nodes[node];
         let (socket, transport) = link::connect(&node.route, &self.settings)?;
@@ -189,20 +206,27 @@ impl Backend {
                 leading_error: None,
                 pool: Rc::clone(pool),
                 lane,
-                owner,
+                owner: owner.map_or(Key::default(), |client| client.key),
                 node_id: node.id,
                 awaits_handshake: true,
                 setup_replies: 0,
                 is_tracking: false,
                 expects_stream: false,
                 is_paused: false,
+                retirement: None,
+                is_being_replaced: false,
                 scripts: Default::default(),
                 has_published_notice: false,
                 blocked_until_us: 0,
                 active_us: self.now.monotonic_us,
                 is_queued_for_flush: true,
             };
-            link.write_handshake(&node.route, &self.settings.secret, self.options.purpose);
+            link.write_handshake(
+                &node.route,
+                &self.settings.secret,
+                self.options.purpose,
+                owner.map_or(0, Client::subscriber_id),
+            );
             Ok::<_, Errno>(link)
         })?;
         self.unflushed.push(key);
@@ -246,7 +270,7 @@ impl Backend {
                 previous.index_of(link.node_id).is_some_and(|index| previous.nodes[index].route.is_primary);
             let is_usable = |index: &usize| {
                 let route = &self.routes.nodes[*index].route;
-                route.is_available && (route.is_primary || !was_primary)
+                route.is_available && (route.is_primary || !was_primary) && link.retirement.is_none()
             };
             match self.routes.index_of(link.node_id).filter(is_usable) {
                 None => obsolete.push(link.key),

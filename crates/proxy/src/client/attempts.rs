@@ -9,7 +9,7 @@ use pycluster_resp::{Reply, parse_i64};
 
 use super::Client;
 use super::operation::{Blocking, Encoding, Kind, Role, State, StoredReply};
-use crate::backend::Backend;
+use crate::backend::{Backend, Lane};
 
 /// How long a client uses private links after a large reply.
 const ISOLATION_US: u64 = 1_000_000;
@@ -177,6 +177,7 @@ impl Client {
                 // A restarted primary is a replica until the cluster map names it again.
                 b"ERR" if operation.blocking().is_some() && is_wait_on_replica(error) => false,
                 b"MOVED" | b"CLUSTERDOWN" if operation.is_barrier || operation.blocking().is_some() => false,
+                b"MOVED" if operation.lane == Lane::Subscription => false,
                 _ => return false,
             };
             self.fail(backend, index, &String::from_utf8_lossy(error), may_have_run);

@@ -47,6 +47,25 @@ impl Client {
             && self.continue_closing(backend)
     }
 
+    /// Returns whether the client has disconnected, and its blocking command has not ended yet.
+    pub(crate) fn is_cancelling(&self) -> bool {
+        self.is_input_closed && self.is_blocked()
+    }
+
+    /// Lets all workers detect the client's disconnect, if its latest operation is a blocking write.
+    pub(crate) fn register_consumer(&mut self, backend: &Backend) {
+        if self
+            .batch
+            .operations
+            .last()
+            .is_some_and(|last| last.kind == Kind::Write && last.blocking().is_some())
+            && !std::mem::replace(&mut self.is_consumer, true)
+            && let Err(error) = backend.shared.consumers.add(&self.connection)
+        {
+            self.abort(&format!("its socket cannot be watched: {error}"));
+        }
+    }
+
     /// Returns whether the connection is half-closed and waits for the client.
     pub(crate) fn is_lingering(&self) -> bool {
         self.half_closed_us.is_some()
@@ -57,10 +76,12 @@ impl Client {
         if self.is_aborted {
             return true;
         }
-        if self.is_input_closed && self.is_blocked() {
+        if self.is_cancelling() {
             // As in Redis, a client that disconnects while it is blocked consumes nothing more. It may have only
             // half-closed its connection, so it still gets what its command has already consumed.
-            self.cancel_blocked(backend, 0);
+            if self.cancel_blocked(backend, 0) {
+                backend.add_subscriber(self.key);
+            }
             let operation = &self.batch.operations[self.batch.head];
             return operation.kind != Kind::Write || operation.state != State::Sent;
         }
@@ -86,13 +107,16 @@ impl Client {
             || now_us > since_us + LINGER_US_MAX
     }
 
-    /// Cancels the attempts that could stay blocked after `limit_us`.
-    fn cancel_blocked(&mut self, backend: &mut Backend, limit_us: u64) {
+    /// Cancels the attempts that could stay blocked after `limit_us`. Returns whether there were any.
+    fn cancel_blocked(&mut self, backend: &mut Backend, limit_us: u64) -> bool {
+        let mut has_cancelled = false;
         for key in self.state.iter().flat_map(|state| &state.links) {
             if let Some(link) = backend.links.get_mut(*key).filter(|link| link.blocked_until_us > limit_us) {
                 (link.blocked_until_us, link.active_us) = (0, backend.now.monotonic_us);
                 link.connection.half_close();
+                has_cancelled = true;
             }
         }
+        has_cancelled
     }
 }

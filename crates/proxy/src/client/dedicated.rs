@@ -101,7 +101,7 @@ impl Client {
 
     #[cold]
     fn open_dedicated_link(&mut self, backend: &mut Backend, node: usize) -> Result<Key, Errno> {
-        let key = backend.open_link(&self.pool, node, Lane::Dedicated, self.key)?;
+        let key = backend.open_link(&self.pool, node, Lane::Dedicated, Some(self))?;
         self.state_mut().links = vec![key];
         let (address, now_us) = (self.peer_address(), backend.now_us());
         let local_address = rustix::net::getsockname(&self.connection.socket)
@@ -264,6 +264,7 @@ impl Client {
         if let Some(dedicated) =
             self.dedicated.as_deref_mut().filter(|dedicated| dedicated.is_paused != is_blocked)
             && let Some(link) = backend.links.get_mut(dedicated.link)
+            && link.retirement.is_none()
         {
             (dedicated.is_paused, link.is_paused) = (is_blocked, is_blocked);
             let has_output = !link.output.queue.is_empty();

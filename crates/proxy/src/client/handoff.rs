@@ -81,6 +81,9 @@ impl Client {
             }),
             links,
         };
+        if self.is_consumer {
+            backend.shared.consumers.remove(&self.connection);
+        }
         let connection = self.connection.detach(backend.poll.as_fd());
         (record, [connection].into_iter().chain(link_connections).collect())
     }
@@ -129,6 +132,7 @@ impl Client {
             self.batch.is_closed = true;
             import_operation(&mut self.batch, operation, &key_of);
         }
+        self.register_consumer(backend);
         if let Some(start) = record.wait_start {
             self.batch.group_from(start, redis::Completion::Waited.into());
         }

@@ -98,6 +98,8 @@ pub(crate) struct Client {
     pub(crate) may_leave: bool,
     /// The client has closed its sending side. Its received requests are still executed.
     is_input_closed: bool,
+    /// The socket is registered in `Shared::consumers`.
+    is_consumer: bool,
     /// The socket has failed, so responses are discarded.
     is_output_closed: bool,
     /// When the proxy sent EOF after the last response.
@@ -141,6 +143,7 @@ impl Client {
             is_closing: false,
             may_leave: false,
             is_input_closed: false,
+            is_consumer: false,
             is_output_closed: false,
             half_closed_us: None,
             is_aborted: false,
@@ -158,6 +161,7 @@ impl Client {
         if self.is_input_closed {
             return;
         }
+        backend.has_disconnected_consumer.take();
         let was_handshaking = self.connection.transport.is_handshake_pending();
         match self.connection.receive(spare) {
             Ok(1..) => (self.needs_input, self.active_us) = (false, backend.now_us()),

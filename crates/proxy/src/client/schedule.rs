@@ -79,7 +79,7 @@ impl Client {
                 return;
             }
             // A retry could consume data for a client that has disconnected.
-            if self.is_input_closed && self.is_blocked() {
+            if self.is_cancelling() {
                 self.is_aborted = true;
                 return;
             }

@@ -41,6 +41,17 @@ impl Client {
         self.state.get_or_insert_default()
     }
 
+    /// Returns a number that survives a handoff, and that differs between clients of different ports and hosts.
+    pub(crate) fn subscriber_id(&self) -> u64 {
+        twox_hash::XxHash3_64::oneshot([self.id, self.created_us].map(u64::to_le_bytes).as_flattened()) >> 1
+    }
+
+    /// Returns whether one of the client's links still delivers the output of a former primary.
+    pub(crate) fn has_retired_link(&self, backend: &Backend) -> bool {
+        let mut keys = self.state.iter().flat_map(|state| &state.links);
+        keys.any(|key| backend.links.get(*key).is_some_and(|link| link.retirement.is_some()))
+    }
+
     pub(crate) fn peer_address(&self) -> String {
         let peer = rustix::net::getpeername(&self.connection.socket).ok().flatten();
         peer.map_or_else(unknown_address, format_address)
@@ -81,7 +92,7 @@ impl Client {
         node: usize,
         lane: Lane,
     ) -> Result<Key, Errno> {
-        let (owner, pool) = (self.key, pool.unwrap_or_else(|| Rc::clone(&self.pool)));
+        let pool = pool.unwrap_or_else(|| Rc::clone(&self.pool));
         let (state, node_id) = (self.state_mut(), backend.routes.nodes[node].id);
         state.links.retain(|key| backend.links.get(*key).is_some());
         let is_match = |key: &&Key| {
@@ -95,7 +106,8 @@ impl Client {
             state.latest_link = *key;
             return Ok(*key);
         }
-        let key = backend.open_link(&pool, node, lane, owner)?;
+        let key = backend.open_link(&pool, node, lane, Some(self))?;
+        let state = self.state_mut();
         state.links.push(key);
         state.latest_link = key;
         if lane == Lane::Private {

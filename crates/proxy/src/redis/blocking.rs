@@ -48,7 +48,7 @@ pub(super) fn push(
     if keys.is_empty() {
         batch.operations.push(operation);
         batch.is_closed = true;
-        return;
+        return client.register_consumer(backend);
     }
     for key in &keys {
         batch.push_command(

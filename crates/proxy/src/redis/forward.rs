@@ -73,7 +73,9 @@ pub(super) fn handle(client: &mut Client, backend: &mut Backend, args: Args<'_>)
     dedicated.count_request(shareable.is_some(), backend.now_us());
     match shareable {
         Some(spec) => {
-            client.batch.push_request(operation_for(backend, Placement::of(spec, args), kind_of(spec)), args)
+            let mut operation = operation_for(backend, Placement::of(spec, args), kind_of(spec));
+            operation.needs_round = backend.may_serve_disconnected(spec);
+            client.batch.push_request(operation, args)
         }
         None => push_dedicated(client, backend, spec, args),
     }
@@ -146,6 +148,7 @@ fn push_dedicated(
             }
             (operation.scope, is_last) = (Scope::All, needs.changes_session);
             (operation.needs_round, operation.runs_script) = (needs.needs_round, needs.runs_script);
+            operation.needs_round |= needs.needs_token && backend.has_disconnected_consumer();
         }
         ("discard" | "reset" | "quit", _) | (_, None) => {}
         (_, Some(needs)) => {
@@ -239,6 +242,7 @@ fn classify(backend: &Backend, spec: &CommandSpec, args: Args<'_>) -> Operation 
     if spec.group == Group::Scripting {
         track_script(backend, spec, args, &mut operation);
     }
+    operation.needs_round |= backend.may_serve_disconnected(spec);
     operation
 }
 

@@ -131,6 +131,7 @@ pub(super) fn push(
         return push_split(client, backend, spec, args);
     }
     let mut operation = operation_for(backend, placement, kind_of(spec));
+    operation.needs_round = backend.may_serve_disconnected(spec);
     // SORT and scripts can use keys that are not among their arguments.
     let may_use_other_keys = runs_script || spec.key_finder.is_some();
     if !backend.options.is_sharded && may_use_other_keys {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use indexmap::IndexSet;
-use pycluster_protocol::proxy_link::{EVENT_PREFIXES, is_event_channel};
+use pycluster_protocol::proxy_link::{is_event_channel, receives_events};
 use pycluster_protocol::{
     CommandError, CommandSpec, SubscriptionKind, is_allowed_while_subscribed, subscribed_mode_error,
 };
@@ -234,10 +234,7 @@ pub(super) fn place<'a>(
             .filter_map(|(slot, names)| Some((Route::Slot(SlotIndex::new(slot)?), names)))
             .collect();
     }
-    let can_match_events = |name: &&[u8]| {
-        if kind == SubscriptionKind::Pattern { can_match_events(name) } else { is_event_channel(name) }
-    };
-    let events: Vec<&[u8]> = names.iter().copied().filter(can_match_events).collect();
+    let events: Vec<&[u8]> = names.iter().copied().filter(|name| receives_events(kind, name)).collect();
     let shards = backend
         .routes
         .all_shards()
@@ -246,12 +243,6 @@ pub(super) fn place<'a>(
     let mut placed: Vec<_> = shards.map(|route| (route, events.clone())).collect();
     placed.extend((!names.is_empty()).then_some((Route::Home, names)));
     placed
-}
-
-/// Returns whether the text before a pattern's first special character is compatible with an event's channel.
-fn can_match_events(pattern: &[u8]) -> bool {
-    let literal = pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default();
-    is_event_channel(literal) || EVENT_PREFIXES.iter().any(|prefix| prefix.starts_with(literal))
 }
 
 /// Adds an operation that subscribes or unsubscribes. Such a command has no reply, so ONCE marks its end.

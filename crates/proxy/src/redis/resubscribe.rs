@@ -18,6 +18,7 @@ pub(crate) fn restore_subscriptions(client: &mut Client, backend: &mut Backend) 
     if client.subscriptions_mut().is_some_and(|subscriptions| subscriptions.needs_restore)
         && !client.is_closing
         && !is_changing_subscriptions(client)
+        && !client.has_retired_link(backend)
     {
         restore(client, backend);
     }

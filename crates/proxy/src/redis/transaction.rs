@@ -363,7 +363,7 @@ impl<'a> Builder<'a> {
         }
         // A message often announces an earlier write, which may be on another shard.
         operation.is_barrier |= spec.group == Group::PubSub;
-        operation.needs_round |= spec.group == Group::PubSub;
+        operation.needs_round |= spec.group == Group::PubSub || self.backend.may_serve_disconnected(spec);
         if awaits_commit(spec) {
             operation.lane = Lane::Private;
         }

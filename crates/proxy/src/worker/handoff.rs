@@ -3,6 +3,7 @@
 use std::os::fd::AsFd;
 use std::sync::atomic::Ordering;
 
+use pycluster_protocol::proxy_link::REPLACE_COMMAND;
 use pycluster_system::log_lines;
 use pycluster_tls::Transport;
 use rustix::io::Errno;
@@ -13,6 +14,9 @@ use crate::client::Client;
 use crate::handoff::{Parcel, SOCKETS_MAX};
 use crate::shared::lock;
 use crate::table::Key;
+
+/// How long a node may take to confirm that it holds back the messages for a link.
+const REPLACE_WAIT_US_MAX: u64 = 1_000_000;
 
 impl Worker {
     /// Begins the drain. If there is a successor, all current clients may leave instead.
@@ -28,6 +32,9 @@ impl Worker {
     pub(super) fn export_clients(&mut self, keys: &[Key]) {
         for key in keys {
             let Some(staying_links) = self.links_to_close(*key) else { continue };
+            if !self.prepare_replacement(&staying_links) {
+                continue;
+            }
             for link in staying_links {
                 self.close_link(link, &LinkFailure::Lost("the proxy was restarted".to_owned()));
             }
@@ -54,10 +61,30 @@ impl Worker {
         }
     }
 
+    /// Makes the nodes hold back the messages for links that the successor must open again. Returns true once closing
+    /// the links loses no message.
+    fn prepare_replacement(&mut self, keys: &[Key]) -> bool {
+        let (now_us, mut is_ready) = (self.backend.now_us(), true);
+        for key in keys {
+            let is_subscribed = self.backend.links.get(*key).is_some_and(|link| {
+                self.carries_subscriptions(link) && !link.awaits_handshake && link.blocked_until_us == 0
+            });
+            if is_subscribed && let Some(link) = self.backend.link_for_writing(*key) {
+                if !std::mem::replace(&mut link.is_being_replaced, true) {
+                    link.write_unanswered(&[REPLACE_COMMAND], now_us);
+                }
+                is_ready &= link.pending.is_empty() || now_us > link.active_us + REPLACE_WAIT_US_MAX;
+            }
+        }
+        is_ready
+    }
+
     /// If a client is ready to leave, returns its links that cannot be passed. Only a blocked command may be in
     /// flight on those, because it is certain to be retried.
     fn links_to_close(&self, key: Key) -> Option<Vec<Key>> {
-        let client = self.clients.get(key).filter(|client| client.is_leaving() && client.is_exportable())?;
+        let client = self.clients.get(key).filter(|client| {
+            client.is_leaving() && client.is_exportable() && !client.has_retired_link(&self.backend)
+        })?;
         let keys = client.state.iter().flat_map(|state| &state.links);
         let (mut staying, mut movable_count) = (Vec::new(), 0);
         for (position, link) in keys.filter_map(|key| self.backend.links.get(*key)).enumerate() {
@@ -98,7 +125,7 @@ impl Worker {
         let mut obsolete = client.state.as_ref().map_or(Vec::new(), |state| state.links.clone());
         obsolete.retain(|key| self.backend.links.get(*key).is_some_and(|link| !is_current(link.node_id)));
         for key in obsolete {
-            self.close_link(key, &LinkFailure::Lost("its primary has been replaced".to_owned()));
+            self.retire_link(key);
         }
         Ok(())
     }

@@ -25,8 +25,11 @@ impl Worker {
     pub(super) fn follow_routes(&mut self) {
         let routes = Arc::clone(&lock(&self.backend.shared.routes));
         if !Arc::ptr_eq(&routes, &self.backend.routes) {
+            if routes.epoch != self.backend.routes.epoch {
+                self.read_subscription_links();
+            }
             for key in self.backend.set_routes(routes) {
-                self.close_link(key, &LinkFailure::Lost("its primary has been replaced".to_owned()));
+                self.retire_link(key);
             }
         } else if self.home == self.current_home() {
             return;
@@ -53,6 +56,7 @@ impl Worker {
         self.next_tick_us = now_us + TICK_US / 2;
         self.follow_routes();
         self.limit_client_memory();
+        self.close_silent_retired_links();
         self.reconnect_clients();
         // At a Redis port, a command may take any time, and the routes report a failed node.
         if self.backend.options.purpose != Purpose::Redis {
@@ -79,7 +83,10 @@ impl Worker {
                 client.subscriptions_mut().map(|subscriptions| subscriptions.needs_restore = true).is_some();
             let lacks_link = client.dedicated.as_ref().is_some_and(|dedicated| !dedicated.is_ready);
             client.may_connect = true;
-            if has_subscriptions || (lacks_link && client.awaits_dedicated_subscriptions()) {
+            if has_subscriptions
+                || client.has_retired_link(&self.backend)
+                || (lacks_link && client.awaits_dedicated_subscriptions())
+            {
                 // A script that is retried before this client advances must already wait for the restore.
                 self.backend.add_subscriber(client.key);
             }

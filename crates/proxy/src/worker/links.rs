@@ -57,6 +57,10 @@ impl Worker {
         while let Some(key) = self.backend.unflushed.pop() {
             let Some(link) = self.backend.links.get_mut(key) else { continue };
             link.is_queued_for_flush = false;
+            if link.retirement.is_some() {
+                // These operations count as unsent, and are retried once the link has closed.
+                link.output.queue.clear();
+            }
             let result = link.connection.send(&mut link.output.queue).and_then(|count| {
                 if count > 0 {
                     link.unsent = 0;
@@ -73,14 +77,14 @@ impl Worker {
             });
             if let Err(error) = result {
                 // The node may have explained why it closed the link.
-                let failure = self.read_link(key).err();
+                let failure = self.read_received(key).and_then(|()| self.read_link(key)).err();
                 self.close_link(key, &failure.unwrap_or_else(|| connection_failure(error)));
             }
         }
     }
 
     #[inline]
-    fn read_link(&mut self, key: Key) -> Result<(), LinkFailure> {
+    pub(super) fn read_link(&mut self, key: Key) -> Result<(), LinkFailure> {
         let Some(link) = self.backend.links.get_mut(key) else { return Ok(()) };
         match link.connection.receive(&mut self.spare) {
             Ok(0) => return Err(LinkFailure::Lost("its primary closed the connection".to_owned())),
@@ -149,17 +153,13 @@ impl Worker {
         }
         let Some(link) = self.backend.links.get_mut(key) else { return Ok(None) };
         if frame[0] == b'>' && link.lane == Lane::Subscription {
-            let (owner, node_id) = (link.owner, link.node_id);
+            let owner = link.owner;
+            let is_home =
+                link.retirement.map_or(self.home == Some(link.node_id), |retirement| retirement.was_home);
             let is_notice = elements(frame).next().and_then(string) == Some(PUBLISHED_NOTICE);
             let is_published = std::mem::replace(&mut link.has_published_notice, is_notice);
             if let Some(client) = self.clients.get_mut(owner) {
-                redis::deliver_message(
-                    client,
-                    &self.backend,
-                    frame,
-                    self.home == Some(node_id),
-                    is_published,
-                );
+                redis::deliver_message(client, &self.backend, frame, is_home, is_published);
                 enqueue(&mut self.queued, client);
             }
             return Ok(None);
@@ -186,6 +186,11 @@ impl Worker {
             return Ok(None);
         }
         link.blocked_until_us = 0;
+        if link.is_being_replaced
+            && let Some(client) = self.clients.get_mut(link.owner)
+        {
+            enqueue(&mut self.queued, client);
+        }
         Ok(link.pending.pop_front())
     }
 
@@ -289,6 +294,7 @@ impl Worker {
             enqueue(&mut self.queued, client);
         }
         let Some(client) = self.clients.get_mut(link.owner) else { return };
+        client.may_connect |= link.retirement.is_some();
         // A rejection has already removed its request from the link.
         let is_restore = matches!(failure, LinkFailure::Halted(_))
             || link.pending.iter().any(|pending| pending.client != link.owner);

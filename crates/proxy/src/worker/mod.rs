@@ -7,6 +7,7 @@ mod handoff;
 mod housekeeping;
 mod links;
 mod own_links;
+mod retirement;
 mod rounds;
 
 use std::io;
@@ -50,6 +51,8 @@ pub(crate) struct Worker {
     next_timer_us: u64,
     /// The clients whose buffers exceed [`LARGE_BUFFERS_BYTES`].
     large: Vec<Key>,
+    /// The retired links. Some may have been closed.
+    retired: Vec<Key>,
     next_tick_us: u64,
     next_sweep_us: u64,
     /// The incarnation that served pub/sub at the last check.
@@ -74,6 +77,7 @@ impl Worker {
             paused: Vec::new(),
             next_timer_us: u64::MAX,
             large: Vec::new(),
+            retired: Vec::new(),
             next_tick_us: 0,
             next_sweep_us: 0,
             home: None,

@@ -3,7 +3,8 @@
 //! A subscription needs a link of its own, and may belong to another worker, so a later PUBLISH could overtake it.
 //! A worker with such an operation therefore starts a numbered *round*. Each worker completes the round once it has
 //! read its sockets again and the subscriptions that it found have been confirmed. CLIENT LIST uses a round to
-//! collect the clients of all workers.
+//! collect the clients of all workers. A round also waits until the nodes have cancelled the blocked commands of
+//! disconnected clients (`consumers.rs`).
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::SeqCst;
@@ -23,7 +24,7 @@ pub(super) struct Rounds {
     /// The latest round that had started before the worker last read its sockets.
     polled: u64,
     completed: u64,
-    /// The clients that are subscribing, in the order in which they began.
+    /// The clients that are subscribing or cancelling, in the order in which they began.
     subscribers: Vec<Subscriber>,
     /// The waiting clients, each with its round.
     waiters: VecDeque<(u64, RoundWaiter)>,
@@ -74,7 +75,10 @@ impl Worker {
         rounds.subscribers.retain(|subscriber| {
             now_us < subscriber.since_us + SUBSCRIPTION_WAIT_US_MAX
                 && self.clients.get(subscriber.client).is_some_and(|client| {
-                    redis::is_subscribing(client) || redis::is_restoring(client, &self.backend)
+                    redis::is_subscribing(client)
+                        || redis::is_restoring(client, &self.backend)
+                        || client.has_retired_link(&self.backend)
+                        || client.is_cancelling()
                 })
         });
         if before > rounds.subscribers.len() {

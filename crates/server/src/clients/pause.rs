@@ -20,6 +20,10 @@ bitflags! {
         const FINAL_SAVE = 4;
         /// Migrated slots are being transferred to their new owner. Only writes to those slots are paused.
         const SLOT_MIGRATION = 8;
+        /// Subscriptions are moving. Only the commands that may publish are paused.
+        const MESSAGES = 16;
+        /// Subscriptions are moving to this node, on which any write may publish a keyspace event.
+        const EVENTS = 32;
     }
 }
 
@@ -46,6 +50,12 @@ impl Pauses {
         self.client.is_some() || !self.writes.is_empty()
     }
 
+    /// Returns whether a pause also stops expiry and eviction.
+    #[inline]
+    pub fn freezes_keys(&self) -> bool {
+        self.client.is_some() || !self.writes.difference(WritePause::MESSAGES).is_empty()
+    }
+
     /// Returns whether writes to migrating slots are paused.
     pub fn are_slots_paused(&self) -> bool {
         self.writes.contains(WritePause::SLOT_MIGRATION)
@@ -54,7 +64,7 @@ impl Pauses {
     /// Pauses writes for an internal reason.
     pub fn pause_writes(&mut self, reason: WritePause, keyspace: &mut Keyspace) {
         self.writes.insert(reason);
-        keyspace.expiry_paused = true;
+        keyspace.expiry_paused = self.freezes_keys();
     }
 
     /// Lifts the pause for `reason`. Clients resume unless another pause applies.
@@ -71,7 +81,7 @@ impl Pauses {
 
     /// Wakes all paused clients so that they retry their commands.
     pub(crate) fn wake_clients(&self, clients: &mut Clients, keyspace: &mut Keyspace) {
-        keyspace.expiry_paused = self.is_active();
+        keyspace.expiry_paused = self.freezes_keys();
         // A client is paused again if another pause still applies to it.
         let waiting = clients.others().filter(|client| client.session.waiting == WaitReason::Pause);
         let keys: Vec<_> = waiting.map(|client| client.key).collect();

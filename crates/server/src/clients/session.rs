@@ -1,5 +1,6 @@
 //! Per-connection state: the client's identity, options, flags and reason for waiting.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use bitflags::bitflags;
@@ -258,6 +259,8 @@ pub struct Session {
     /// The queued commands and watched keys.
     pub transaction: Option<Box<Transaction>>,
     pub subscriptions: Option<Box<Subscriptions>>,
+    /// The client whose subscriptions a proxy's link carries, unless the link is dedicated.
+    pub subscriber_id: Option<NonZeroU64>,
     /// The CLIENT TRACKING options.
     pub tracking: Option<Box<ClientTracking>>,
     /// The state of a command that is blocked on keys.
@@ -318,6 +321,7 @@ impl Session {
             bytes_out: 0,
             transaction: None,
             subscriptions: None,
+            subscriber_id: None,
             tracking: None,
             blocked: None,
             partial_reply: None,

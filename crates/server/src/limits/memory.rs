@@ -152,7 +152,7 @@ pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
         // A replica leaves eviction to its primary, and a paused node must not change data.
         && !server.ownership.topology.is_replica()
         && !server.replication.is_replica()
-        && !server.waiting.pauses.is_active()
+        && !server.waiting.pauses.freezes_keys()
         && !server.scripting.scripts.is_busy()
 }
 

@@ -4,10 +4,12 @@
 
 mod announcements;
 mod count_markers;
+pub(crate) mod moves;
 
 pub(crate) use announcements::Announcements;
 pub use announcements::{AnnouncementBatch, NAME_BYTES_MAX, TopicChanges};
 pub(crate) use count_markers::CountMarkers;
+pub use moves::MOVE_MARKER;
 
 use std::sync::Arc;
 
@@ -50,6 +52,7 @@ pub struct PubSub {
     pending: Vec<(ClientKey, Push)>,
     /// The subscription changes to announce to other nodes.
     pub announcements: Announcements,
+    pub(crate) moves: moves::Moves,
 }
 
 impl PubSub {
@@ -63,6 +66,7 @@ impl PubSub {
             clients_count: 0,
             pending: Vec::new(),
             announcements: Announcements::new(is_cluster),
+            moves: moves::Moves::default(),
         }
     }
 
@@ -129,6 +133,7 @@ impl PubSub {
 
     /// Subscribes a client. Returns false if it was already subscribed.
     pub fn subscribe(&mut self, session: &mut Session, topic: SubscriptionKind, name: &[u8]) -> bool {
+        self.moves.settle(session, topic, name, true);
         let hash = self.hasher.hash(name);
         let subscriptions = session.subscriptions.get_or_insert_default();
         if subscriptions.table_for(topic).find(hash, |known| *known.bytes == *name).is_some() {
@@ -167,6 +172,7 @@ impl PubSub {
 
     /// Unsubscribes a client. Returns false if it was not subscribed.
     pub fn unsubscribe(&mut self, session: &mut Session, topic: SubscriptionKind, name: &[u8]) -> bool {
+        self.moves.settle(session, topic, name, false);
         let Some(subscriptions) = session.subscriptions.as_deref_mut() else { return false };
         let hash = self.hasher.hash(name);
         let removed = subscriptions.table_for_mut(topic).remove(hash, |known| *known.bytes == *name);

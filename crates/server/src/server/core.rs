@@ -31,6 +31,7 @@ impl Core {
         server.set_topology(topology);
         server.end_export_of_lost_slots(keyspace);
         server.reconcile_foreign_slots(keyspace);
+        server.advance_subscription_moves(keyspace);
         if server.waiting.pauses.are_slots_paused() {
             // Wake paused clients, so that those whose slots have moved are redirected.
             server.waiting.pauses.wake_clients(&mut server.clients, keyspace);

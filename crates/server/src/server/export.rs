@@ -88,12 +88,14 @@ impl Server {
             if let Some(tap) = self.stream.tap_mut() {
                 keyspace.once.encode(Some(export.slots()), |message| tap.write(&[b"ECHO", message]));
             }
+            self.export_subscriptions(true);
             self.waiting.pauses.pause_writes(WritePause::SLOT_MIGRATION, keyspace);
         }
     }
 
     /// Resumes writes to the exported slots.
     pub fn resume_exported_slots(&mut self, keyspace: &mut Keyspace) {
+        self.export_subscriptions(false);
         self.waiting.pauses.resume_writes(WritePause::SLOT_MIGRATION, &mut self.clients, keyspace);
     }
 

@@ -181,7 +181,7 @@ impl Core {
         // A running script's partial changes must not be exposed, and data that is being loaded is
         // incomplete.
         let is_stable = !server.scripting.scripts.is_busy() && !server.persistence.loading.is_active();
-        is_stable && server.housekeeping.active_expiry && !server.waiting.pauses.is_active()
+        is_stable && server.housekeeping.active_expiry && !server.waiting.pauses.freezes_keys()
     }
 
     /// Lazily frees deleted data for one time slice. Returns true if more remains.

@@ -29,7 +29,7 @@ impl Core {
         let topology = &server.ownership.topology;
         let may_write = topology.is_serving_primary()
             && server.may_append_to_stream()
-            && !server.waiting.pauses.is_active()
+            && !server.waiting.pauses.freezes_keys()
             && !server.scripting.scripts.is_busy()
             && !server.persistence.loading.is_active();
         if !may_write {

@@ -26,3 +26,5 @@ pub use payload::dump_payload;
 
 /// The auxiliary field that lists the clients of a Redis port that must not be restored.
 pub const DISCONNECTED_AUX_FIELD: &str = "pycluster-disconnected";
+/// The auxiliary field that lists the subscriptions that proxies will restore after a planned restart.
+pub const SUBSCRIPTIONS_AUX_FIELD: &str = "pycluster-subscriptions";

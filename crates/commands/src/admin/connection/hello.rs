@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use pycluster_protocol::proxy_link::SUBSCRIBER_OPTION;
 use pycluster_protocol::{Challenge, CommandError, DEFAULT_USER, Group, INTERNAL_USER, validate_name};
 use pycluster_resp::{Protocol, parse_i64};
 use pycluster_server::clients::SessionFlags;
@@ -160,7 +161,11 @@ fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
         match option {
             b"resp3" => call.reply.protocol = Protocol::Resp3,
             b"shared" => call.session.flags.insert(SessionFlags::SHARED_LINK),
-            _ => {}
+            _ => {
+                if let Some(id) = option.strip_prefix(SUBSCRIBER_OPTION.as_bytes()).and_then(parse_i64) {
+                    call.session.subscriber_id = id.unsigned_abs().try_into().ok();
+                }
+            }
         }
     }
     call.reply.bulk(call.session.user.name());

@@ -35,6 +35,7 @@ fn ping(call: &mut Call<'_>) -> CommandResult {
 fn echo(call: &mut Call<'_>) -> CommandResult {
     if call.keys.is_replaying()
         && !once::apply_message(call, call.args.get(1))
+        && !apply_subscriptions_record(call)
         && !call.server.apply_disconnect_record(call.args.get(1))
     {
         apply_metadata_record(call, call.args.get(1));
@@ -44,6 +45,19 @@ fn echo(call: &mut Call<'_>) -> CommandResult {
         None => call.reply.bulk(call.args.get(1)),
     }
     Ok(())
+}
+
+/// Applies a record of moving subscriptions, unless it comes from the AOF. Returns whether it has.
+fn apply_subscriptions_record(call: &mut Call<'_>) -> bool {
+    let flags = call.session.flags;
+    let is_applied = flags.intersects(SessionFlags::PRIMARY | SessionFlags::SLOT_IMPORT)
+        && !call.server.persistence.loading.is_active()
+        && call.server.apply_subscriptions_record(call.args.get(1));
+    if is_applied && flags.contains(SessionFlags::SLOT_IMPORT) && call.server.is_pausing_publishers() {
+        // The cutover waits for this link's next reply.
+        call.server.defer_subscribe_reply(call.session, call.reply.queue.len());
+    }
+    is_applied
 }
 
 pub(super) const TABLE: &[Command] = &[

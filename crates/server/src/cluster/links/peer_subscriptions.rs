@@ -40,6 +40,11 @@ impl PeerSubscriptions {
         }
     }
 
+    /// Returns whether the peer's latest list contains exactly this channel name.
+    pub(super) fn has_channel(&self, hash: u64, channel: &[u8]) -> bool {
+        self.channels.get(hash, channel) == Some(&self.generation)
+    }
+
     /// Returns the number of receivers of a channel's message. A name to which no proxy subscribes counts as one.
     pub(super) fn count_receivers(&self, hasher: &KeyHasher, channel: &[u8]) -> usize {
         let is_announced = |name: &[u8]| self.channels.get(hasher.hash(name), name).is_some();

@@ -163,6 +163,15 @@ impl Peers {
             .any(|peer| peer.subscriptions.matches(topic, hash, channel))
     }
 
+    /// Returns whether any peer announces exactly this channel name.
+    pub(crate) fn announces_channel(&self, channel: &[u8]) -> bool {
+        let hash = self.hasher.hash(channel);
+        self.links
+            .iter()
+            .flat_map(|link| &link.peers)
+            .any(|peer| peer.subscriptions.has_channel(hash, channel))
+    }
+
     /// Returns the largest number of receivers that a channel's message has on one peer.
     pub fn receivers_max(&self, channel: &[u8]) -> usize {
         let peers = self.links.iter().flat_map(|link| &link.peers);

@@ -13,6 +13,7 @@ mod permission;
 mod proxy_links;
 mod pubsub;
 mod stalled;
+mod subscription_moves;
 mod tracking;
 mod transactions;
 

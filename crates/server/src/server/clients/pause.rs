@@ -19,7 +19,13 @@ impl Server {
         let is_fenced = writes
             || (self.config.replication.consistency == Consistency::Acknowledged
                 && flags.intersects(Flags::USES_DATA));
-        (writes && !self.waiting.pauses.writes.difference(WritePause::SLOT_MIGRATION).is_empty())
+        (writes
+            && !self
+                .waiting
+                .pauses
+                .writes
+                .difference(WritePause::SLOT_MIGRATION | WritePause::MESSAGES)
+                .is_empty())
             || (is_fenced && self.waiting.pauses.writes.contains(WritePause::SWITCHOVER))
             || (is_fenced
                 && self.waiting.pauses.are_slots_paused()

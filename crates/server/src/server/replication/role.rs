@@ -178,6 +178,7 @@ impl Server {
         keyspace.expiry_mode = self.expiry_mode();
         self.update_stream_enabled(keyspace);
         self.on_position_changed(keyspace);
+        self.advance_subscription_moves(keyspace);
     }
 
     /// Returns the address of this node's primary, or `None` if this node is a primary.

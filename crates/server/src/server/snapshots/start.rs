@@ -10,9 +10,11 @@ use pycluster_store::rdb::write::{FileInfo, write_aux, write_header, write_libra
 use pycluster_store::rdb::{Encoder, Format};
 use pycluster_store::search::CATALOG_AUX_FIELD;
 
+use crate::clients::WritePause;
 use crate::persistence::disk::{PageCachePolicy, RdbOptions};
 use crate::persistence::snapshot::{FileSettings, FileSink, Purpose, RunningSnapshot, Sink};
 use crate::server::Server;
+use pycluster_store::rdb::SUBSCRIPTIONS_AUX_FIELD;
 
 /// Starts a snapshot of the keyspace, which appears at `path` once complete. No other snapshot may be
 /// running.
@@ -63,6 +65,12 @@ pub(super) fn encode_full_header(
         write_aux(name, text.as_bytes(), &mut encoder);
     }
     keyspace.once.encode(None, |message| write_aux(once::message::AUX_FIELD, message, &mut encoder));
+    if server.waiting.pauses.writes.contains(WritePause::FINAL_SAVE)
+        && !server.replication.is_replica()
+        && let Some(record) = server.encode_subscriptions(None)
+    {
+        write_aux(SUBSCRIPTIONS_AUX_FIELD, record.as_bytes(), &mut encoder);
+    }
     let disconnects = server.encode_disconnects();
     if !disconnects.is_empty() {
         write_aux(DISCONNECTED_AUX_FIELD, disconnects.as_bytes(), &mut encoder);

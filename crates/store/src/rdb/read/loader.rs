@@ -12,10 +12,10 @@ use super::value::{ValueReader, string_value};
 use crate::collections::Object;
 use crate::keyspace::{ITEM_AUX_FIELD, Item, Keyspace, NewValue};
 use crate::once::{self, OnceLimits};
-use crate::rdb::DISCONNECTED_AUX_FIELD;
 use crate::rdb::crc64::Crc64;
 use crate::rdb::modules::{SkippedModuleData, describe_key, describe_unsupported, is_module_value};
 use crate::rdb::stream_extras::{self, STREAM_AUX_FIELD};
+use crate::rdb::{DISCONNECTED_AUX_FIELD, SUBSCRIPTIONS_AUX_FIELD};
 use crate::rdb::{opcode, versions};
 use crate::search::{BackfillCause, CATALOG_AUX_FIELD, SAVED_INDEX_AUX_FIELD};
 use compressed::Envelope;
@@ -573,7 +573,13 @@ impl std::fmt::Debug for Loader {
 
 /// Returns the size above which the loader does not keep an auxiliary field.
 fn aux_bytes_max(name: &[u8]) -> usize {
-    if name == DISCONNECTED_AUX_FIELD.as_bytes() { 1 << 20 } else { AUX_BYTES_MAX }
+    if name == DISCONNECTED_AUX_FIELD.as_bytes() {
+        1 << 20
+    } else if name == SUBSCRIPTIONS_AUX_FIELD.as_bytes() {
+        32 << 20
+    } else {
+        AUX_BYTES_MAX
+    }
 }
 
 /// Returns true if this RDB version can be loaded. With `allow_newer`, unknown newer versions are accepted

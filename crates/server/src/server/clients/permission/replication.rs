@@ -67,7 +67,7 @@ pub(super) fn check_replication_state(
     };
     // A proxy's clients expect a primary, so the proxy must retry there.
     let needs_primary = session.flags.contains(SessionFlags::PROXY_LINK)
-        && flags.intersects(Flags::USES_DATA)
+        && (flags.intersects(Flags::USES_DATA) || server.redirects_pubsub(flags))
         && !server.imports_for(session);
     if (writes && settings.read_only) || needs_primary {
         return Err(CommandError::READ_ONLY);

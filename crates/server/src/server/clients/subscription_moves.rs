@@ -1,0 +1,289 @@
+//! Moves the subscriptions of the proxies' clients to another node without a gap.
+//!
+//! A node that pauses writes for a planned step lists these subscriptions in a record: an ECHO for its replicas or for
+//! the target of a migration, or an auxiliary field of its final snapshot. The node that takes over produces no
+//! message until the proxies have restored them all. The home shard, which owns slot 0, also receives the messages
+//! of the other nodes, so it pauses their publishers with a marker.
+//!
+//! A record consists of the field's name, the first migrating slot or `all`, and a hexadecimal fingerprint for each
+//! subscription, separated by spaces.
+
+use std::collections::HashSet;
+use std::fmt::Write;
+
+use pycluster_config::EventClass;
+use pycluster_protocol::proxy_link::receives_events;
+use pycluster_protocol::{Flags, SubscriptionKind};
+use pycluster_resp::slot::{SlotIndex, SlotSet, key_slot};
+use pycluster_store::keyspace::Keyspace;
+use pycluster_store::rdb::SUBSCRIPTIONS_AUX_FIELD;
+use pycluster_store::rdb::read::Loader;
+use pycluster_system::clock::monotonic_us;
+use pycluster_system::log_lines;
+
+use crate::clients::{Session, SessionFlags, WritePause};
+use crate::pubsub::moves::{Cause, MOVE_MARKER, Move, Phase, fingerprint};
+use crate::server::Server;
+
+/// The flags that only the commands that subscribe and unsubscribe combine.
+const SUBSCRIBE_FLAGS: Flags = Flags::PUBSUB.union(Flags::NOSCRIPT);
+/// How long a node waits for a proxy, which may be dead.
+const WAIT_US_MAX: u64 = 2_000_000;
+/// How long a record stays valid. The coordinator abandons a switchover after this time.
+const RECORD_TTL_US: u64 = 5_000_000;
+const CLOSING: SessionFlags = SessionFlags::KILLED.union(SessionFlags::CLOSE_AFTER_REPLY);
+const HOLDS: WritePause = WritePause::MESSAGES.union(WritePause::EVENTS);
+
+impl Server {
+    /// Sends the record to the replicas. Call this just before the pause of a switchover.
+    pub fn send_subscriptions(&mut self) {
+        if self.ownership.is_member && self.stream.is_enabled() {
+            self.pubsub.moves.departing_until_us = monotonic_us() + RECORD_TTL_US;
+            if let Some(record) = self.encode_subscriptions(None) {
+                self.send_to_replicas(&[b"ECHO", record.as_bytes()]);
+            }
+        }
+    }
+
+    /// Sends the record to the target of the export if a pause begins, or withdraws it if the pause ends.
+    pub(crate) fn export_subscriptions(&mut self, is_paused: bool) {
+        let is_change = is_paused != self.waiting.pauses.are_slots_paused();
+        let Some(export) = self.ownership.export.as_deref().filter(|_| is_change) else { return };
+        let slots = Some(export.slots());
+        let record = if is_paused { self.encode_subscriptions(slots) } else { Some(record_header(slots)) };
+        if let (Some(record), Some(tap)) = (record, self.stream.tap_mut()) {
+            tap.write(&[b"ECHO", record.as_bytes()]);
+        }
+    }
+
+    /// Returns the record of the subscriptions that follow `slots` or the entire shard, if there are any.
+    pub(crate) fn encode_subscriptions(&self, slots: Option<&SlotSet>) -> Option<String> {
+        let moves_home = slots.is_some_and(includes_home);
+        let is_moved = |kind, name: &[u8]| match slots {
+            None => true,
+            Some(slots) if kind == SubscriptionKind::Shard => slots.contains(key_slot(name)),
+            Some(_) => moves_home || receives_events(kind, name),
+        };
+        let mut record = None;
+        for client in self.clients.others().filter(|client| !client.session.flags.intersects(CLOSING)) {
+            for fingerprint in fingerprints(&client.session, is_moved) {
+                write!(record.get_or_insert_with(|| record_header(slots)), " {fingerprint:x}")
+                    .expect("writing to a string cannot fail");
+            }
+        }
+        record
+    }
+
+    /// Applies the argument of an ECHO from another node. Returns false if it is not a record of subscriptions.
+    pub fn apply_subscriptions_record(&mut self, message: &[u8]) -> bool {
+        let Some(record) = message.strip_prefix(SUBSCRIPTIONS_AUX_FIELD.as_bytes()) else { return false };
+        let record = String::from_utf8_lossy(record);
+        let mut words = record.split_ascii_whitespace();
+        let slot = words.next().and_then(|word| word.parse().ok()).and_then(SlotIndex::new);
+        let cause = slot.map_or(Cause::Promotion, Cause::Import);
+        let missing: HashSet<_> = words.filter_map(|word| u64::from_str_radix(word, 16).ok()).collect();
+        let moves = &mut self.pubsub.moves;
+        moves.departing_until_us = 0;
+        moves.incoming.retain(|each| each.cause != cause);
+        if self.ownership.is_member && !missing.is_empty() {
+            moves.incoming.push(Move {
+                cause,
+                phase: Phase::Expected,
+                missing,
+                early: Vec::new(),
+                pauses_peers: slot.is_some_and(|slot| slot.get() == 0),
+                deadline_us: monotonic_us() + RECORD_TTL_US,
+            });
+        }
+        self.update_marker();
+        true
+    }
+
+    /// Applies the record in the final snapshot of the previous incarnation.
+    pub fn load_subscriptions(&mut self, snapshot: &Loader) {
+        if let Some(record) = snapshot.aux_value(SUBSCRIPTIONS_AUX_FIELD.as_bytes()) {
+            self.apply_subscriptions_record(record);
+        }
+    }
+
+    /// Sets whether this replica is a candidate in a switchover. On the home shard, that pauses all publishers.
+    pub fn set_switchover_candidate(&mut self, is_candidate: bool) {
+        let is_home = self.is_home_shard();
+        for each in &mut self.pubsub.moves.incoming {
+            if (each.cause, each.phase) == (Cause::Promotion, Phase::Expected) {
+                each.pauses_peers = is_candidate && is_home;
+            }
+        }
+        self.update_marker();
+    }
+
+    /// Returns whether this node expects subscriptions.
+    #[inline]
+    pub fn is_moving_subscriptions(&self) -> bool {
+        !self.pubsub.moves.incoming.is_empty()
+    }
+
+    /// Returns whether another node may still publish although this node announces the marker.
+    pub fn is_pausing_publishers(&self) -> bool {
+        self.pubsub.moves.is_marker_announced && self.pubsub.announcements.unacked_sequence().is_some()
+    }
+
+    /// Holds back all messages until another link has restored the subscriptions of `session`.
+    pub fn expect_replacement_link(&mut self, keyspace: &mut Keyspace, session: &Session) {
+        let pauses_peers = self.is_home_shard();
+        let incoming = &mut self.pubsub.moves.incoming;
+        let earlier = incoming.iter().position(|each| each.cause == Cause::Handoff);
+        let mut missing = earlier.map(|index| incoming.swap_remove(index).missing).unwrap_or_default();
+        missing.extend(fingerprints(session, |_, _| true));
+        incoming.push(Move {
+            cause: Cause::Handoff,
+            phase: Phase::Waiting,
+            missing,
+            early: Vec::new(),
+            pauses_peers,
+            deadline_us: monotonic_us() + WAIT_US_MAX,
+        });
+        self.update_moves(keyspace);
+    }
+
+    /// Pauses or resumes this node's publishers after the announcements of another node have changed.
+    pub fn follow_peer_markers(&mut self, keyspace: &mut Keyspace) {
+        let deadline_us = &mut self.pubsub.moves.peer_deadline_us;
+        *deadline_us = self
+            .peers
+            .announces_channel(MOVE_MARKER)
+            .then(|| deadline_us.unwrap_or_else(|| monotonic_us() + RECORD_TTL_US));
+        self.update_moves(keyspace);
+    }
+
+    /// Starts and ends the waits for subscriptions. Runs after each batch, and after a change of role or topology.
+    #[inline]
+    pub fn advance_subscription_moves(&mut self, keyspace: &mut Keyspace) {
+        if self.is_moving_subscriptions() || self.waiting.pauses.writes.intersects(HOLDS) {
+            self.update_moves(keyspace);
+        }
+    }
+
+    /// Returns whether a command must wait because subscriptions are moving to or from a node.
+    #[cold]
+    pub fn waits_for_subscription_move(
+        &self,
+        session: &Session,
+        flags: Flags,
+        slot: Option<SlotIndex>,
+    ) -> bool {
+        let pauses = self.waiting.pauses.writes;
+        if session.flags.contains(SessionFlags::PROXY_LINK) && flags.contains(SUBSCRIBE_FLAGS) {
+            // The record has been written, so the change must be made on the node that takes over.
+            let is_exported =
+                |slot| self.ownership.export.as_ref().is_some_and(|export| export.includes(slot));
+            return pauses.intersects(WritePause::SWITCHOVER | WritePause::FINAL_SAVE)
+                || (pauses.contains(WritePause::SLOT_MIGRATION) && slot.is_some_and(is_exported));
+        }
+        pauses.contains(WritePause::MESSAGES)
+            && !session.flags.contains(SessionFlags::PRIMARY)
+            && (flags.contains(Flags::MAY_REPLICATE)
+                || flags.contains(Flags::NO_MANDATORY_KEYS | Flags::WRITE))
+    }
+
+    /// Returns whether this replica rejects a proxy's pub/sub command, so that the proxy retries it on the primary.
+    pub(super) fn redirects_pubsub(&self, flags: Flags) -> bool {
+        flags.contains(Flags::PUBSUB | Flags::MAY_REPLICATE)
+            || (flags.contains(SUBSCRIBE_FLAGS)
+                && self.now.monotonic_us < self.pubsub.moves.departing_until_us)
+    }
+
+    #[cold]
+    fn update_moves(&mut self, keyspace: &mut Keyspace) {
+        let now_us = monotonic_us();
+        let mut incoming = std::mem::take(&mut self.pubsub.moves.incoming);
+        incoming.retain_mut(|each| self.advance_move(each, now_us));
+        let is_waiting = incoming.iter().any(|each| each.phase == Phase::Waiting);
+        self.pubsub.moves.incoming = incoming;
+        self.update_marker();
+        let moves = &self.pubsub.moves;
+        let is_marked =
+            moves.is_marker_announced || moves.peer_deadline_us.is_some_and(|end_us| now_us < end_us);
+        let has_events =
+            self.config.notify_keyspace_events.intersects(EventClass::KEYSPACE | EventClass::KEYEVENT);
+        let pauses = &mut self.waiting.pauses;
+        for (reason, applies) in
+            [(WritePause::MESSAGES, is_waiting || is_marked), (WritePause::EVENTS, is_waiting && has_events)]
+        {
+            if applies {
+                pauses.pause_writes(reason, keyspace);
+            } else if pauses.writes.contains(reason) {
+                pauses.resume_writes(reason, &mut self.clients, keyspace);
+            }
+        }
+    }
+
+    /// Returns false once the move has ended.
+    fn advance_move(&self, each: &mut Move, now_us: u64) -> bool {
+        let has_taken_over = match each.cause {
+            _ if self.replication.is_replica() => false,
+            Cause::Promotion => self.replication.was_promoted,
+            Cause::Import(slot) => self.ownership.topology.is_owned_by_shard(slot),
+            Cause::Handoff => true,
+        };
+        if each.phase == Phase::Expected && has_taken_over {
+            let is_closed =
+                |key| self.clients.get(key).is_none_or(|client| client.session.flags.intersects(CLOSING));
+            let lost = each.early.drain(..).filter(|(_, key)| is_closed(*key));
+            each.missing.extend(lost.map(|(fingerprint, _)| fingerprint));
+            (each.phase, each.deadline_us) = (Phase::Waiting, now_us + WAIT_US_MAX);
+        }
+        let announcements = &self.pubsub.announcements;
+        if each.phase == Phase::Waiting && each.missing.is_empty() {
+            each.phase = Phase::Announcing(announcements.unacked_sequence().unwrap_or(0));
+        }
+        match each.phase {
+            Phase::Waiting if now_us >= each.deadline_us => {
+                log_lines::add(&format!(
+                    "resuming without {} subscriptions that no proxy has restored; their clients have disconnected, \
+                     or may miss messages",
+                    each.missing.len()
+                ));
+                false
+            }
+            Phase::Waiting => has_taken_over,
+            Phase::Announcing(sequence) if announcements.acked_sequence() >= sequence => false,
+            _ => now_us < each.deadline_us,
+        }
+    }
+
+    fn update_marker(&mut self) {
+        let is_needed = self.pubsub.moves.incoming.iter().any(|each| each.pauses_peers);
+        if std::mem::replace(&mut self.pubsub.moves.is_marker_announced, is_needed) != is_needed {
+            self.pubsub.announcements.record_change(SubscriptionKind::Channel, MOVE_MARKER, is_needed);
+        }
+    }
+
+    fn is_home_shard(&self) -> bool {
+        self.identity.cluster && includes_home(self.ownership.topology.shard_slots())
+    }
+}
+
+fn includes_home(slots: &SlotSet) -> bool {
+    slots.first().is_some_and(|slot| slot.get() == 0)
+}
+
+fn record_header(slots: Option<&SlotSet>) -> String {
+    match slots.and_then(SlotSet::first) {
+        Some(slot) => format!("{SUBSCRIPTIONS_AUX_FIELD} {}", slot.get()),
+        None => format!("{SUBSCRIPTIONS_AUX_FIELD} all"),
+    }
+}
+
+fn fingerprints(session: &Session, is_selected: impl Fn(SubscriptionKind, &[u8]) -> bool) -> Vec<u64> {
+    let mut found = Vec::new();
+    if let Some(subscriptions) = &session.subscriptions
+        && session.flags.contains(SessionFlags::PROXY_LINK)
+    {
+        for kind in [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard] {
+            let names = subscriptions.table_for(kind).iter().filter(|name| is_selected(kind, &name.bytes));
+            found.extend(names.filter_map(|name| fingerprint(session, kind, &name.bytes)));
+        }
+    }
+    found
+}
