@@ -152,10 +152,12 @@ class CachedRow:
 
 @attrs.define
 class AtMostOnce:
-    """A channel that may drop messages, but never repeats or invents one."""
+    """A channel that never repeats or invents a message, and drops one only in a failure."""
 
     published: set[str] = attrs.field(factory=set)
     received: set[str] = attrs.field(factory=set)
+    confirmed: set[str] = attrs.field(factory=set)
+    """The published messages whose command has succeeded."""
 
     def receive(self, message: str) -> None:
         """Record a message that the subscriber has received."""
@@ -164,6 +166,11 @@ class AtMostOnce:
         if message in self.received:
             raise ViolationError(f"message {message} was delivered twice")
         self.received.add(message)
+
+    def check_complete(self) -> None:
+        """Check that every confirmed message has arrived."""
+        if lost := self.confirmed - self.received:
+            raise ViolationError(f"a planned step lost {len(lost)} messages, such as {min(lost)}")
 
 
 def check_cursor(command: str, cursor: int) -> None:

@@ -3,17 +3,24 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any
 
 import pytest
 import redis
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
+from proxy.load import Workload, running_workloads
+from proxy.messages import message_workloads
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+from support.certificates import Authority
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.chaos.namespaces import Lan
 
 PROXY_PORT = 6379
+CACHE_PORT = 6380
 PARTITION_S = 7
 """By then, TCP's next retransmission is more than 5 s away."""
 KEYS = [f"key:{number}" for number in range(20)]
@@ -80,3 +87,39 @@ def test_links_recover_promptly_after_a_partition(lan: Lan, hosts: tuple[Host, .
             if subscriber.get_message(timeout=0.05):
                 break
         assert time.monotonic() - healed_s < 2
+
+
+def test_planned_steps_lose_no_message_between_hosts(hosts: tuple[Host, ...], tmp_path: Path) -> None:
+    """The links use TLS, so a restarting proxy cannot pass them on. The local clients use plaintext."""
+    first, second, third = hosts
+    authority = Authority.make(tmp_path / "authority")
+
+    def options(host: Host) -> list[str]:
+        files = authority.issue(f"host-{host.machine.address}", hosts=f"IP:{host.machine.address}")
+        return [word for setting, path in files.items() for word in (f"--{setting}", path)]
+
+    class LocalConnection(redis.Connection):
+        def _connect(self) -> Any:
+            machine = next(host.machine for host in hosts if host.machine.address == self.host)
+            return machine.run(super()._connect)
+
+    def client(host: Host, port: int) -> Any:
+        pool = redis.ConnectionPool(LocalConnection, host=host.machine.address, port=port, socket_timeout=90)
+        return redis.Redis.from_pool(pool)
+
+    first.up(
+        *("--nodes", "2", "--replicas", "0", "--notify-keyspace-events", "E$x", "--protected-mode", "no"),
+        *("--redis-port", f"{PROXY_PORT},timeout=60", "--cache-port", f"{CACHE_PORT},timeout=60"),
+        *options(first),
+    )
+    for host in (second, third):
+        host.join(first, *options(host))
+    wait_for_voters(first, 3)
+    wait_for_replicas(first, 2)
+    workloads: dict[str, Workload] = {}
+    for port in (PROXY_PORT, CACHE_PORT):
+        workloads |= message_workloads(str(port), partial(client, second, port), partial(client, third, port))
+    with running_workloads(workloads) as wait_for_progress:
+        third.cli.succeed("restart", "proxy")
+        wait_for_progress()
+        first.cli.succeed("down")

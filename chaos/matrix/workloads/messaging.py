@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 
 from pycluster.chaos.matrix.invariants import AtMostOnce, JobQueue, ViolationError
-from pycluster.chaos.matrix.ports import CLUSTER_PORTS
+from pycluster.chaos.matrix.ports import CLUSTER_PORTS, Port
 from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
 from pycluster.client import ClusterError, ConnectionLostError
 from pycluster.client.errors import maybe_executed
@@ -16,6 +16,9 @@ PROMPT_S = 1.0
 """A planned step may disconnect a client that has waited longer than this, as on an overloaded machine."""
 SUBSCRIBE_ROUNDS, DROPS_MAX = 16, 1
 """At most `DROPS_MAX` rounds may lose a message that PUBLISH counted, which allows for a failover."""
+LOSSLESS_PORTS = frozenset({Port.PROXY, Port.REDIS, Port.CACHE})
+"""The ports whose subscribers stay connected during a planned step."""
+PUBLISH_SCRIPT = "return redis.call('PUBLISH', ARGV[1], ARGV[2])"
 
 
 class Queues(Workload):
@@ -62,24 +65,41 @@ class Queues(Workload):
 
 
 class Subscriptions(Workload):
-    """Checks that existing and new subscribers receive messages after the event."""
+    """Checks that subscribers receive messages after the event, and that a planned step loses none."""
 
     def prepare(self) -> None:
         self._client, self._channel = self.connect(), AtMostOnce()
         self._subscriber = self.resources.enter_context(closing(self._client.pubsub()))
         self._subscriber.subscribe(self.name)
+        if self.port in LOSSLESS_PORTS:
+            self._subscriber.psubscribe(f"{self.name}/*")
+            self._subscriber.ssubscribe(self.name)
 
     def step(self) -> None:
-        message = self.unique()
-        self._channel.published.add(message)
-        self._client.publish(self.name, message)
-        while message not in self._channel.received:
-            if (received := self._subscriber.get_message(timeout=BLOCK_S)) is None:
-                raise NoProgressError("a published message did not arrive")
-            if received["type"] == "message":
+        commands: list[tuple[str, ...]] = [("PUBLISH", self.name)]
+        if self.port in LOSSLESS_PORTS:
+            script = ("EVAL", PUBLISH_SCRIPT, "1", self.prefix + self.unique(), self.name)
+            commands = [*commands, ("PUBLISH", f"{self.name}/a"), ("SPUBLISH", self.name), script] * BATCH
+        messages = [self.unique() for _ in commands]
+        self._channel.published.update(messages)
+        for command, message in zip(commands, messages, strict=True):
+            self._client.execute(*command, message)
+            self._channel.confirmed.add(message)
+        if not self._receive(set(messages), BLOCK_S):
+            raise NoProgressError("a published message did not arrive")
+
+    def _receive(self, messages: set[str], timeout_s: float | None) -> bool:
+        while not messages <= self._channel.received:
+            if (received := self._subscriber.get_message(timeout=timeout_s)) is None:
+                return False
+            if received["type"] in ("message", "pmessage", "smessage"):
                 self._channel.receive(str(received["data"]))
+        return True
 
     def verify(self, circumstances: Circumstances) -> None:
+        if self.port in LOSSLESS_PORTS and circumstances.is_planned and not circumstances.closes_ports:
+            self._receive(self._channel.confirmed, self._client.options.timeout_s)
+            self._channel.check_complete()
         # At node ports, PUBLISH counts only the subscribers of one node.
         if self.port not in CLUSTER_PORTS:
             drops = sum(self._drops_first_message() for _ in range(SUBSCRIBE_ROUNDS))

@@ -154,3 +154,11 @@ def test_cursor_must_be_exact_as_a_double():
     check_cursor("SCAN", 2**53 - 1)
     with pytest.raises(ViolationError, match="SCAN returned the cursor"):
         check_cursor("SCAN", 2**53)
+
+
+def test_only_confirmed_messages_must_arrive() -> None:
+    channel = AtMostOnce(published={"a", "b"}, confirmed={"a"})
+    with pytest.raises(ViolationError, match="lost 1 messages"):
+        channel.check_complete()
+    channel.receive("a")
+    channel.check_complete()
