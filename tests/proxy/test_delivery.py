@@ -29,7 +29,7 @@ CONSUMERS = [
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[ProxiedCluster]:
-    with proxied_cluster(nodes=2, replicas=1, has_plain_port=True, workers=2, settings=SETTINGS) as running:
+    with proxied_cluster(nodes=4, replicas=1, has_plain_port=True, workers=2, settings=SETTINGS) as running:
         yield running
 
 

@@ -15,6 +15,7 @@ use rustix::io::Errno;
 
 use super::{Worker, enqueue};
 use crate::backend::{Lane, Link, Pending};
+use crate::client::Kind;
 use crate::redis;
 use crate::shared::Purpose;
 use crate::table::Key;
@@ -23,6 +24,8 @@ use crate::table::Key;
 pub(super) enum LinkFailure {
     /// The node may have executed the requests that were sent.
     Lost(String),
+    /// The node has closed the link. It has executed nothing unless it has answered the handshake.
+    Closed,
     /// The node has executed none of the pending requests.
     Halted(String),
     /// The node has not replied within the timeout.
@@ -77,7 +80,7 @@ impl Worker {
             });
             if let Err(error) = result {
                 // The node may have explained why it closed the link.
-                let failure = self.read_received(key).and_then(|()| self.read_link(key)).err();
+                let failure = self.read_received(key).err();
                 self.close_link(key, &failure.unwrap_or_else(|| connection_failure(error)));
             }
         }
@@ -87,7 +90,7 @@ impl Worker {
     pub(super) fn read_link(&mut self, key: Key) -> Result<(), LinkFailure> {
         let Some(link) = self.backend.links.get_mut(key) else { return Ok(()) };
         match link.connection.receive(&mut self.spare) {
-            Ok(0) => return Err(LinkFailure::Lost("its primary closed the connection".to_owned())),
+            Ok(0) | Err(Errno::CONNRESET) => return Err(LinkFailure::Closed),
             Ok(_) => link.active_us = self.backend.now.monotonic_us,
             Err(Errno::AGAIN | Errno::INTR) => {}
             Err(error) => {
@@ -275,13 +278,22 @@ impl Worker {
     #[cold]
     pub(super) fn close_link(&mut self, key: Key, failure: &LinkFailure) {
         let Some(link) = self.backend.links.remove(key) else { return };
-        let sent_count = link.pending.len().saturating_sub(link.unsent);
+        // TLS buffers the requests until its own handshake is complete.
+        let is_connecting = link.awaits_handshake && link.connection.transport.is_handshake_pending();
+        let sent_count = if is_connecting { 0 } else { link.pending.len().saturating_sub(link.unsent) };
         for (position, pending) in link.pending.iter().enumerate() {
             let Some(client) = self.clients.get_mut(pending.client) else { continue };
             let (backend, index, was_sent) =
                 (&mut self.backend, pending.operation as usize, position < sent_count);
             match failure {
                 LinkFailure::Lost(cause) => client.lose_link(backend, index, cause, was_sent, false),
+                LinkFailure::Closed => {
+                    // A command such as SHUTDOWN can end the node before it sends any reply.
+                    let may_have_run = was_sent
+                        && (!link.awaits_handshake
+                            || client.batch.operations[index].kind == Kind::Unrepeatable);
+                    client.lose_link(backend, index, "its primary closed the connection", may_have_run, false)
+                }
                 LinkFailure::Halted(cause) => client.lose_link(backend, index, cause, false, false),
                 LinkFailure::Stalled => {
                     client.lose_link(backend, index, "its primary does not reply", was_sent, true)

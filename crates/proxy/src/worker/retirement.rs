@@ -20,7 +20,9 @@ impl Worker {
     /// Retires or closes a link whose node has left, failed or stopped being a primary.
     pub(super) fn retire_link(&mut self, key: Key) {
         let Some(link) = self.backend.links.get(key) else { return };
-        if !self.carries_subscriptions(link) && !self.may_publish(link) {
+        if link.connection.transport.is_handshake_pending()
+            || !(self.carries_subscriptions(link) || self.may_publish(link))
+        {
             return self.close_link(key, &replaced());
         }
         let (routes, now_us) = (&self.backend.routes, self.backend.now_us());
@@ -58,14 +60,15 @@ impl Worker {
         }
     }
 
-    /// Handles all input that a link's socket has received.
+    /// Handles all input that a link's socket has received, including an EOF.
     pub(super) fn read_received(&mut self, key: Key) -> Result<(), LinkFailure> {
         let has_input = |link: &Link| ioctl_fionread(&link.connection.socket).is_ok_and(|count| count > 0);
         for _ in 0..FINAL_READS_MAX {
-            if !self.backend.links.get(key).is_some_and(has_input) {
+            let is_last = !self.backend.links.get(key).is_some_and(has_input);
+            self.read_link(key)?;
+            if is_last {
                 break;
             }
-            self.read_link(key)?;
         }
         Ok(())
     }
