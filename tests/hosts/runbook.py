@@ -42,9 +42,10 @@ SAMPLE_SHARE = 1 / 3
 
 def sampled(test: Test) -> Test:
     """Mark a runbook as `extended`, unless it is in the seeded sample."""
+    test = pytest.mark.timeout(900)(test)
     if SAMPLE_SEED != "all" and random.Random(f"{SAMPLE_SEED} {test.__name__}").random() >= SAMPLE_SHARE:
         test = pytest.mark.extended("the runbooks of the seeded sample")(test)
-    return pytest.mark.timeout(900)(test)
+    return test
 
 
 class Runbook:
@@ -101,7 +102,11 @@ class Runbook:
     @contextmanager
     def client(self, host: Host, port: int, **options: Any) -> Iterator[Any]:
         """Yield a client that runs on `host` and has the current password."""
-        defaults = {"password": self.password, "socket_timeout": WAIT_TIMEOUT_S, "retry": NO_RETRY}
+        defaults: dict[str, Any] = {
+            "password": self.password,
+            "socket_timeout": WAIT_TIMEOUT_S,
+            "retry": NO_RETRY,
+        }
         options = defaults | self.client_options | options
         with host.machine.in_namespace(), redis.Redis(host.machine.address, port, **options) as client:
             yield client
