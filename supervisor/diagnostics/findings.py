@@ -7,11 +7,10 @@ from pathlib import Path
 import attrs
 
 from pycluster.cluster.map.slot_changes import CloseSlots
-from pycluster.cluster.view import ClusterView, NodeRecord
+from pycluster.cluster.view import ClusterView
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
     Remedy,
-    redis_cli_for_node,
     restart_cluster_remedy,
     restart_node_remedy,
     start_cluster_remedy,
@@ -114,7 +113,8 @@ def check_files(files: ClusterFiles, format_cmd: CommandFormatter) -> Iterator[F
 def _check_node_lists(
     files: ClusterFiles, committed_view: ClusterView, format_cmd: CommandFormatter
 ) -> Iterator[Finding]:
-    """Find nodes that are listed in only one of `cluster.json` and `bus.state`."""
+    """Find nodes that are listed in only one of `cluster.json` and `bus.state`. A start reconciles them."""
+    remedy = restart_cluster_remedy(format_cmd) if files.is_up else start_cluster_remedy(format_cmd)
     planned = {plan.node_id: plan for plan in files.config.nodes}
     unknown = [
         plan.name
@@ -126,7 +126,7 @@ def _check_node_lists(
             kind="nodes",
             where="bus.state",
             problem=f"does not list {join_truncated(unknown)}, although cluster.json does",
-            remedy=restart_cluster_remedy(format_cmd) if files.is_up else start_cluster_remedy(format_cmd),
+            remedy=remedy,
         )
     surplus = [node for node in committed_view.nodes if node.node_id in files.local_ids - planned.keys()]
     if surplus:
@@ -135,17 +135,8 @@ def _check_node_lists(
             where="cluster.json",
             problem=f"does not list {join_truncated([node.name for node in surplus])}, although "
             "bus.state does for this host",
-            remedy=_forget_remedy(files, committed_view, surplus[0]),
+            remedy=remedy,
         )
-
-
-def _forget_remedy(files: ClusterFiles, committed_view: ClusterView, node: NodeRecord) -> Remedy:
-    """Return the remedy that removes a defunct node from the cluster map."""
-    plan = next((plan for plan in files.config.sharded_nodes if committed_view.get(plan.node_id)), None)
-    if plan is None:
-        return Remedy(f"restore a copy of cluster.json that lists {node.name}")
-    command = f"{redis_cli_for_node(files.config, plan)} cluster forget {node.node_id}"
-    return Remedy(f"remove {node.name} from the cluster", command, needs_supervisor=True)
 
 
 def _rebuild_remedy(files: ClusterFiles, format_cmd: CommandFormatter) -> Remedy:

@@ -88,8 +88,7 @@ def test_node_mismatch_between_config_and_state_is_reported(directory: ClusterDi
     fewer = CONFIG.without_nodes([CONFIG.nodes[3].node_id])
     assert finding_locations(attrs.evolve(files, config=fewer)) == [("nodes", "cluster.json")]
     [finding] = check_files(attrs.evolve(files, config=fewer, is_up=True), format_command)
-    forgotten = CONFIG.nodes[3].node_id
-    assert finding.command == f"redis-cli -h 127.0.0.1 -p 7000 cluster forget {forgotten}"
+    assert finding.command == f"{format_command('down')} && {format_command('up --detach')}"
     assert files.committed_view is not None
     lacking = attrs.evolve(files.committed_view, nodes=files.committed_view.nodes[:3])
     assert finding_locations(attrs.evolve(files, committed_view=lacking)) == [("nodes", "bus.state")]
@@ -134,8 +133,11 @@ def test_remedy_with_an_empty_action_is_rejected() -> None:
 
 
 def test_remedy_starts_a_stopped_cluster_first(directory: ClusterDirectory) -> None:
-    [finding] = run_checks(directory, CONFIG.without_nodes([CONFIG.nodes[3].node_id]), format_command)
-    assert finding.command.startswith("pycluster up --detach && redis-cli ")
+    unreplicated = CONFIG.without_nodes([CONFIG.nodes[3].node_id])
+    (directory.path / STATE_FILE_NAME).unlink()
+    write_initial_state(directory, unreplicated)
+    [finding] = run_checks(directory, unreplicated, format_command)
+    assert finding.command.startswith("pycluster up --detach && pycluster add-node ")
 
 
 def test_suggested_redis_cli_command_includes_auth_and_tls_options() -> None:
