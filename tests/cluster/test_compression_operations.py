@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 import pytest
 import redis
+from support.advice import wait_until_resolved
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.processes import running
@@ -282,6 +283,9 @@ def test_doctor_estimates_the_saving_and_restart_protects_a_temporary_setting(
     command_line.succeed("down")
     [note] = json.loads(command_line.succeed("doctor", "--json"))["notes"]
     assert (note["kind"], f"--{SETTING} yes" in note["command"]) == ("compression-override", True)
+    command_line.shell(note["command"])
+    assert_intact(port)
+    wait_until_resolved(command_line, SETTING)
 
 
 def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(command_line: CommandLine) -> None:
@@ -299,6 +303,7 @@ def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(command
     assert "may exceed maxmemory (4.0 MiB)" in command_line.run("doctor").stdout
     refused = command_line.run("config", "set", "maxmemory", "4095kb")
     assert re.search(r"up to [23]\.[0-9] MiB .* will be evicted", refused.stderr), refused.stderr
+    wait_until_resolved(command_line, "may exceed maxmemory")
 
 
 def test_every_host_checks_its_own_nodes_before_switching_off(

@@ -36,8 +36,9 @@ JOBS_COUNT = 100
 EVICTED_SHARE_MAX = 0.05
 """A full node evicts a few keys whenever its buffers grow. A lost shard is a far larger share."""
 
-SAMPLE_SEED = os.environ.get("PYCLUSTER_RUNBOOK_SEED", "0")
-SAMPLE_SHARE = 1 / 3
+SAMPLE_SEED = os.environ.get("PYCLUSTER_RUNBOOK_SEED", "273")
+"""The default spreads the sample over the guides. `all` selects every runbook."""
+SAMPLE_SHARE = 1 / 4
 
 
 def sampled(test: Test) -> Test:

@@ -13,6 +13,7 @@ import psutil
 import psycopg
 import pytest
 import redis
+from support.advice import follow_advice
 from support.command_line import CommandLine
 from support.forked_commands import run_command
 from support.waiting import wait_until
@@ -214,6 +215,7 @@ def test_lag_of_an_unsupervised_follower_is_shown_only_once_it_has_reported(host
     assert "follow --forget shop" in host.cli.run("doctor").stdout
     wait_until(lambda: 'pycluster_followers{database="shop",port=""} 0' in host.metrics(), "the metrics")
     assert 'pycluster_follower_lag_seconds{database="shop",port=""} ' in host.metrics()
+    follow_advice(host.cli, "follow --forget shop")
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,136 @@
+"""The advice of `status` and `doctor` for settings, users and memory resolves the reported problem."""
+
+from typing import Any
+
+import pytest
+import redis
+from hosts.machines import PORT, Host
+from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
+from support.advice import advised_commands, follow_advice, wait_until_resolved
+from support.programs import require_program
+
+
+def _execute(runbook: Runbook, host: Host, port: int, command: str) -> None:
+    with runbook.client(host, port) as client:
+        client.execute_command(*command.split())
+
+
+@sampled
+def test_overridden_settings_are_restored(runbook: Runbook, single_host: Host) -> None:
+    cli = single_host.cli
+    for name, value, other in (
+        ("maxclients", "500", "400"),
+        ("notify-keyspace-events", "", "KEA"),
+        ("slowlog-log-slower-than", "-1", "5"),
+    ):
+        cli.succeed("config", "set", "--", name, value)
+        _execute(runbook, single_host, PORT, f"CONFIG SET {name} {other}")
+        follow_advice(cli, "but the cluster-wide value is")
+    for port in (CACHE_PORT, REDIS_PORT):
+        _execute(runbook, single_host, port, "CONFIG SET maxmemory 200mb")
+        follow_advice(cli, "overrides --cache")
+    runbook.finish(single_host)
+
+
+@sampled
+def test_compression_is_switched_on_for_all_nodes(runbook: Runbook, single_host: Host) -> None:
+    cli = single_host.cli
+    _execute(runbook, single_host, PORT, "CONFIG SET value-compression yes")
+    temporary = advised_commands(cli, "on only until the node restarts")
+    assert [follow_advice(cli, "on at the primary but not at this replica")] == temporary
+    wait_until_resolved(cli, "value-compression")
+    runbook.finish(single_host)
+
+
+@sampled
+def test_full_redis_port_accepts_writes_again(runbook: Runbook, single_host: Host) -> None:
+    require_program("redis-cli")
+    cli = single_host.cli
+
+    def overfill(client: Any) -> None:
+        for number in range(10_000):
+            client.set(f"more:{number}", value_of("more"))
+
+    with runbook.client(single_host, REDIS_PORT) as client, pytest.raises(redis.OutOfMemoryError):
+        overfill(client)
+    assert f"--redis-port {REDIS_PORT},maxmemory=" in follow_advice(cli, "refuses writes with OOM")
+    [port] = [
+        each["port"]
+        for each in cli.complete_status()["nodes"]
+        if each["plain_port"] and each["role"] == "primary"
+    ]
+    _execute(runbook, single_host, port, "CONFIG SET maxmemory 8mb")
+    follow_advice(cli, "refuses writes with OOM", stdin=runbook.password)
+    runbook.finish(single_host)
+
+
+@sampled
+def test_users_that_differ_between_nodes_are_aligned(runbook: Runbook, single_host: Host) -> None:
+    cli, problem = single_host.cli, "differ from those on most nodes"
+    _execute(runbook, single_host, PORT, "ACL SETUSER stray on >secret")
+    _execute(runbook, single_host, PORT, "CONFIG REWRITE")
+    assert "acl delete stray" in follow_advice(cli, problem)
+    for plan in cli.config.nodes[1:]:
+        _execute(runbook, single_host, plan.port, "ACL SETUSER app on >secret +get")
+    assert "acl set app" in follow_advice(cli, problem, RULE="on '>secret' +get")
+    for plan in cli.config.nodes[1:]:
+        _execute(runbook, single_host, plan.port, "ACL SETUSER app +set")
+    assert "acl set app" in follow_advice(cli, problem, RULE="+set")
+    for plan in cli.config.nodes:
+        _execute(runbook, single_host, plan.port, "ACL DELUSER app")
+    follow_advice(cli, "configured users are missing")
+    runbook.finish(single_host)
+
+
+@sampled
+def test_users_are_reloaded_from_the_acl_file(runbook: Runbook) -> None:
+    host = runbook.hosts[0]
+    (host.folder / "users.acl").write_text(f"user default on >{runbook.password} ~* &* +@all\n")
+    host.up("--nodes", "3", "--replicas", "0", "--aclfile", f"{host.folder}/users.acl")
+    for port in (PORT, PORT + 1):
+        _execute(runbook, host, port, "ACL SETUSER app on >secret")
+    [command] = advised_commands(host.cli, "in the ACL file")
+    for plan in host.cli.config.nodes:
+        _execute(runbook, host, plan.port, command)
+    host.cli.succeed("doctor")
+
+
+@sampled
+def test_open_access_is_closed(runbook: Runbook) -> None:
+    host = runbook.hosts[0]
+    ports = ("--redis-port", str(REDIS_PORT), "--cache-port", str(CACHE_PORT))
+    host.up("--nodes", "1", "--replicas", "0", *ports, "--console-port", f"{host.machine.address}:8080")
+    follow_advice(host.cli, "the console at", source="status")
+    follow_advice(host.cli, "--requirepass-file", source="status", FILE="password")
+    runbook.check_credentials(host)
+    host.cli.succeed("acl", "set", "default", "nopass")
+    follow_advice(host.cli, "resetpass", PASSWORD=runbook.password)
+    runbook.check_credentials(host)
+    host.cli.succeed("acl", "set", "app", "on", "nopass")
+    follow_advice(host.cli, "resetpass", USER="app", PASSWORD="secret")
+    runbook.finish(host)
+
+
+@sampled
+def test_refused_job_queue_gets_a_redis_port(runbook: Runbook) -> None:
+    host, command = runbook.hosts[0], "SADD _kombu.binding.celery queue"
+    host.up(
+        "--nodes", "1", "--replicas", "0", "--cache-port", str(CACHE_PORT), "--requirepass", runbook.password
+    )
+    with pytest.raises(redis.ResponseError):
+        _execute(runbook, host, CACHE_PORT, command)
+    [add_port] = advised_commands(host.cli, "refuses commands", PORT=str(REDIS_PORT))
+    runbook.run(host, add_port)
+    _execute(runbook, host, REDIS_PORT, command)
+    runbook.finish(host)
+
+
+@sampled
+def test_hosts_agree_on_the_number_of_databases_again(runbook: Runbook) -> None:
+    first, second = hosts = runbook.create(2, "--nodes 1 --replicas 0 --cache 32mb")
+    second.cli.succeed("down")
+    second.cli.succeed("up", "--detach", "--cluster-databases", "32")
+    [command] = advised_commands(first.cli, "cluster-databases is")
+    for host in hosts:
+        runbook.run(host, command)
+    runbook.check(*hosts)

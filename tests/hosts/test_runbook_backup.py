@@ -1,0 +1,83 @@
+"""The procedures of `docs/guides/backup.md`."""
+
+import re
+from pathlib import Path
+
+from hosts.machines import BUS_PORT, PORT, Host
+from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled
+from support.shell_blocks import CHECKOUT, guide_commands
+from support.waiting import wait_until
+
+
+def _flush(runbook: Runbook, *hosts: Host) -> None:
+    """Delete all keys, also from the snapshots."""
+    for port in (REDIS_PORT, CACHE_PORT):
+        with runbook.client(hosts[0], port) as client:
+            client.flushall()
+    runbook.save(*hosts)
+
+
+def _wait_for_backup(host: Host) -> Path:
+    wait_until(lambda: any(host.folder.glob("backups/*Z")), "a scheduled backup")
+    return next(host.folder.glob("backups/*Z"))
+
+
+@sampled
+def test_backup_replaces_changed_keys(runbook: Runbook) -> None:
+    first, second = runbook.create(2)
+    backup, restore, raise_limit = guide_commands("backup.md")
+    runbook.run(second, backup)
+    runbook.run(second, "cd monday && sha256sum --check SHA256SUMS")
+    for port, keys in runbook.keys.items():
+        with runbook.client(first, port) as client:
+            client.mset(dict.fromkeys(keys[:10], "changed"))
+    runbook.save(first, second)
+    for host in (first, second):
+        runbook.run(host, raise_limit.replace("SIZE", "96mb"))
+    runbook.run(second, restore)
+    runbook.finish(first, second)
+
+
+@sampled
+def test_streamed_and_remote_backups_restore_deleted_keys(runbook: Runbook) -> None:
+    first, second = runbook.create(2)
+    backup, restore = guide_commands("backup.md#stream-a-backup")
+    runbook.run(second, backup)
+    _flush(runbook, first, second)
+    runbook.run(second, restore)
+    runbook.check_data(first)
+
+    outsider = runbook.hosts[3]
+    [rules] = re.findall(r"(?m)^\+ping .*", (CHECKOUT / "docs/guides/backup.md").read_text())
+    first.cli.succeed("acl", "set", "backup", "on", ">secret", *rules.split())
+    for port, status in ((PORT, 0), (REDIS_PORT, 0), (CACHE_PORT, 1)):
+        line = f"pycluster backup port-{port} --from redis://backup:secret@10.0.0.2:{port}"
+        runbook.run(outsider, line, status=status)
+    _flush(runbook, first, second)
+    for port in (PORT, REDIS_PORT):
+        line = f"pycluster restore port-{port} --to redis://10.0.0.1:{port} --password-file password"
+        runbook.run(outsider, line)
+    runbook.finish(first, second)
+
+
+def test_scheduled_backups_outlive_the_removal_of_their_host(runbook: Runbook) -> None:
+    first, second = runbook.create(2)
+    third, outsider = runbook.hosts[2:]
+    [schedule] = guide_commands("backup.md#schedule-backups")
+    runbook.run(first, schedule)
+    _wait_for_backup(first)
+    runbook.run(second, "pycluster up --cache 96mb")
+    third.join(second)
+    remove = "pycluster remove-host 10.0.0.1"
+    remote = f"{remove} --via 10.0.0.2:{BUS_PORT} --secret-file secret"
+    for host, line in ((first, f"{remove} --force"), (outsider, remote), (second, remove)):
+        refusal = runbook.run(host, line, status=2)
+        assert "scheduled backups" in refusal
+    assert not second.cluster_map.draining_hosts
+    runbook.run(second, refusal.split("`")[1].replace("FOLDER", "backups"))
+    runbook.run(second, remove)
+    backup = _wait_for_backup(second)
+    runbook.finish(second, third)
+    _flush(runbook, second, third)
+    second.cli.succeed("restore", str(backup))
+    runbook.check_data(third)
