@@ -1,5 +1,6 @@
 """The client-only package: its contents, and its coexistence with the full package."""
 
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -35,10 +36,17 @@ def _run(*args: str | Path, cwd: Path) -> str:
     return result.stdout
 
 
+def _links_and_bytecode(folder: str, names: list[str]) -> list[str]:
+    return [name for name in names if name == "__pycache__" or Path(folder, name).is_symlink()]
+
+
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> zipfile.ZipFile:
+    """A wheel from a checkout without symbolic links, like a clone on Windows."""
     folder = tmp_path_factory.mktemp("wheels")
-    _run(sys.executable, "-m", "pip", "wheel", "--no-deps", "--wheel-dir", folder, CLIENT, cwd=folder)
+    for name in ("client", "runtime", "deploy/client"):
+        shutil.copytree(CHECKOUT / name, folder / name, ignore=_links_and_bytecode)
+    _run(sys.executable, "-m", "pip", "wheel", "--no-deps", folder / "deploy/client", cwd=folder)
     (path,) = folder.glob("pycluster_client-*-py3-none-any.whl")
     return zipfile.ZipFile(path)
 
