@@ -1,8 +1,4 @@
-"""Package layout: every top-level folder with an ``__init__.py`` is a subpackage of ``pycluster``.
-
-``pycluster`` itself is `package/`, not the repository root. Otherwise, Python started in the checkout's
-parent directory would import the checkout instead of the installed package, and not find the engine.
-"""
+"""Declares the Rust extensions, and finds the packages in the folders that `pyproject.toml` maps."""
 
 import os
 import platform
@@ -16,7 +12,7 @@ from pathlib import Path
 from setuptools import find_packages, setup
 from setuptools_rust import Binding, RustExtension
 
-NAMES = find_packages(exclude=("package", "package.*"))
+FOLDERS = tomllib.loads(Path("pyproject.toml").read_text())["tool"]["setuptools"]["package-dir"]
 COMPILING = {"bdist_wheel", "build", "build_ext", "build_rust", "develop", "editable_wheel", "install"}
 
 
@@ -71,6 +67,8 @@ setup(
             debug=False,
         ),
     ],
-    packages=["pycluster", *(f"pycluster.{name}" for name in NAMES)],
-    package_dir={"pycluster": "package", **{f"pycluster.{name}": name for name in NAMES if "." not in name}},
+    packages=[
+        *FOLDERS,
+        *(f"{top}.{name}" for top, folder in FOLDERS.items() for name in find_packages(folder)),
+    ],
 )

@@ -44,17 +44,22 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--tier",
         choices=("1", "2", "both"),
-        default="both",
-        help="see tests/support/tiers.py (default: both)",
+        help="see tests/support/tiers.py (default: both if paths are given, otherwise 1)",
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if config.option.tier is None:
+        config.option.tier = "both" if config.option.file_or_dir else "1"
     config.addinivalue_line(
         "markers",
         "extended(reason): runs only in `scripts/test --all`; the reason names the quicker test of the same "
         "behaviour",
     )
+
+
+def pytest_report_header(config: pytest.Config) -> str:
+    return f"tier: {config.option.tier} (--tier selects 1, 2 or both)"
 
 
 class Folder(pytest.Package):

@@ -71,8 +71,8 @@ build_tools() {
     local state
     state="$(packaging_state)"
     echo "pycluster: installing the test dependencies" >&2
-    logged install_tools
-    printf 'dev\n%s\n' "$state" >"$venv/tools.stamp"
+    logged install_tools "$1"
+    printf '%s\n%s\n' "$1" "$state" >"$venv/tools.stamp"
 }
 
 # Runs a build step, with its output in the log and its progress on standard error. Exits if the step fails.
@@ -93,9 +93,11 @@ interrupted() {
 }
 
 make_venv() {
-    [[ -x "$python" ]] && "$python" -m pip --version && return
-    rm -rf "$venv"
-    "$base_python" -m venv "$venv"
+    if ! { [[ -x "$python" ]] && "$python" -m pip --version; }; then
+        rm -rf "$venv"
+        "$base_python" -m venv "$venv" || return
+    fi
+    "$python" scripts/lib/import_root.py
 }
 
 install() {
@@ -119,10 +121,11 @@ install() {
         printf '%s\n%s\n' "$pip_extra" "$state" >"$venv/install.stamp"
 }
 
+# The tests import few of these modules, so compiling them all to bytecode would waste time.
 install_tools() {
     make_venv &&
-        "$python" scripts/lib/requirements.py dev >build/requirements.txt &&
-        "$python" -m pip install --requirement build/requirements.txt
+        "$python" scripts/lib/requirements.py "$1" >build/requirements.txt &&
+        "$python" -m pip install --no-compile --requirement build/requirements.txt
 }
 
 # Prints the steps found in the build output, one per line. On a terminal, it updates a single line with the elapsed time

@@ -3,9 +3,9 @@
 #
 #   ensure_venv           build .venv from the current sources, if necessary
 #   ensure_venv loadgen   the same, with the load generator
-#   ensure_venv dev       the same, with the load generator and the test dependencies
+#   ensure_venv dev       the same, with the load generator and the dependencies of all tests
 #   ensure_any_engine     accept an outdated engine; for commands that do not run it
-#   ensure_tools          install only the Python dependencies, including the linters; compiles nothing
+#   ensure_tools EXTRA    install only the Python dependencies of the extra "test" or "dev"; compiles nothing
 #
 # Set PYCLUSTER_BUILD=quick for a faster development build of the engine: see docs/internals/contributing.md.
 #
@@ -43,17 +43,17 @@ ensure_venv() {
 }
 
 ensure_tools() {
-    ! has_tools || return 0
+    ! has_tools "$1" || return 0
     check_python
     lock_checkout
-    has_tools || build_tools
+    has_tools "$1" || build_tools "$1"
     exec 9<&-
 }
 
 has_tools() {
     local state
     state="$(packaging_state)"
-    is_current dev "$state" install.stamp || is_current dev "$state" tools.stamp
+    is_current "$1" "$state" install.stamp || is_current "$1" "$state" tools.stamp
 }
 
 # Only one build runs at a time. Waiters must recheck their stamp. Closing descriptor 9, or exiting, releases the lock.
@@ -78,7 +78,7 @@ build_state() {
     (
         cd "$root"
         [[ -z "${PYCLUSTER_BUILD:-}" ]] || echo "$PYCLUSTER_BUILD build"
-        echo */__init__.py
+        echo */__init__.py package/*.py
         find pyproject.toml setup.py Cargo.toml Cargo.lock crates \
             \( -name target -o -name fuzz -o -name tests \) -prune -o \
             -type f \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.lua' -o -name setup.py \) \
@@ -86,11 +86,11 @@ build_state() {
     )
 }
 
-# Prints the inputs of pip's editable installation, which records the location of each top-level package.
+# Prints the inputs of pip's editable installation and of the import root.
 packaging_state() {
     (
         cd "$root"
-        echo */__init__.py
+        echo */__init__.py package/*.py
         find pyproject.toml setup.py -printf '%p %s %T@\n'
     )
 }
@@ -100,7 +100,7 @@ includes() {
     [[ "$1" == dev || "$1" == "$2" || -z "$2" ]]
 }
 
-# A stamp holds the extra ("dev", "loadgen" or empty), followed by a state. pycluster.stamp is for a complete build,
+# A stamp holds the extra ("dev", "test", "loadgen" or empty), followed by a state. pycluster.stamp is for a complete build,
 # install.stamp for pip's installation of the project, and tools.stamp for the dependencies without the project.
 is_current() {
     local extra="$1" state="$2" stamp="$venv/${3:-pycluster.stamp}" content

@@ -12,6 +12,7 @@ DOCUMENTS = [
     README,
     CHECKOUT / "examples/shop/README.md",
     CHECKOUT / "CHANGELOG.md",
+    CHECKOUT / "CONTRIBUTING.md",
     *sorted((CHECKOUT / "bench").glob("*.md")),
     *PAGES,
 ]

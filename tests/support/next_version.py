@@ -26,6 +26,7 @@ def make_next_version(folder: Path) -> None:
     for name in PACKAGES:
         ignored = shutil.ignore_patterns("__pycache__", "*.so")
         shutil.copytree(sources / name, package / name, ignore=ignored)
+    shutil.copy(sources / "package/__init__.py", package)
     for engine in (sources / "node").glob("*.so"):
         (package / "node" / engine.name).symlink_to(engine.resolve())
     metadata = folder / f"pycluster-{NEXT_VERSION}.dist-info" / "METADATA"

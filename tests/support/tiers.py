@@ -1,7 +1,11 @@
 """The division of the Python tests into two tiers, and the switch for the extended tests.
 
-`scripts/test` runs the first tier, and CI runs both. A test is in the first tier unless it is listed here.
-An entry is a folder, a file or a test function, relative to `tests/`. The most specific entry applies.
+`scripts/test` runs the first tier, and CI runs both. A test is in the second tier unless it is listed here.
+An entry is a folder, a file or a test function, relative to `tests/`. A list is used instead of markers, so
+that the first tier does not import the other files and their dependencies.
+
+The first tier must stay within three minutes on two cores. Its tests need only the `test` extra: no root,
+outside program, network access or load generator.
 """
 
 import os
@@ -12,117 +16,50 @@ RUN_ALL = os.environ.get("PYCLUSTER_TEST_ALL") == "1"
 LOAD_PAUSE_S = 0.0 if RUN_ALL else 0.003
 """The pause between the requests of a background client, which would otherwise use a full core."""
 
-SECOND_TIER = (
-    # Several hosts, upgrades and packaging.
-    "hosts",
-    "install",
-    "cluster/test_pid_1.py",
-    "cluster/client/test_client_portability.py",
-    # Outside programs.
-    "interchange",
-    "packages",
-    "cluster/test_grafana.py",
-    "cluster/test_redis_cli.py",
-    "cluster/test_third_party_clients.py",
-    "cluster/client/test_client_gevent.py",
-    "cluster/client/test_client_prefork.py",
-    "proxy/test_libraries.py",
-    # Slow fault scenarios and edge cases of features that have an end-to-end test in the first tier.
-    "planned",
-    "postgres/test_supervised_follower.py",
-    "badinput/test_unbounded_requests.py",
-    "cluster/test_backup.py",
-    "cluster/test_client_buffers.py",
-    "cluster/test_cluster_meet.py",
-    "cluster/test_cluster_replication.py",
-    "cluster/test_cluster_wide_settings.py",
-    "cluster/test_compression_operations.py::test_crashed_node_stays_down_until_a_temporary_setting_is_resolved",
-    "cluster/test_compression_operations.py::test_node_whose_data_fitted_uncompressed_applies_a_lower_limit",
-    "cluster/test_compression_operations.py::test_stopped_cluster_starts_without_compression_when_confirmed",
-    "cluster/test_damaged_files.py",
-    "cluster/test_data_loss_warnings.py",
-    "cluster/test_doctor.py",
-    "cluster/test_enabling_persistence.py",
-    "cluster/test_failover.py",
-    "cluster/test_file_permissions.py",
-    "cluster/test_import.py",
-    "cluster/test_memory.py",
-    "cluster/test_migration.py",
-    "cluster/test_move_slots_memory_limit.py",
-    "cluster/test_open_slot_transfers.py",
-    "cluster/test_planned_shutdowns.py",
-    "cluster/test_power_cuts.py",
-    "cluster/test_probabilistic_transfer.py",
-    "cluster/test_process_crashes.py",
-    "cluster/test_proxy_supervision.py",
-    "cluster/test_redis_cache_ports.py",
-    "cluster/test_repeated_switchovers.py",
-    "cluster/test_reply_delivery.py",
-    "cluster/test_restore_edge_cases.py",
-    "cluster/test_scaling.py",
-    "cluster/test_scans.py",
-    "cluster/test_search_transfer.py",
-    "cluster/test_settings.py",
-    "cluster/test_stale_sources.py",
-    "cluster/test_suspended.py",
-    "cluster/test_top_terminal.py",
-    "cluster/test_unattended.py",
-    "cluster/test_untrusted_text.py",
-    "cluster/test_users.py",
-    "cluster/client/test_client_interruptions.py",
-    "cluster/client/test_client_reply_limits.py",
-    "cluster/client/test_client_timeouts.py",
-    "cluster/client/test_client_topology_changes.py",
-    "cluster/client/test_pattern_documents.py",
-    "cluster/client/test_patterns_under_faults.py",
-    "cluster/client/test_slow_loaders.py",
-    "once/test_lost_replies.py::test_connection_cut_at_every_byte",
-    "postgres/test_follower_faults.py",
-    "proxy/test_bad_input.py",
-    "proxy/test_draining.py",
-    "proxy/test_failovers.py",
-    "proxy/test_outages.py",
-    "proxy/test_tools.py",
-    "replication/test_apply_failures.py",
-    "replication/test_initial_aof.py",
-    "replication/test_module_data.py",
-    "replication/test_newest_files.py",
-    "replication/test_restarts.py",
-    "replication/test_storm.py",
-    "search/test_sharded_faults.py",
-)
-
-# The exceptions: the end-to-end tests of features whose other tests are in the second tier.
 FIRST_TIER = (
-    "cluster/test_backup.py::test_backup_restores_into_a_different_node_count_under_write_load",
-    "cluster/test_backup.py::test_supervisor_takes_scheduled_backups_and_reports_failures",
-    "cluster/test_cluster_meet.py::test_cluster_meet_joins_two_nodes_and_is_idempotent",
-    "cluster/test_cluster_wide_settings.py::test_acl_changes_apply_to_all_nodes",
-    "cluster/test_cluster_wide_settings.py::test_cluster_wide_setting_applies_to_all_nodes_and_survives_restarts",
-    "cluster/test_doctor.py::test_doctor_remedy_aborts_an_endless_script",
+    # Unit tests, except those of the tools and scripts.
+    "unit/cdc",
+    "unit/client",
+    "unit/cluster",
+    "unit/node",
+    "unit/runtime",
+    "unit/supervisor",
+    "unit/test_tiers.py",
+    # Samples of the property and simulation tests.
+    "property/client/test_accelerator.py",
+    "property/client/test_batch.py",
+    "property/client/test_slots.py",
+    "simulation/test_random_runs.py::test_invariants_hold_if_buses_crash_with_their_nodes",
+    # Every data type. The first file compares each group of commands with Valkey.
+    "differential/test_sequences.py",
+    "differential/test_json_commands.py::test_replies",
+    "cluster/client/test_probabilistic_commands.py",
+    # The README's highlights, end to end.
+    "differential/test_hit_rates.py::test_new_small_keys_survive_in_a_cache_full_of_large_values",
     "cluster/test_failover.py::test_killed_primary_fails_over_without_data_loss",
-    "cluster/test_failover.py::test_rolling_restart_replaces_all_processes_without_data_loss",
-    "cluster/test_failover.py::test_short_chaos_run_violates_no_guarantee",
-    "cluster/test_import.py::test_import_under_write_load_copies_all_data",
-    "cluster/test_process_crashes.py::test_killed_node_is_restarted",
-    "cluster/test_process_crashes.py::test_supervisor_crash_does_not_affect_clients_and_nodes_are_adopted",
-    "cluster/test_scaling.py::test_scaling_from_three_to_five_primaries_and_back_under_load",
-    "cluster/test_settings.py::test_data_survives_node_and_cluster_restarts",
-    "cluster/test_settings.py::test_up_applies_settings_to_a_running_cluster",
-    "hosts/test_two_hosts.py::test_witness_lets_the_cluster_survive_losing_a_data_host",
-    "install/test_documents.py",
-    "interchange/test_faults.py",
-    "interchange/test_migrate.py",
-    "proxy/test_failovers.py::test_commands_run_once_and_in_order",
+    "cluster/test_up_and_down.py::test_cluster_restarts_without_options_after_down",
+    "replication/test_acknowledged.py::test_acknowledged_write_is_already_on_the_replica",
+    "replication/test_compressed_capacity.py::test_restart_from_rdb_keeps_every_key",
+    "once/test_lost_replies.py::test_patterns_count_once",
+    "proxy/test_redis_port_failovers.py::test_state_of_every_connection_is_restored",
+    "proxy/test_failovers.py::test_connection_state_is_restored_on_the_new_primary",
+    "cluster/test_memcached_port.py::test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster",
+    "cluster/client/test_json_and_search.py::test_search_merges_all_shards",
+    "cluster/client/test_semantic_cache.py::test_lookup_returns_the_nearest_entry_within_the_threshold",
+    "postgres/test_freshness_protocol.py::test_changed_row_invalidates_only_its_values",
+    "cluster/client/test_cached.py::test_results_are_cached_per_argument_until_invalidated",
+    "cluster/client/test_lock.py::test_lock_is_exclusive_and_fencing_tokens_increase",
+    "cluster/client/test_limits.py::test_concurrent_threads_cannot_exceed_the_limit",
 )
 
-_TIERS = dict.fromkeys(SECOND_TIER, "2") | dict.fromkeys(FIRST_TIER, "1")
+# This file in a listed folder runs several buses in real time.
+_TIERS = dict.fromkeys(FIRST_TIER, "1") | {"unit/cluster/test_peers.py": "2"}
 
 
 def tier_of(name: str) -> str:
-    """Return the tier, "1" or "2", of a test that is named like an entry."""
+    """Return the tier, "1" or "2", of a test that is named like an entry. The most specific entry applies."""
     entries = [entry for entry in _TIERS if entry == name or _contains(entry, name)]
-    return _TIERS[max(entries, key=len)] if entries else "1"
+    return _TIERS[max(entries, key=len)] if entries else "2"
 
 
 def tiers_in(path: str) -> set[str]:

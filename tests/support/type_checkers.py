@@ -17,10 +17,6 @@ CHECKERS = ("mypy", "pyright")
 def check_types(checker: str, examples: Sequence[str], folder: Path) -> None:
     """Fail if the checker reports an error in an example. Skip if the checker is not installed."""
     pytest.importorskip(checker)
-    types = CHECKOUT / "build/types"
-    types.mkdir(parents=True, exist_ok=True)
-    if not (types / "pycluster").exists():
-        (types / "pycluster").symlink_to("../..")
     files = [folder / f"example_{number}.py" for number in range(len(examples))]
     for file, example in zip(files, examples, strict=True):
         file.write_text(example)
@@ -28,7 +24,7 @@ def check_types(checker: str, examples: Sequence[str], folder: Path) -> None:
         options = ["--strict", "--config-file", str(CHECKOUT / "pyproject.toml"), *map(str, files)]
     else:
         settings = folder / "pyrightconfig.json"
-        settings.write_text(json.dumps({"extraPaths": [str(types)], "include": ["."]}))
+        settings.write_text(json.dumps({"include": ["."]}))
         options = ["--project", str(settings), "--pythonpath", sys.executable]
     command = [sys.executable, "-m", checker, *options]
     checked = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False)

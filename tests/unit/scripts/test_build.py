@@ -89,7 +89,7 @@ def test_failed_build_keeps_test_dependencies_for_next_build(
     checkout: Path, run: Run, builder: Callable[..., None]
 ) -> None:
     builder(SUCCESS)
-    run("test", "--only", "pytest")
+    run("test", "--only", "pytest", "--tier", "2")
     (checkout / "Cargo.toml").write_text((checkout / "Cargo.toml").read_text() + "\n")
     builder(FAILURE, status=1)
     assert run("pycluster", "up").returncode == 2
@@ -105,7 +105,7 @@ def test_load_generator_is_built_on_first_use_and_then_kept_up_to_date(
         run("pycluster", command)
     (checkout / "Cargo.toml").write_text((checkout / "Cargo.toml").read_text() + "\n")
     run("pycluster", "up")
-    run("test", "--only", "pytest")
+    run("test", "--only", "pytest", "--tier", "2")
     run("pycluster", "bench")
     installs = (checkout / "installs").read_text().splitlines()
     assert installs == [". skip=1", "--inplace skip=", "--inplace skip=", ".[dev] skip="]

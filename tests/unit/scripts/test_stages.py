@@ -12,6 +12,7 @@ Run = Callable[..., subprocess.CompletedProcess[str]]
 
 TOOLS = "build/requirements.txt"
 PROJECT = ".[dev]"
+SECOND_TIER = "cargo-fmt docs mypy clippy fuzz-check cargo-test pytest"
 
 
 @pytest.fixture(autouse=True)
@@ -31,7 +32,7 @@ def _installs(checkout: Path) -> list[str]:
         ("clippy", [TOOLS]),
         ("ruff,ruff-format,mypy", [TOOLS]),
         ("docs", [PROJECT]),
-        ("ruff,pytest", [PROJECT]),
+        ("ruff,pytest", [".", TOOLS]),
     ],
 )
 def test_stages_build_only_what_they_need_and_only_once(
@@ -44,7 +45,7 @@ def test_stages_build_only_what_they_need_and_only_once(
 
 
 def test_lints_do_not_rebuild_an_outdated_engine(checkout: Path, run: Run) -> None:
-    for stage in ("ruff", "pytest"):
+    for stage in ("ruff", "docs"):
         run("test", "--only", stage)
     (checkout / "Cargo.lock").touch()
     assert run("test", "--only", "ruff,clippy,cargo-test").returncode == 0
@@ -52,22 +53,44 @@ def test_lints_do_not_rebuild_an_outdated_engine(checkout: Path, run: Run) -> No
 
 
 @pytest.mark.parametrize(
-    ("args", "tier", "runs_every_stage"),
+    ("args", "tier", "expected"),
     [
-        ("", "1", True),
-        ("--tier 2", "2", False),
-        ("--tier both", "both", True),
-        ("--tier both --tier 2", "2", False),
-        ("--all", "both", True),
-        ("--only pytest -- tests/hosts/test_tls.py", "both", False),
+        ("", "1", "ruff ruff-format mypy pytest"),
+        ("--tier 2", "2", SECOND_TIER),
+        ("--tier both", "both", None),
+        ("--tier both --tier 2", "2", SECOND_TIER),
+        ("--all", "both", None),
+        ("--quick", "both", None),
+        ("--only pytest -- tests/hosts/test_tls.py", "both", "pytest"),
     ],
 )
-def test_options_select_tier_and_stages(run: Run, args: str, tier: str, runs_every_stage: bool) -> None:
+def test_options_select_tier_and_stages(run: Run, args: str, tier: str, expected: str | None) -> None:
     result = run("test", *args.split())
     assert result.returncode == 0, result.stderr
     assert re.findall(r"--tier=(\w+)", result.stdout) == [tier]
-    stages = run("test", "--list").stdout.split() if runs_every_stage else ["pytest"]
+    stages = (expected or run("test", "--list").stdout).split()
     assert re.findall(r"^(\S+) +\d+ s  ok$", result.stderr, re.MULTILINE) == stages
+
+
+def test_every_stage_is_in_a_tier(run: Run) -> None:
+    output = run("test").stderr + run("test", "--tier", "2").stderr
+    assert set(re.findall(r"(\S+) +\d+ s  ok", output)) == set(run("test", "--list").stdout.split())
+
+
+def test_default_reuses_the_quick_start_build_and_reports_what_it_left_out(checkout: Path, run: Run) -> None:
+    run("pycluster", "up")
+    result = run("test")
+    assert _installs(checkout) == [".", TOOLS]
+    assert (checkout / TOOLS).read_text() == "ran scripts/lib/requirements.py test\n"
+    assert "cargo" not in result.stdout + result.stderr
+    assert "micromamba" not in result.stderr
+    assert "scripts/test --tier 2" in result.stderr.splitlines()[-2]
+
+
+def test_generate_rejects_an_unknown_target_before_it_builds(checkout: Path, run: Run) -> None:
+    result = run("generate", "settings", "setings")
+    assert (result.returncode, _installs(checkout)) == (2, [])
+    assert "unknown target setings" in result.stderr
 
 
 def test_unknown_tier_is_rejected(run: Run) -> None:
