@@ -18,8 +18,8 @@ SCHEMA = ("category", "TAG", "price", "NUMERIC", "title", "TEXT")
 
 
 def main() -> None:
-    """Run the `backfill` row of `scripts/bench-search`."""
-    parser = argparse.ArgumentParser(prog="scripts/bench-search backfill", description=__doc__)
+    """Run the `backfill` row of `scripts/tools/bench-search`."""
+    parser = argparse.ArgumentParser(prog="scripts/tools/bench-search backfill", description=__doc__)
     parser.add_argument("--count", type=int, default=1_000_000, help="the number of hashes")
     try:
         measure(parser.parse_args().count)

@@ -57,8 +57,8 @@ class Contender:
 
 
 def main() -> None:
-    """Run the `sets` row of `scripts/bench-search`."""
-    parser = argparse.ArgumentParser(prog="scripts/bench-search sets", description=__doc__)
+    """Run the `sets` row of `scripts/tools/bench-search`."""
+    parser = argparse.ArgumentParser(prog="scripts/tools/bench-search sets", description=__doc__)
     parser.add_argument("--count", type=int, default=30_000, help="the number of elements")
     parser.add_argument("--quantization", choices=("Q8", "NOQUANT", "BIN"), default="Q8")
     parser.add_argument("--embeddings", type=Path, required=True, help="a file of 32-bit float vectors")

@@ -1,4 +1,4 @@
-# Generated from async_cluster.py by scripts/blocking. Do not edit.
+# Generated from async_cluster.py by scripts/generate blocking. Do not edit.
 """The blocking client."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Generated from the engine's settings table by scripts/settings. Do not edit.
+# Generated from the engine's settings table by scripts/generate settings. Do not edit.
 """The names and aliases of the settings by scope and by tag; see `crates/config/src/table/scope.rs`."""
 
 PER_PORT_SETTINGS = (

@@ -52,7 +52,7 @@ jobs:
           pattern: "{wheel-x86_64,source-and-client}"
           path: dist
           merge-multiple: true
-      - run: scripts/try-install
+      - run: scripts/tools/try-install
       - run: scripts/build-image
       - uses: actions/upload-artifact@v4
         with:

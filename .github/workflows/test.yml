@@ -31,15 +31,11 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
-      # The default must pass as an ordinary user, with only the README's prerequisites.
-      - if: matrix.tier == 1
-        run: scripts/test
       # For Redis 8.8, PostgreSQL and Helm.
       - if: matrix.tier == 2
         uses: mamba-org/setup-micromamba@v2
       # Root can install the outside programs and create network namespaces. Otherwise their tests would be skipped.
-      - if: matrix.tier == 2
-        run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run --tier 2
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run --tier ${{ matrix.tier }}
       - uses: actions/upload-artifact@v4
         if: ${{ !cancelled() }}
         with:

@@ -1,4 +1,4 @@
-"""The command line of ``scripts/bench-scale``. It runs the selected steps on as few clusters as possible."""
+"""The command line of ``scripts/tools/bench-scale``. It runs the steps on as few clusters as possible."""
 
 import argparse
 import signal
@@ -108,7 +108,7 @@ def _fill_one_host(logs: Path | None) -> int:
 
 
 def _parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="scripts/bench-scale")
+    parser = argparse.ArgumentParser(prog="scripts/tools/bench-scale")
     parser.add_argument("steps", nargs="*", metavar="STEP", help=f"{', '.join(STEPS)}; default: all")
     parser.add_argument("--hosts", type=int, default=50, help="size of the large cluster (default: 50)")
     parser.add_argument(

@@ -1,4 +1,4 @@
-# Generated from async_iteration.py by scripts/blocking. Do not edit.
+# Generated from async_iteration.py by scripts/generate blocking. Do not edit.
 """Iterators that page through the keyspace and through large hashes, sets and sorted sets."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""All methods by kind of client, for type checkers. Made by tests/unit/client/method_types.py."""
+"""All methods by kind of client, for type checkers. Made by scripts/generate client-types."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Generic, Literal, overload

@@ -1,4 +1,4 @@
-# Generated from async_dedicated.py by scripts/blocking. Do not edit.
+# Generated from async_dedicated.py by scripts/generate blocking. Do not edit.
 """A dedicated connection, for push messages, WATCH and other per-connection state."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Generated from async_broadcast.py by scripts/blocking. Do not edit.
+# Generated from async_broadcast.py by scripts/generate blocking. Do not edit.
 """Runs commands for all shards on a current slot table.
 
 No node redirects a command without keys. With an outdated table, it would silently skip a new shard, or read

@@ -1,4 +1,4 @@
-# Generated from async_observed.py by scripts/blocking. Do not edit.
+# Generated from async_observed.py by scripts/generate blocking. Do not edit.
 """OpenTelemetry instrumentation for the executor of blocking clients."""
 
 from __future__ import annotations

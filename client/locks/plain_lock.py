@@ -1,4 +1,4 @@
-# Generated from async_plain_lock.py by scripts/blocking. Do not edit.
+# Generated from async_plain_lock.py by scripts/generate blocking. Do not edit.
 """The lock returned by ``cluster.lock("name", timeout=10)``. It interoperates with redis-py's locks.
 
 For automatic renewal and fencing tokens, use :class:`~pycluster.client.patterns.locks.lock.Lock`.

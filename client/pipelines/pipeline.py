@@ -1,4 +1,4 @@
-# Generated from async_pipeline.py by scripts/blocking. Do not edit.
+# Generated from async_pipeline.py by scripts/generate blocking. Do not edit.
 """Pipelines for the blocking client."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Generated from async_transaction.py by scripts/blocking. Do not edit.
+# Generated from async_transaction.py by scripts/generate blocking. Do not edit.
 """Transactions for the blocking client."""
 
 from __future__ import annotations

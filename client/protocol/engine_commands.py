@@ -1,4 +1,4 @@
-# Generated from the engine's command table by scripts/client-commands. Do not edit.
+# Generated from the engine's command table by scripts/generate client-commands. Do not edit.
 """The engine's commands, grouped by the position of their first key and by whether they are read-only."""
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""Generate the client's blocking modules from its async modules. Implements ``scripts/blocking``.
+"""Generate the client's blocking modules from its async modules. Implements ``scripts/generate blocking``.
 
 Formatting and comments are preserved. A statement whose first line ends with ``# async only`` is omitted
 entirely.
@@ -124,14 +124,17 @@ def main(*, check: bool) -> int:
     """Regenerate outdated modules, or only list them if ``check`` is set. Return the exit status."""
     status = 0
     for origin, name in BLOCKING_MODULES.items():
-        header = f"# Generated from {Path(origin).name} by scripts/blocking. Do not edit.\n"
+        header = f"# Generated from {Path(origin).name} by scripts/generate blocking. Do not edit.\n"
         generated = format_source(header + to_blocking_source((CLIENT_DIR / origin).read_text()), name)
         target = CLIENT_DIR / name
         if target.exists() and target.read_text() == generated:
             continue
         if check:
             status = 1
-            print(f"client/{name} is out of date with client/{origin}: run scripts/blocking", file=sys.stderr)
+            print(
+                f"client/{name} is out of date with client/{origin}: run scripts/generate blocking",
+                file=sys.stderr,
+            )
         else:
             target.write_text(generated)
             print(f"generated client/{name}")

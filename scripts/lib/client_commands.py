@@ -1,6 +1,6 @@
 """Generate the client's list of commands from the `COMMAND` reply of a temporary node.
 
-Implements ``scripts/client-commands``.
+Implements ``scripts/generate client-commands``.
 """
 
 import sys
@@ -15,7 +15,7 @@ from pycluster.supervisor import LocalServer
 
 MODULE_PATH: Final = Path(__file__).parents[2] / "client/protocol/engine_commands.py"
 HEADER: Final = '''\
-# Generated from the engine's command table by scripts/client-commands. Do not edit.
+# Generated from the engine's command table by scripts/generate client-commands. Do not edit.
 """The engine's commands, grouped by the position of their first key and by whether they are read-only."""
 
 from typing import Final
@@ -76,7 +76,7 @@ def main(*, check: bool) -> int:
     if source == MODULE_PATH.read_text():
         return 0
     if check:
-        print(f"{MODULE_PATH.name} is out of date: run scripts/client-commands", file=sys.stderr)
+        print(f"{MODULE_PATH.name} is out of date: run scripts/generate client-commands", file=sys.stderr)
         return 1
     MODULE_PATH.write_text(source)
     print(f"updated {MODULE_PATH.name}")

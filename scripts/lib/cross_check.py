@@ -1,4 +1,4 @@
-"""Compares the linearizability checker of `pycluster chaos` with Porcupine; see scripts/cross-check."""
+"""Compares the linearizability checker of `pycluster chaos` with Porcupine; see scripts/tools/cross-check."""
 
 import argparse
 import io
@@ -23,7 +23,7 @@ Case = tuple[str, str, Sequence[Transaction]]
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="scripts/cross-check", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/tools/cross-check", description=__doc__)
     parser.add_argument("files", nargs="*", type=Path, help="histories from `pycluster chaos --history`")
     parser.add_argument("--seed", type=int, default=0, help="the first seed (default: 0)")
     parser.add_argument("--count", type=int, default=5_000, help="the number of seeds (default: 5000)")

@@ -1,4 +1,4 @@
-"""Generate runtime/setting_scopes.py from the engine's settings. Part of ``scripts/settings``.
+"""Generate runtime/setting_scopes.py from the engine's settings. Part of ``scripts/generate settings``.
 
 The module lets short commands select settings without loading the engine.
 """
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 MODULE_PATH: Final = Path(__file__).parents[2] / "runtime/setting_scopes.py"
 HEADER: Final = '''\
-# Generated from the engine's settings table by scripts/settings. Do not edit.
+# Generated from the engine's settings table by scripts/generate settings. Do not edit.
 """The names and aliases of the settings by scope and by tag; see `crates/config/src/table/scope.rs`."""
 '''
 DESCRIPTIONS: Final = {
@@ -63,7 +63,7 @@ def main(*, check: bool) -> int:
     if source == MODULE_PATH.read_text():
         return 0
     if check:
-        print(f"{MODULE_PATH.name} is out of date: run scripts/settings", file=sys.stderr)
+        print(f"{MODULE_PATH.name} is out of date: run scripts/generate settings", file=sys.stderr)
         return 1
     MODULE_PATH.write_text(source)
     print(f"updated {MODULE_PATH.name}")

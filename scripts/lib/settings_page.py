@@ -1,6 +1,6 @@
 """Generate the table in docs/reference/settings.md from the engine's settings.
 
-Implements ``scripts/settings``. The last column, the description, is edited in the page and is preserved.
+Implements ``scripts/generate settings``. The description column is edited in the page and is preserved.
 """
 
 import re
@@ -68,7 +68,10 @@ def main(page: Path = PAGE_PATH, *, check: bool = False) -> int:
     after = page_with_table(before)
     if after != before:
         if check:
-            print(f"{page.name} does not match the engine's settings: run scripts/settings", file=sys.stderr)
+            print(
+                f"{page.name} does not match the engine's settings: run scripts/generate settings",
+                file=sys.stderr,
+            )
             return 1
         page.write_text(after)
         print(f"updated {page.name}")

@@ -1,4 +1,4 @@
-"""redisvl, unmodified. `scripts/search-packages` also runs these scenarios, and those of larger packages."""
+"""redisvl, unmodified. `scripts/tools/search-packages` runs these scenarios and those of larger packages."""
 
 import pytest
 import redis

@@ -1,4 +1,4 @@
-"""The planned-operations mode of `scripts/storm`. Runs plans that are given as text or generated from a
+"""The planned-operations mode of `scripts/tools/storm`. Runs plans that are given as text or generated from a
 seed.
 """
 
@@ -22,7 +22,7 @@ JOBS = 3
 
 def main() -> int:
     """Run the plans. Return 1 if any of them failed."""
-    parser = argparse.ArgumentParser(prog="scripts/storm")
+    parser = argparse.ArgumentParser(prog="scripts/tools/storm")
     parser.add_argument("plans", nargs="*", type=_plan)
     parser.add_argument("--seconds", type=float, default=0)
     parser.add_argument("--seed", type=int, default=0)
@@ -62,7 +62,7 @@ def _run_all(plans: Iterable[Plan]) -> bool:
     for plan in plans:
         if _fails(plan):
             failed = True
-            print(f"shortest failing plan: scripts/storm {shorten(plan, _fails)}", flush=True)
+            print(f"shortest failing plan: scripts/tools/storm {shorten(plan, _fails)}", flush=True)
     return failed
 
 

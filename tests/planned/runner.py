@@ -24,7 +24,7 @@ def run_plan(plan: Plan, folder: Path, *, seed: int = 1) -> list[str]:
             for event in plan.events:
                 run_event(trial, event)
     except Exception as exc:
-        exc.add_note("\n".join((*trial.log[-LOG_LINES:], f"to reproduce: scripts/storm {plan}")))
+        exc.add_note("\n".join((*trial.log[-LOG_LINES:], f"to reproduce: scripts/tools/storm {plan}")))
         raise
     return trial.log
 

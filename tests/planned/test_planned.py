@@ -1,4 +1,4 @@
-"""Planned operations on a degraded cluster lose no data. `scripts/storm` runs many more plans."""
+"""Planned operations on a degraded cluster lose no data. `scripts/tools/storm` runs many more plans."""
 
 from pathlib import Path
 

@@ -8,7 +8,7 @@ from replication.storm import Storm
 from support.tiers import RUN_ALL
 
 SECONDS = float(os.environ.get("PYCLUSTER_STORM_SECONDS", "8"))
-"""The duration per seed. `scripts/storm` sets it."""
+"""The duration per seed. `scripts/tools/storm` sets it."""
 SEEDS = [int(seed) for seed in os.environ.get("PYCLUSTER_STORM_SEEDS", "1 2" if RUN_ALL else "1").split()]
 
 

@@ -1,4 +1,4 @@
-"""The time dilation of `scripts/bench-scale`, applied to Python and to a real node."""
+"""The time dilation of `scripts/tools/bench-scale`, applied to Python and to a real node."""
 
 import json
 import subprocess

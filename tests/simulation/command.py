@@ -1,4 +1,4 @@
-"""The command line of `scripts/simulate`."""
+"""The command line of `scripts/tools/simulate`."""
 
 import argparse
 import random
@@ -68,7 +68,7 @@ def _notes(error: InvariantViolationError) -> str:
 
 def _parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="scripts/simulate",
+        prog="scripts/tools/simulate",
         description="Simulate the cluster protocol under injected faults. A seed replays a run exactly.",
     )
     parser.add_argument("--seed", type=_non_negative_int, help="seed of the run (default: random)")

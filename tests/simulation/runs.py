@@ -82,7 +82,7 @@ class Plan:
             options += f" --only {','.join(self.only)}"
         if self.kept_faults is not None:
             options += f" --keep {','.join(map(str, self.kept_faults))}"
-        return f"scripts/simulate {options}"
+        return f"scripts/tools/simulate {options}"
 
 
 @attrs.define

@@ -1,7 +1,7 @@
 """Random faults on one and several hosts, in both consistency modes: invariants hold and the cluster
 recovers.
 
-A failure prints the command that replays it. `scripts/simulate` runs fresh seeds.
+A failure prints the command that replays it. `scripts/tools/simulate` runs fresh seeds.
 """
 
 import os

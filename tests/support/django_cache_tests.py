@@ -1,4 +1,4 @@
-"""The runner and the settings module for Django's cache backend tests. Used by `scripts/django-cache`."""
+"""The runner and settings module for Django's cache backend tests. Used by `scripts/tools/django-cache`."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""Runs redis-py's test suite against several servers in turn. Used by `scripts/redis-py`."""
+"""Runs redis-py's test suite against several servers in turn. Used by `scripts/tools/redis-py`."""
 
 import contextlib
 import subprocess

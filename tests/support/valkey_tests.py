@@ -1,4 +1,4 @@
-"""Runs the unit tests of Valkey's Tcl suite in its external-server mode; see `scripts/valkey-tests`."""
+"""Runs the unit tests of Valkey's Tcl suite in its external-server mode; see `scripts/tools/valkey-tests`."""
 
 import argparse
 import os
@@ -36,7 +36,7 @@ class Result:
 
 def main() -> int:
     """Run the chosen units, and return the exit status."""
-    parser = argparse.ArgumentParser(prog="scripts/valkey-tests")
+    parser = argparse.ArgumentParser(prog="scripts/tools/valkey-tests")
     parser.add_argument("folder", type=Path)
     parser.add_argument("units", nargs="*")
     parser.add_argument("--node", action="store_true")

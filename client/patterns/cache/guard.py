@@ -1,4 +1,4 @@
-# Generated from async_guard.py by scripts/blocking. Do not edit.
+# Generated from async_guard.py by scripts/generate blocking. Do not edit.
 """The penetration guard of the blocking cache."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Generated from async_limits.py by scripts/blocking. Do not edit.
+# Generated from async_limits.py by scripts/generate blocking. Do not edit.
 """Rate limiters shared by all processes. Each check is one round trip."""
 
 from __future__ import annotations

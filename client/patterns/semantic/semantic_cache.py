@@ -1,4 +1,4 @@
-# Generated from async_semantic_cache.py by scripts/blocking. Do not edit.
+# Generated from async_semantic_cache.py by scripts/generate blocking. Do not edit.
 """The blocking semantic cache."""
 
 from __future__ import annotations

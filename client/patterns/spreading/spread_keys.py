@@ -1,4 +1,4 @@
-# Generated from async_spread_keys.py by scripts/blocking. Do not edit.
+# Generated from async_spread_keys.py by scripts/generate blocking. Do not edit.
 """Stores several copies of a value across the cluster, for keys that are read too often for one server.
 
 Copy 0 is the *source*. Every change reaches the source first. A caller that has written other copies reads

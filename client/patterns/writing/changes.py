@@ -1,4 +1,4 @@
-# Generated from async_changes.py by scripts/blocking. Do not edit.
+# Generated from async_changes.py by scripts/generate blocking. Do not edit.
 """Cache-aside invalidation: removes changed values from the cache only after the database commit.
 
 If they were removed before the commit, a reader could immediately cache the old row again. After the commit,

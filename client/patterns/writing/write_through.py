@@ -1,4 +1,4 @@
-# Generated from async_write_through.py by scripts/blocking. Do not edit.
+# Generated from async_write_through.py by scripts/generate blocking. Do not edit.
 """Write-through caching: writes to a database and to the cache so that both end up with the same value."""
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ def write() -> None:
 def check() -> None:
     """Raise `ManualError` if a page is out of date."""
     if outdated := [str(path.relative_to(CHECKOUT)) for path in _outdated_pages()]:
-        raise ManualError(f"out of date: {', '.join(outdated)}; run scripts/docs --generate")
+        raise ManualError(f"out of date: {', '.join(outdated)}; run scripts/generate docs")
     if settings_page.main(check=True):
         raise ManualError("the settings page is out of date or incomplete")
 

@@ -1,1 +1,1 @@
-"""The `speed` rows of `scripts/bench-search`: a node compared with tantivy and hnswlib."""
+"""The `speed` rows of `scripts/tools/bench-search`: a node compared with tantivy and hnswlib."""

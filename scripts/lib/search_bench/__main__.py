@@ -1,4 +1,4 @@
-"""Runs the `speed` rows of `scripts/bench-search`."""
+"""Runs the `speed` rows of `scripts/tools/bench-search`."""
 
 import argparse
 
@@ -7,7 +7,7 @@ from search_bench import rows
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="scripts/bench-search speed")
+    parser = argparse.ArgumentParser(prog="scripts/tools/bench-search speed")
     parser.add_argument("--documents", type=int, default=100_000, help="at least 1,000 (default: 100,000)")
     parser.add_argument("--rows", nargs="+", choices=rows.NAMES, default=rows.NAMES, help="default: all")
     args = parser.parse_args()

@@ -1,1 +1,1 @@
-"""Benchmarks of the crate `crates/vector` against other libraries. Run them with `scripts/bench-search`."""
+"""Benchmarks of `crates/vector` against other libraries. Run them with `scripts/tools/bench-search`."""

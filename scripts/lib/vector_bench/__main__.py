@@ -1,4 +1,4 @@
-"""Runs one row of `scripts/bench-search`."""
+"""Runs one row of `scripts/tools/bench-search`."""
 
 import argparse
 from pathlib import Path
@@ -9,7 +9,7 @@ DEFAULT_COUNTS = {"knn": 100_000, "scan": 30_000, "stalls": 1_000_000}
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="scripts/bench-search")
+    parser = argparse.ArgumentParser(prog="scripts/tools/bench-search")
     parser.add_argument("row", choices=DEFAULT_COUNTS)
     parser.add_argument("--count", type=int, help="the number of vectors in the index, at least 1,000")
     parser.add_argument("--cache", type=Path, required=True, help="the folder that caches the embeddings")

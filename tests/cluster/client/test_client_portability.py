@@ -15,7 +15,7 @@ from pycluster.client import Cluster
 
 PROGRAM = Path(__file__).parents[2] / "client_servers" / "every_feature.py"
 OTHER_PYTHON = os.environ.get("PYCLUSTER_TEST_CLIENT_PYTHON")
-"""The command for another system's Python, set by scripts/try-windows."""
+"""The command for another system's Python, set by scripts/tools/try-windows."""
 
 READ_KEYS = """
 import sys

@@ -1,4 +1,4 @@
-"""Runs the scenarios against a plain port and proxy ports. Used by `scripts/search-packages`."""
+"""Runs the scenarios against a plain port and proxy ports. Used by `scripts/tools/search-packages`."""
 
 import itertools
 import os

@@ -1,6 +1,6 @@
 """Generates the type stub `client/commands/methods.pyi` from the command classes.
 
-After changing a command, run this from the checkout: `.venv/bin/python tests/unit/client/method_types.py`.
+After changing a command, run this from the checkout: `scripts/generate client-types`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ NAMESPACES = {
 }
 """The families that are reached through a method, such as `client.json()`, by the name of that method."""
 
-HEADER = '''"""All methods by kind of client, for type checkers. Made by tests/unit/client/method_types.py."""
+HEADER = '''"""All methods by kind of client, for type checkers. Made by scripts/generate client-types."""
 '''
 
 

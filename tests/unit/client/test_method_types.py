@@ -3,5 +3,5 @@ from unit.client import method_types
 
 def test_generated_type_stub_is_up_to_date() -> None:
     assert method_types.TARGET.read_text() == method_types.format_with_ruff(method_types.source()), (
-        "run .venv/bin/python tests/unit/client/method_types.py"
+        "run scripts/generate client-types"
     )

@@ -48,7 +48,7 @@ def test_documents_state_the_minimum_rust_version():
 def test_licence_notices_match_the_locked_crates(notices, packages):
     text = notices.NOTICES.read_text(encoding="utf-8")
     is_current = text == notices.render(packages)
-    assert is_current, "run scripts/notices"
+    assert is_current, "run scripts/generate notices"
     for expected in ("Lua.org, PUC-Rio", "LICENSE-BoringSSL", "\npyo3 ", "\nhdrhistogram "):
         assert expected in text
 
