@@ -4,7 +4,7 @@
 //! free blocks poisoned, it also reports a use after free, and an overflow into a free block. It cannot
 //! detect an overflow into a live neighbour, because blocks have no padding between them.
 //!
-//! Without the `asan` feature, which only `scripts/sanitize` enables, these functions compile to nothing.
+//! Without the `asan` feature, which only `scripts/tools/sanitize` enables, these functions compile to nothing.
 
 #[cfg(feature = "asan")]
 unsafe extern "C" {

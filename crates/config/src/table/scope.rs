@@ -1,6 +1,6 @@
 //! Where in a cluster a setting has its value, and the properties by which the orchestration selects settings.
 //!
-//! `scripts/settings` generates the Python module `runtime/setting_scopes.py` from these declarations.
+//! `scripts/generate settings` generates the Python module `runtime/setting_scopes.py` from these declarations.
 
 /// The largest part of a cluster for which a setting has one value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
