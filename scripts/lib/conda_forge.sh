@@ -16,6 +16,11 @@ ensure_helm() {
     command -v helm >/dev/null || ensure_from_conda_forge helm helm kubernetes-helm
 }
 
+# For the validation of deploy/compose.
+ensure_compose() {
+    ensure_from_conda_forge compose docker-compose docker-compose
+}
+
 # Installs packages into a directory under build/ unless the program is already there. On failure, tests that need it are skipped.
 ensure_from_conda_forge() {
     local folder="$1" program="$2" at="$root/build/$1" log="$root/build/$1.log" new
