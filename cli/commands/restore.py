@@ -25,7 +25,7 @@ from pycluster.transfer.endpoints import (
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.reader import Backup
-    from pycluster.transfer.backup.restore_run import RestorePlan
+    from pycluster.transfer.backup.restore_plan import RestorePlan
 
 
 @click.command(cls=SingleEndpointCommand)
@@ -117,7 +117,7 @@ def restore(
     from pycluster.client.errors import UsageError
     from pycluster.transfer.backup.manifest import BackupError
     from pycluster.transfer.backup.reader import open_backup
-    from pycluster.transfer.backup.restore_run import RestorePlan
+    from pycluster.transfer.backup.restore_plan import RestorePlan
     from pycluster.transfer.backup.targets import (
         resolve_targets,
         select_data_sets,

@@ -29,7 +29,8 @@ from pycluster.node._engine import check_rdb
 from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup.reader import Backup, open_backup
-from pycluster.transfer.backup.restore_run import RestorePlan, RestoreRun
+from pycluster.transfer.backup.restore_plan import RestorePlan
+from pycluster.transfer.backup.restore_run import RestoreRun
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
 from pycluster.transfer.endpoints import cluster_endpoint
 

@@ -2,16 +2,19 @@
 
 import math
 from collections.abc import Callable, Mapping
+from functools import partial
 
 import attrs
 
-from pycluster.client import Cluster
+from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import compression_overhead_bytes, keys_by_database
+from pycluster.runtime.polling import retry_on
+from pycluster.transfer.backup.key_restorer import TIMEOUT_S
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.sources import ALL_SLOTS, info, slot_owners
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint
-from pycluster.transfer.errors import TargetFullError
+from pycluster.transfer.errors import TargetFullError, TransferError
 from pycluster.transfer.proxy_ports import is_proxy, proxy_history_id
 from pycluster.transfer.replies import as_target_error, raise_first_error
 
@@ -25,6 +28,8 @@ a target of the same size.
 
 DICTIONARY_TOLERANCE = 7 / 8
 """With the target's own dictionary, compressed data may shrink to this fraction of its size."""
+
+RETRY_INTERVAL_S = 0.25
 
 CAPACITY_REMEDY = "raise maxmemory or add nodes"
 
@@ -82,6 +87,18 @@ class TargetState:
             dataset.evicted - (before.datasets[name].evicted if name in before.datasets else 0)
             for name, dataset in self.datasets.items()
         )
+
+
+def wait_for_state(endpoint: Endpoint) -> TargetState:
+    """Return the target's state, retrying until all servers respond. Raises TransferError or ClusterError."""
+    attempt = partial(query_state, endpoint, TIMEOUT_S)
+    return retry_on((TransferError, ClusterError), attempt, TIMEOUT_S, RETRY_INTERVAL_S)
+
+
+def query_state(endpoint: Endpoint, timeout_s: float, side: str = "target") -> TargetState:
+    """Connect to `endpoint` and return its state. Raises TransferError or ClusterError."""
+    with connect_endpoint(side, endpoint, timeout_s=timeout_s) as client:
+        return fetch_target_state(client)
 
 
 def fetch_target_state(client: Cluster[bytes], slots: int = ALL_SLOTS) -> TargetState:

@@ -1,0 +1,164 @@
+"""Checks that the targets of a restore accept writes and have capacity, and advises on a shortage."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+import attrs
+
+from pycluster.cluster.slots import compress_to_ranges, key_slot, to_bitset
+from pycluster.supervisor.confirmation import Impact
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.settings.memory import NOEVICTION
+from pycluster.transfer.backup.availability import check_writable
+from pycluster.transfer.backup.key_restorer import KeyRestorer, RestoreOptions
+from pycluster.transfer.backup.manifest import DataSet
+from pycluster.transfer.backup.reader import Backup, unexpired_fraction
+from pycluster.transfer.backup.restore_plan import RestorePlan, RestoreTarget
+from pycluster.transfer.backup.sources import ALL_SLOTS
+from pycluster.transfer.backup.target_state import (
+    CAPACITY_REMEDY,
+    TargetState,
+    check_capacity,
+    describe_uncompressed_shortage,
+    lacks_compression,
+)
+from pycluster.transfer.copying import TARGET_FULL_MESSAGE
+from pycluster.transfer.errors import TargetError, TargetFullError
+
+
+@attrs.define
+class RestoreChecks:
+    """The preflight checks of one restore.
+
+    Attributes:
+        accepts_evictions: The user has accepted the eviction of existing keys.
+        has_compression_advice: A message has already advised compression.
+    """
+
+    _backup: Backup
+    _plan: RestorePlan
+    _report: Callable[[str], None]
+    _warn: Callable[[str], None]
+    _confirm: Callable[[Impact], None]
+    accepts_evictions: bool = False
+    has_compression_advice: bool = False
+
+    def confirm_uncompressed_restore(self, targets: Sequence[RestoreTarget]) -> None:
+        """Require a confirmation if data that the source compressed does not fit without compression."""
+        losses = []
+        for target in targets:
+            if self._checks_capacity and NOEVICTION in target.state.policies:
+                # `check_capacity` rejects such a target, which no confirmation can override.
+                continue
+            selected = self._selected_fraction(target.data)
+            if shortage := describe_uncompressed_shortage(target.data, target.state, selected):
+                loss = f"without {COMPRESSION_SETTING} {shortage}, so {_describe_overflow(target.state)}"
+                losses.append(self._plan.name_data_set(target.data, loss))
+        if not losses:
+            return
+        problem = f"the backup does not fit without {COMPRESSION_SETTING}"
+        if self._plan.dry_run:
+            self.has_compression_advice = True
+            self._report(f"{problem}: {self._compression_remedy}; otherwise --yes will be needed")
+        else:
+            refusal = f"{problem}: {self._compression_remedy}; or accept the loss of keys with --yes"
+            notes = [f"the source had {COMPRESSION_SETTING} on, but the target does not"]
+            remedy = f"to keep all keys, cancel and {self._compression_remedy}"
+            self._confirm(Impact(notes=notes, losses=losses, refusal=refusal, remedy=remedy))
+
+    def check_targets(self, targets: Sequence[RestoreTarget]) -> None:
+        """Check that every target accepts writes and has capacity. Raises TargetError or ClusterError."""
+        plan, failures, evictions = self._plan, [], []
+        for target in targets:
+            try:
+                check_writable(
+                    target.client, target.state, plan.slots_of(target.data) & _slots_in(target.data)
+                )
+                warning = self._check_capacity(target) if self._checks_capacity else ""
+            except TargetFullError as exc:
+                failures.append(self.describe_shortage(target, str(exc)))
+            except TargetError as exc:
+                failures.append(self._plan.name_data_set(target.data, str(exc)))
+            else:
+                # A real run reports the actual number of evictions instead.
+                if warning and plan.dry_run:
+                    self._warn(self.describe_shortage(target, warning))
+                elif warning and plan.lost and target.state.keys:
+                    evictions.append(self._plan.name_data_set(target.data, warning))
+        if failures:
+            if len(failures) < len(targets):
+                selection = "omit its --lost-slots or --lost-port" if plan.lost else "use --only"
+                failures.append(f"to restore the other data sets alone, {selection}")
+            raise TargetError("; ".join(failures))
+        if evictions:
+            remedy = "to keep the newer keys, first add hosts or raise the memory limit"
+            refusal = f"the lost data does not fit: {remedy}; or accept the eviction of keys with --yes"
+            self._confirm(Impact(losses=evictions, refusal=refusal, remedy=remedy))
+            self.accepts_evictions = True
+
+    def advise_compression(self, target: RestoreTarget, *, has_evicted: bool = False) -> str:
+        """Return a message suffix with the fixes for a target that lacks compression, once per restore."""
+        if self.has_compression_advice or not lacks_compression(target.data, target.state):
+            return ""
+        self.has_compression_advice = True
+        rerun = "; then rerun with --missing to restore the evicted keys" if has_evicted else ""
+        return f"; the source had {COMPRESSION_SETTING} on, so {self._compression_remedy}{rerun}"
+
+    def describe_shortage(self, target: RestoreTarget, message: str) -> str:
+        """Complete a message about a full target with a hint, and with the data set if there are several."""
+        if advice := self.advise_compression(target):
+            # The advice ends with the general remedy.
+            problem = "the target is out of memory" if message == TARGET_FULL_MESSAGE else message
+            message = problem.removesuffix(f"; {CAPACITY_REMEDY}") + advice
+        return self._plan.name_data_set(target.data, message)
+
+    def _selected_fraction(self, data: DataSet) -> Callable[[float], float]:
+        """Return `unexpired_fraction` for the keys that the plan selects."""
+        slots = self._plan.slots_of(data)
+        matches = self._plan.key_matcher() if slots == ALL_SLOTS else lambda key: slots >> key_slot(key) & 1
+        return partial(unexpired_fraction, self._backup, data, matches=matches)
+
+    def _check_capacity(self, target: RestoreTarget) -> str:
+        """Apply `check_capacity` to the selected keys of a data set."""
+        data, state = target.data, target.state
+        if self._plan.lost and state.keys and state.free_bytes is not None:
+            # Most keys of the target are not part of the lost data, so count those that are.
+            counter = KeyRestorer(self._backup, RestoreOptions(dry_run=True), lambda _done: None)
+            counter.restore(data, target.endpoint, slots=self._plan.slots_of(data))
+            if not counter.counts.restored:
+                return ""
+            state = attrs.evolve(state, keys=counter.counts.already_present)
+        return check_capacity(data, state, self._selected_fraction(data))
+
+    @property
+    def _checks_capacity(self) -> bool:
+        """Whether `check_capacity` applies, which needs the number of keys that the target already has."""
+        return bool(self._plan.lost) or not (self._plan.patterns or self._plan.replace)
+
+    @property
+    def _compression_remedy(self) -> str:
+        """The fixes that lose no keys, starting with the one that changes the least."""
+        path, command = self._plan.path, f"config set {COMPRESSION_SETTING} yes"
+        if path is None:
+            fixes = [f"switch it on at the target (for a cluster, `pycluster {command}` with its --dir)"]
+        else:
+            fixes = [f"run `{format_command(command, path)}`"]
+            if is_compression_on(self._backup.manifest.settings) and not self._plan.settings:
+                fixes.append("pass --settings (which also applies the backup's other settings)")
+        return ", or ".join([*fixes, CAPACITY_REMEDY])
+
+
+def _slots_in(data: DataSet) -> int:
+    """Return the bitmap of the slots that a data set covers."""
+    covered = [part.covered_slots for part in data.parts]
+    if None in covered:
+        return ALL_SLOTS
+    return to_bitset(compress_to_ranges(slot for slots in covered for slot in slots or ()))
+
+
+def _describe_overflow(state: TargetState) -> str:
+    """Describe the effect of restoring more data than the target's `maxmemory` allows."""
+    if all(policy.startswith("allkeys") for policy in state.policies):
+        return "keys will be evicted"
+    return "keys will be rejected" if state.policies == {NOEVICTION} else "keys will be evicted or rejected"
