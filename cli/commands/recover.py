@@ -141,15 +141,15 @@ def _assess(
 ) -> tuple["ClusterMap", "HostLoss"]:
     """Return the current map and the loss. With a quorum, regular failovers get time to finish first."""
     from pycluster.bus.spec import spec_fields_from_settings
-    from pycluster.supervisor.diagnostics.host_loss import assess_loss, query_has_keys
+    from pycluster.supervisor.diagnostics.host_loss import assess_loss, query_survivor
 
     rules = spec_fields_from_settings(config.settings)
     for _ in poll(FAILOVER_TIMEOUT_S + 2 * rules["node_timeout_ms"] / 1_000 if has_quorum else 0):
         cluster_map = load_cluster_map(directory)
         fenced = {host.host_id for host in cluster_map.hosts if host.is_fenced}
-        has_keys = partial(query_has_keys, config, cluster_map)
+        query = partial(query_survivor, config, cluster_map)
         gone = lost & fenced if has_quorum else lost
-        loss = assess_loss(cluster_map, gone, ack_replicas=rules["ack_replicas"], has_keys=has_keys)
+        loss = assess_loss(cluster_map, gone, ack_replicas=rules["ack_replicas"], query=query)
         if not loss.promoted:
             break
     for shard in loss.promoted if has_quorum else ():

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection
 
 import attrs
 
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId, MemberRecord, ShardRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, MemberRecord, RunId, ShardRecord
 from pycluster.cluster.map.lost_hosts import surviving_members
 from pycluster.cluster.slots import compress_to_ranges
 from pycluster.cluster.view import WILDCARD_HOSTS
@@ -18,13 +18,22 @@ QUERY_TIMEOUT_S = 10.0
 
 
 @attrs.frozen(kw_only=True)
+class Survivor:
+    """The state of a remaining node. If it cannot be queried, only `problem` is set."""
+
+    run_id: RunId = ""
+    has_keys: bool = False
+    problem: str = ""
+
+
+@attrs.frozen(kw_only=True)
 class HostLoss:
     """The shards that cannot continue without the lost hosts, by consequence.
 
     Attributes:
         emptied: No remaining node has any of their keys.
-        outdated: The primary is lost, and no remaining replica was in sync.
-        promoted: The primary is lost, and an in-sync replica remains.
+        outdated: Each remaining node was out of sync, or has restarted from its files.
+        promoted: The primary is lost or has restarted, and an in-sync replica remains.
         unacknowledged: The primary remains, but too few in-sync replicas to acknowledge writes.
         split_slots: Slots of remaining shards that were migrating key by key to an `emptied` shard.
     """
@@ -44,13 +53,13 @@ class HostLoss:
         """Describe the consequences for the shards that keep data."""
         lines = []
         for gaps, problem in (
-            (KeyspaceGaps().including(self.outdated), "only a replica that was not in sync remains"),
+            (KeyspaceGaps().including(self.outdated), "the remaining nodes were not in sync or restarted"),
             (KeyspaceGaps(compress_to_ranges(self.split_slots)), "some keys had migrated to a lost host"),
         ):
             if gaps:
                 lines.append(
-                    f"{gaps}: part of the data is lost, because {problem}; add the missing keys, including "
-                    f"those deleted since the backup, with `{format_cmd(gaps.restore_command)}`"
+                    f"{gaps}: part of the data may be lost, because {problem}; add the missing keys, "
+                    f"including those deleted since the backup, with `{format_cmd(gaps.restore_command)}`"
                 )
         if gaps := KeyspaceGaps().including(self.promoted):
             lines.append(f"{gaps}: a replica takes over, and may lack the latest writes")
@@ -64,21 +73,32 @@ def assess_loss(
     lost: Collection[HostId],
     *,
     ack_replicas: int,
-    has_keys: Callable[[MemberRecord], bool],
+    query: Callable[[MemberRecord], Survivor],
 ) -> HostLoss:
-    """Classify the shards. `has_keys` is called for the remaining replicas of each lost primary."""
+    """Classify the shards. Raises `SupervisorError` if a node that may have the last copy does not reply.
+
+    The nodes are queried because the map records no restart while the cluster lacks a quorum.
+    """
     loss = HostLoss()
     for shard in cluster_map.shards:
         survivors = {each.node_id: each for each in surviving_members(cluster_map, shard, lost)}
         in_sync_count = sum(each.node_id in survivors for each in shard.in_sync_set)
-        if shard.primary_id in survivors:
+        primary = survivors.get(shard.primary_id)
+        if primary is not None and in_sync_count < len(shard.in_sync_set):
+            is_down = cluster_map.hosts_by_id[primary.host_id].is_fenced
+            if not is_down and query(primary).run_id not in ("", shard.primary_run_id):
+                # The primary has restarted, so a lost replica may have had the only complete copy.
+                primary = None
+        if primary is not None:
             # Automatic placement replaces such replicas before it removes their host.
             is_short = in_sync_count < min(ack_replicas, len(shard.in_sync_set))
             if is_short and not cluster_map.placement.is_auto:
                 loss.unacknowledged.append(shard)
-        elif in_sync_count:
+            continue
+        states = [query(each) for each in survivors.values()] if shard.holds_data else []
+        if {each.run_id for each in states} & {each.run_id for each in shard.in_sync_set}:
             loss.promoted.append(shard)
-        elif shard.holds_data and any(map(has_keys, survivors.values())):
+        elif _has_keys(states):
             loss.outdated.append(shard)
         else:
             # A host that joined after the loss has replicas of this shard, but they never synced.
@@ -87,19 +107,29 @@ def assess_loss(
     return loss
 
 
-def query_has_keys(config: ClusterConfig, cluster_map: ClusterMap, member: MemberRecord) -> bool:
-    """Return whether a node has keys or is loading them. Raises `SupervisorError` if it does not reply."""
+def _has_keys(states: Collection[Survivor]) -> bool:
+    """Return whether any of these nodes has keys. Raises `SupervisorError` if that is unknown."""
+    if any(each.has_keys for each in states):
+        return True
+    if problems := [each.problem for each in states if each.problem]:
+        raise SupervisorError(problems[0])
+    return False
+
+
+def query_survivor(config: ClusterConfig, cluster_map: ClusterMap, member: MemberRecord) -> Survivor:
+    """Query a node's incarnation, and whether it has keys or is loading them."""
     host = cluster_map.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
     is_plain = bool(cluster_map.shards_by_id[member.shard_id].plain_port)
     target = Target.for_node(config, host, member.port, is_plain=is_plain)
     try:
-        [reply] = execute(target, [("INFO", "persistence", "keyspace")], timeout_s=QUERY_TIMEOUT_S)
+        [reply] = execute(target, [("INFO", "server", "persistence", "keyspace")], timeout_s=QUERY_TIMEOUT_S)
     except OSError as exc:
         reply = exc
     if isinstance(reply, Exception):
-        raise SupervisorError(
-            f"{host}:{member.port} may have the last copy of a shard, but cannot be queried ({reply}): start "
-            "it, or name its host with --lost too"
+        return Survivor(
+            problem=f"{host}:{member.port} may have the last copy of a shard, but cannot be queried "
+            f"({reply}): start it, or name its host with --lost too"
         )
     fields = parse_info_fields(str(reply))
-    return fields.get("loading") == "1" or bool(keys_by_database(fields))
+    has_keys = fields.get("loading") == "1" or bool(keys_by_database(fields))
+    return Survivor(run_id=fields["run_id"], has_keys=has_keys)

@@ -76,6 +76,24 @@ def test_recovery_resumes_after_the_hosts_were_removed(runbook: Runbook, *, is_r
     assert "nothing to recover" in runbook.run(second, recover, status=2)
 
 
+def test_slots_of_a_replica_that_restarted_empty_are_restored(runbook: Runbook) -> None:
+    first, second, *_ = runbook.hosts
+    first.up("--nodes", "1", "--replicas", "0")
+    second.join(first)
+    wait_for_replicas(second, 1)
+    first.set_once_writable("key", "value")
+    runbook.run(first, f"pycluster backup {second.folder}/monday")
+    for host in (first, second):
+        host.machine.kill_all()
+    for file in second.cli.path.glob("nodes/*/dump.rdb"):
+        file.unlink()
+    second.cli.run("up", "--detach")
+    output = runbook.run(second, f"pycluster recover --lost {first.machine.address} --yes")
+    assert "0-16383: the data is lost" in output
+    runbook.run(second, printed_restore(output))
+    assert second.get("key") == "value"
+
+
 @sampled
 def test_lost_shards_are_restored_without_a_quorum(runbook: Runbook) -> None:
     survivor, *lost = sorted(runbook.create(), key=lambda host: len(host.cli.config.nodes))

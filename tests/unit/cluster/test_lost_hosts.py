@@ -11,7 +11,8 @@ from pycluster.cluster.map.lost_hosts import AbandonNodes, slot_recipients, spre
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.membership import RemoveHostRequest
 from pycluster.cluster.view import OpenSlot
-from pycluster.supervisor.diagnostics.host_loss import assess_loss
+from pycluster.supervisor.diagnostics.host_loss import Survivor, assess_loss
+from pycluster.supervisor.errors import SupervisorError
 
 
 def abandon(cluster_map: ClusterMap, *indexes: int) -> ClusterMap:
@@ -51,15 +52,39 @@ def test_key_by_key_migration_between_remaining_shards_stays_open() -> None:
 
 
 @pytest.mark.parametrize(
-    ("is_in_sync", "has_keys", "outcome"),
-    [(True, False, "promoted"), (False, True, "outdated"), (False, False, "emptied")],
+    ("replica", "has_keys", "outcome"),
+    [
+        ("in sync", False, "promoted"),
+        ("lagging", True, "outdated"),
+        ("lagging", False, "emptied"),
+        ("restarted", True, "outdated"),
+        ("restarted", False, "emptied"),
+    ],
 )
-def test_loss_depends_on_the_remaining_replica(outcome: str, *, is_in_sync: bool, has_keys: bool) -> None:
+def test_loss_depends_on_the_remaining_replica(replica: str, outcome: str, *, has_keys: bool) -> None:
     cluster_map = two_host_cluster_map()
     shard, lost, healthy = cluster_map.shards
-    shard = shard if is_in_sync else attrs.evolve(shard, in_sync_set=())
+    run_id = "f" * 40 if replica == "restarted" else shard.in_sync_set[0].run_id
+    state = Survivor(run_id=run_id, has_keys=has_keys)
+    shard = attrs.evolve(shard, in_sync_set=()) if replica == "lagging" else shard
     cluster_map = attrs.evolve(cluster_map, shards=(shard, lost, healthy))
-    loss = assess_loss(cluster_map, {LOST}, ack_replicas=1, has_keys=lambda _member: has_keys)
+    loss = assess_loss(cluster_map, {LOST}, ack_replicas=1, query=lambda _member: state)
     assert shard in getattr(loss, outcome)
     assert lost in loss.emptied
     assert healthy not in loss.shards
+
+
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_empty_primary_has_lost_data_only_if_it_restarted(*, has_restarted: bool) -> None:
+    cluster_map = two_host_cluster_map()
+    shard = cluster_map.shards[0]
+    replica_host = cluster_map.members_by_id[shard.in_sync_set[0].node_id].host_id
+    state = Survivor(run_id="f" * 40 if has_restarted else str(shard.primary_run_id))
+    loss = assess_loss(cluster_map, {replica_host}, ack_replicas=0, query=lambda _member: state)
+    assert (shard in loss.emptied) is has_restarted
+
+
+def test_unresponsive_replica_is_not_assumed_to_be_in_sync() -> None:
+    state = Survivor(problem="no reply")
+    with pytest.raises(SupervisorError, match="no reply"):
+        assess_loss(two_host_cluster_map(), {LOST}, ack_replicas=0, query=lambda _member: state)
