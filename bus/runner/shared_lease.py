@@ -9,6 +9,8 @@ from pycluster.shared_state.lease_page import LeasePage
 
 SHORT_ID_DIGITS = 8
 """The number of host id digits to display."""
+RECOVERY_ADVICE_START = "If a host is permanently lost"
+"""Starts the last sentence of `lease_expired_message`, which `status` and `doctor` make more specific."""
 REGAINED_LEASE_DELAY_MS = 100
 """How long to withhold a lease that was regained after expiry. The delay lets nodes first learn of changes
 that were committed without this host.
@@ -94,8 +96,8 @@ def lease_expired_message(cluster_map: ClusterMap, host_id: HostId, since_unix_m
         recovery = "`pycluster recover` with one `--lost HOST` for each lost host"
     return (
         f"The cluster is down{since}: {cause}. Writes resume once the quorum is reachable. If the hosts have "
-        "new addresses, start this one with --join and the new HOST:BUSPORT of another. If a host "
-        f"is permanently lost, run {recovery}"
+        "new addresses, start this one with --join and the new HOST:BUSPORT of another. "
+        f"{RECOVERY_ADVICE_START}, run {recovery}"
     )
 
 

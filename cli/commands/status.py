@@ -93,7 +93,7 @@ def status(*, path: Path, as_json: bool) -> None:
     databases = followed_databases(host) if report.state != "down" else []
     # Check last, because the queries above can take seconds.
     if outage := _find_outage(host, report):
-        report = outage.applied_to(report)
+        report = outage.with_recover_command(host, lambda args: format_command(args, path)).applied_to(report)
     if as_json:
         extra: dict[str, object] = {} if placement is None else {"placement": attrs.asdict(placement)}
         if databases:

@@ -14,6 +14,7 @@ from pycluster.cluster.placement.progress import slots_to_move
 from pycluster.supervisor.connections.placement_requests import local_client
 from pycluster.supervisor.diagnostics.fault_tolerance import weakness_note
 from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.hosts import recover_subcommand
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import program_name
@@ -113,7 +114,8 @@ def describe_undrained_hosts(
         return
     yield (
         f"{pluralize(len(names), 'host')} down without a drain ({join_truncated(names)}), so copies are "
-        f"missing; start each again, or run `{program_name()} recover --lost HOST` if its disk is lost"
+        f"missing; start each again, or run `{program_name()} {recover_subcommand(cluster_map, problems)}` "
+        "if all unreachable hosts have lost their disks"
     )
     if is_pod:
         yield (

@@ -32,6 +32,7 @@ from pycluster.supervisor.diagnostics.hosts import (
     REMOVED_REMEDY,
     fenced_hosts,
     is_removed,
+    recover_subcommand,
 )
 from pycluster.supervisor.diagnostics.index_checks import check_indexes
 from pycluster.supervisor.diagnostics.inspection import inspect_cluster
@@ -169,14 +170,16 @@ def _check_running_cluster(
     # Without a quorum, no host can be fenced, so the cluster map does not show which hosts are missing.
     if outage := find_outage(host.directory):
         remedy = Remedy("start the missing hosts, or repair the network between their bus ports")
+        outage = outage.with_recover_command(host, cluster.format_cmd)
         yield Finding(kind="quorum", where="this host", problem=outage.reason, remedy=remedy)
-    # One command names all hosts, because together they may hold every copy of a shard.
-    lost = " ".join(f"--lost {name.split()[0]}" for name in fenced_hosts(host))
     for name in fenced_hosts(host):
+        assert host.saved is not None, "the fenced hosts come from the saved map"
+        disconnected = host.versions.problems if outage and host.versions else ()
+        recover = recover_subcommand(host.saved.committed_map, disconnected)
         remedy = Remedy(
             f"start that host with `{program_name()} up --detach` or `{program_name()} witness`, or repair "
             "the network; if the unreachable hosts are permanently lost, run "
-            f"`{cluster.format_cmd(f'recover {lost}')}`"
+            f"`{cluster.format_cmd(recover)}`"
         )
         problem = "unreachable from the other hosts"
         yield Finding(kind="host-away", where=f"host {name}", problem=problem, remedy=remedy)

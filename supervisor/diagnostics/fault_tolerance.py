@@ -12,7 +12,7 @@ from pycluster.cluster.map.voters import ZONES_MIN
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.diagnostics.findings import Finding
-from pycluster.supervisor.diagnostics.hosts import lease_problem
+from pycluster.supervisor.diagnostics.hosts import lease_problem, recover_subcommand
 from pycluster.supervisor.diagnostics.remedies import Remedy
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.state.host import HostState
@@ -192,7 +192,8 @@ def _add_replica(
     # A plan pauses while any node is down.
     members = cluster_map.members if is_pending else cluster_map.members_by_shard[shard.shard_id]
     if any(member.host_id in down for member in members):
-        return Remedy(f"start the unreachable hosts, or run `{program_name()} recover --lost HOST`")
+        recover = f"{program_name()} {recover_subcommand(cluster_map)}"
+        return Remedy(f"start the unreachable hosts, or run `{recover}` if they are lost")
     if cluster_map.placement.is_auto:
         spread = _spread(cluster_map, is_zone)
         join = f"join {where}"

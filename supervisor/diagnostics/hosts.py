@@ -1,6 +1,6 @@
 """Messages about the hosts of a cluster and its quorum, for `status`, `up` and `down`."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -91,6 +91,18 @@ def fenced_hosts(host: "HostState") -> tuple[str, ...]:
     from pycluster.bus.runner.shared_lease import host_display_name
 
     return tuple(host_display_name(each) for each in host.hosts if each.is_fenced)
+
+
+def recover_subcommand(cluster_map: "ClusterMap", disconnected: Collection[str] = ()) -> str:
+    """Return a `recover` that names all unreachable hosts, as together they may hold every copy of a shard.
+
+    `disconnected` holds the ids of the hosts that this bus cannot connect to. If the other hosts are no
+    quorum, the map's fenced hosts are out of date and are ignored.
+    """
+    lost = cluster_map.hosts_by_id.keys() & disconnected
+    if cluster_map.has_quorum(cluster_map.hosts_by_id.keys() - lost):
+        lost |= {host.host_id for host in cluster_map.hosts if host.is_fenced}
+    return " ".join(["recover", *(f"--lost {host_id:.8}" for host_id in sorted(lost))])
 
 
 def is_needed_for_quorum(cluster_map: "ClusterMap", host_id: str) -> bool:

@@ -1,13 +1,25 @@
 """Detects that this host cannot serve although its processes run: it has no lease, or it was removed."""
 
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
 import attrs
 
 from pycluster.runtime import clock
 from pycluster.runtime.polling import poll
 from pycluster.shared_state.lease_page import read_page
-from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed, lease_problem
+from pycluster.supervisor.diagnostics.hosts import (
+    REMOVED_MESSAGE,
+    is_removed,
+    lease_problem,
+    recover_subcommand,
+)
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.report.report import CUT_OFF, REMOVED, SERVING, UNKNOWN, ClusterReport, NodeReport
+
+if TYPE_CHECKING:
+    from pycluster.supervisor.state.host import HostState
 
 RENEWAL_GRACE_MS = 2_000
 """How long after its expiry a lease may still be renewed, as it is after a stall or a restart of the bus."""
@@ -21,6 +33,23 @@ class Outage:
 
     reason: str
     node_state: str = CUT_OFF
+
+    def with_recover_command(self, host: "HostState", format_cmd: Callable[[str], str]) -> "Outage":
+        """Name the unreachable hosts in the advice, once they account for the loss of the quorum. Blocks."""
+        from pycluster.bus.runner.shared_lease import RECOVERY_ADVICE_START
+
+        cause, advice, _command = self.reason.partition(RECOVERY_ADVICE_START)
+        if not advice or host.saved is None or host.versions is None:
+            return self
+        cluster_map, disconnected = host.saved.committed_map, host.versions.problems
+        if cluster_map.has_quorum(cluster_map.hosts_by_id.keys() - disconnected):
+            return self
+        recover = recover_subcommand(cluster_map, disconnected)
+        if host.config.nodes:
+            action = f"run `{format_cmd(recover)}`"
+        else:
+            action = f"run `{program_name()} {recover}` on a host with nodes"
+        return attrs.evolve(self, reason=f"{cause}If all unreachable hosts are permanently lost, {action}")
 
     def applied_to(self, report: ClusterReport) -> ClusterReport:
         """Return the report without any serving node. The host's view of other hosts is out of date."""

@@ -100,14 +100,15 @@ def test_lost_shards_are_restored_without_a_quorum(runbook: Runbook) -> None:
     wait_for_voters(survivor, 3)
     runbook.run(survivor, "pycluster backup monday")
     lost_slots = lose(survivor, *lost)
-    assert "pycluster recover" in advised_commands(survivor.cli, "permanently lost", source="status")
+    [advised] = advised_commands(survivor.cli, "If all unreachable hosts", source="status")
+    assert advised_commands(survivor.cli, "If all unreachable hosts") == [advised]
     [recover, *_] = guide_commands("hosts.md#remove-a-lost-host")
     recover = recover.replace("10.0.0.2", " --lost ".join(host.machine.address for host in lost))
     assert f"port {REDIS_PORT}: the data is lost" in runbook.run(
         survivor, recover, stdin="y\nn\n", status=130
     )
     assert len(survivor.cluster_map.hosts) == 3
-    restore = printed_restore(runbook.run(survivor, recover, stdin="y\ny\n"))
+    restore = printed_restore(runbook.run(survivor, advised, stdin="y\ny\n"))
     assert "the lost data does not fit" in runbook.run(survivor, restore, status=2)
     replacement = runbook.hosts[3]
     replacement.join(survivor)

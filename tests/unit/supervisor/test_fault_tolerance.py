@@ -108,6 +108,7 @@ def test_pods_that_stopped_without_a_drain_are_reported_even_without_a_quorum():
     problems = {digit * 40: "unreachable: connection refused" for digit in "12"}
     hosts, hint = describe_undrained_hosts(cluster_map, problems, is_pod=True)
     assert hosts.startswith("2 hosts down without a drain (11111111, 22222222)")
+    assert "recover --lost 11111111 --lost 22222222`" in hosts
     assert hint.endswith("lower `replicas` with `helm upgrade`")
     assert list(describe_undrained_hosts(cluster_map, problems, is_pod=False)) == [hosts]
 

@@ -10,8 +10,10 @@ import pytest
 import trio
 from unit.cluster.plans import planned_cluster_map
 from unit.supervisor.test_display import DISPLAY_OPTIONS, REPORT
+from unit.supervisor.test_fault_tolerance import zoned_map
 from unit.supervisor.test_table import PRIMARY
 
+from pycluster.bus.runner.shared_lease import lease_expired_message
 from pycluster.cli.commands.status import status_text
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.runtime import clock, polling
@@ -97,6 +99,17 @@ def test_only_a_recently_expired_lease_is_awaited(
         monkeypatch.setattr(clock, name, lambda: time.now_ms)
     assert find_outage(ClusterDirectory(tmp_path)) == outage
     assert time.now_ms == 10_000 + waited_ms
+
+
+def test_advice_names_the_hosts_once_they_explain_the_loss_of_the_quorum() -> None:
+    cluster_map = zoned_map("abc", nodes=3, in_sync=(1, 2))
+    outage = Outage(lease_expired_message(cluster_map, "0" * 40, None))
+    host = Mock(config=CONFIG, saved=Mock(committed_map=cluster_map))
+    host.versions.problems = {"1" * 40: "unreachable"}
+    assert outage.with_recover_command(host, str) == outage
+    host.versions.problems["2" * 40] = "unreachable"
+    assert outage.with_recover_command(host, str).reason.endswith("`recover --lost 11111111 --lost 22222222`")
+    assert REMOVAL.with_recover_command(host, str) == REMOVAL
 
 
 def test_expired_lease_without_a_message_is_an_outage(tmp_path: Path, expired_lease: LeasePage) -> None:
