@@ -95,6 +95,12 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
     click.echo(
         f"rebuilt {path} from cluster map version {version}, the newest that any node has stored", err=True
     )
+    command = format_command("up --detach --placement auto --replicas N", directory.path)
+    click.echo(
+        "the rebuilt state has manual placement, because nodes do not store the placement; if it was "
+        f"automatic with N replicas, run `{command}`",
+        err=True,
+    )
 
 
 def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> str:

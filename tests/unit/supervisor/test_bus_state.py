@@ -54,7 +54,7 @@ def test_truncated_missing_or_foreign_state_is_rejected_with_rebuild_hint(
 
 
 def test_outdated_state_is_rejected_and_rebuilt_from_saved_view(
-    directory: ClusterDirectory,
+    directory: ClusterDirectory, capsys: pytest.CaptureFixture[str]
 ) -> None:
     cluster_map = load_cluster_map(directory)
     later = attrs.evolve(cluster_map, version=cluster_map.version + 3)
@@ -65,6 +65,7 @@ def test_outdated_state_is_rejected_and_rebuilt_from_saved_view(
         prepare_state(directory, CONFIG)
     prepare_state(directory, CONFIG, rebuild=True)
     assert load_cluster_map(directory).version == later.version
+    assert "up --detach --placement auto --replicas N" in capsys.readouterr().err
     prepare_state(directory, CONFIG)
 
 
