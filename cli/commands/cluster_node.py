@@ -9,7 +9,7 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.reporting import logs
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.ownership import files_in, switch_to_owner
+from pycluster.supervisor.directory.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
 from pycluster.supervisor.provisioning.host_options import BUS_PORT_OFFSET, HostOptions
@@ -50,7 +50,7 @@ def run_cluster_node(
         has_slots=False,
     )
     set_private_umask()
-    print_notes(switch_to_owner(directory, files_in(settings)))
+    print_notes(switch_to_owner(directory, StartNeeds(settings=settings, ports=up_options.opened_ports)))
     started_ms = clock.monotonic_ms()
     try:
         claimed = claim_directory(directory, up_options, allow_running=False)

@@ -40,7 +40,7 @@ from pycluster.supervisor.diagnostics.outage import find_outage, wait_for_discov
 from pycluster.supervisor.directory.adoption import is_supervised
 from pycluster.supervisor.directory.bus_state import load_cluster_map, min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.ownership import files_in, switch_to_owner
+from pycluster.supervisor.directory.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
@@ -370,7 +370,10 @@ def up(
     set_private_umask()
     print_notes(process.notes)
     check_open_file_limit()
-    print_notes(switch_to_owner(directory, [backup_dir, *files_in(settings)]))
+    needs = StartNeeds(
+        settings=settings, ports=up_options.opened_ports, backup_dir=backup_dir, pid_file=process.pid_file
+    )
+    print_notes(switch_to_owner(directory, needs))
     is_applied = backups.any_given and backups.apply_to_running(directory)
     if up_options == UpOptions() and (is_applied or (follow.any_given and is_supervised(directory))):
         if follow.any_given:

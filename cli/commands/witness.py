@@ -15,7 +15,7 @@ from pycluster.runtime.zones import ZONE_SETTING, zone_of
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
-from pycluster.supervisor.directory.ownership import files_in, switch_to_owner
+from pycluster.supervisor.directory.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT
@@ -79,7 +79,7 @@ def witness(
     # Only the first start reads the secret file; the user may have deleted it but kept the option.
     secret = read_secret(secret_file) if stored_config is None else ""
     settings = with_absolute_paths(settings_from_options(named_settings))
-    for note in switch_to_owner(directory, files_in(settings)):
+    for note in switch_to_owner(directory, StartNeeds(settings=settings, ports=(bus_port,))):
         click.echo(note, err=True)
     up_options = HostOptions(join=join, secret=secret, bus_port=bus_port, announce_host=announce_host)
     joiner = None

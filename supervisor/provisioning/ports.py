@@ -75,7 +75,10 @@ def check_ports(
         # Only checked if nothing is running: the cluster's own processes would pass these sockets on.
         has_proxy = adoption.lock_holder(directory.proxy_pid_file) is not None
         for port in config.shared_ports if has_proxy else config.held_ports:
-            if bind_errno(config.bind, port) == errno.EADDRINUSE:
+            problem = bind_errno(config.bind, port)
+            if problem == errno.EACCES:
+                raise _listen_error(config.bind, port, errno.EACCES)
+            if problem == errno.EADDRINUSE:
                 advice = plain_advice.format(kind=config.port_kind(port), option=config.port_option(port))
                 raise InputError(f"port {port} is in use{port_owner_suffix(port)}{advice}")
 
@@ -159,7 +162,9 @@ def _listen_error(bind: str, port: int, problem: int) -> SupervisorError:
     if problem == errno.EADDRNOTAVAIL:
         advice = "; --bind must be an address of this machine, or * for all addresses"
     elif problem == errno.EACCES:
-        advice = "; ports below 1024 require root, so choose other ports with --port"
+        advice = (
+            "; ports below 1024 require root and a cluster directory that root owns; or use a higher port"
+        )
     return port_error(f"cannot listen on {bind} port {port}: {os.strerror(problem)}{advice}", problem)
 
 

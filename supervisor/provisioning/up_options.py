@@ -99,6 +99,19 @@ class UpOptions:
     makes_certificates: bool = False
     tls_names: tuple[str, ...] | None = None
 
+    @property
+    def opened_ports(self) -> tuple[int, ...]:
+        """The ports that these options open. Of the nodes' ports, only the lowest is included."""
+        single = (self.port, self.hosts.bus_port, self.metrics_port, self.console[1] if self.console else 0)
+        return (
+            *(port for port in single if port),
+            *self.redis_ports.opened,
+            *self.cache_ports.opened,
+            *self.plain_ports,
+            *(each.port for each in self.proxy_ports.ports),
+            *(each.port for each in self.memcached_ports or () if not each.is_close_request),
+        )
+
     def new_config(self) -> ClusterConfig:
         """Build the config of a new cluster from these options and the defaults. Raises `InputError` if they
         are invalid.

@@ -13,7 +13,11 @@ import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 
+from pycluster.supervisor.directory import ownership
+from pycluster.supervisor.directory.ownership import StartNeeds, switch_to_owner
+from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.provisioning.up_options import UpOptions
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
@@ -59,10 +63,12 @@ def test_root_leaves_only_files_of_the_directorys_owner(cluster: CommandLine, pr
 
     port, uid = find_free_port_range(1), pwd.getpwnam(OWNER).pw_uid
     os.chown(cluster.path, uid, -1)
-    assert f"running as {OWNER}" in run(
-        "up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port)
-    )
-    redis.Redis(port=port).set("key", "value")
+    password = cluster.path.with_name("password")
+    password.touch(0o600)
+    password.write_text("secret")
+    options = f"--nodes 1 --replicas 0 --port {port} --requirepass-file {password}"
+    assert f"running as {OWNER}" in run("up", "--detach", *options.split())
+    redis.Redis(port=port, password="secret").set("key", "value")
     run("config", "set", "timeout", "500")
     run("restart", "--rolling")
     run("down")
@@ -70,9 +76,12 @@ def test_root_leaves_only_files_of_the_directorys_owner(cluster: CommandLine, pr
     private = cluster.path.with_name("users.acl")
     private.touch(0o600)
     assert f"who cannot read {private}" in run("up", "--detach", "--aclfile", str(private), status=2)
+    for option in ("--pidfile", "--backup-dir"):
+        refusal = run("up", "--detach", option, str(cluster.path.with_name("new")), status=2)
+        assert f"who cannot write to {cluster.path.parent}," in refusal
     assert [path for path in cluster.path.rglob("*") if path.lstat().st_uid != uid] == []
     run("up", "--detach", user=OWNER)
-    assert redis.Redis(port=port).get("key") == b"value"
+    assert redis.Redis(port=port, password="secret").get("key") == b"value"
 
 
 def test_cluster_runs_as_root_on_a_volume_whose_owner_has_no_account(cluster: CommandLine) -> None:
@@ -84,3 +93,25 @@ def test_cluster_runs_as_root_on_a_volume_whose_owner_has_no_account(cluster: Co
         assert f"chown -R {UID_WITHOUT_ACCOUNT}" in started.stderr
         assert redis.Redis(port=port).incr("starts") == count
         cluster.succeed("down")
+
+
+def test_privileged_port_prevents_the_switch(
+    cluster: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(ownership, "_FIRST_UNPRIVILEGED_PORT_FILE", tmp_path / "missing")
+    monkeypatch.setattr(os, "setgroups", lambda _groups: pytest.fail("the process must remain root"))
+    shutil.chown(cluster.path, OWNER)
+    directory, options = cluster.directory, UpOptions(nodes=1, replicas=0, metrics_port=900)
+    [warning] = switch_to_owner(directory, StartNeeds(settings={}, ports=options.opened_ports))
+    assert "that user cannot listen on port 900" in warning
+
+    config = options.new_config()
+    directory.write_config(config)
+    shutil.chown(directory.config_file, OWNER)
+    with pytest.raises(InputError, match=r"who cannot listen on port 900.*chown -R root"):
+        switch_to_owner(directory, StartNeeds(settings={}))
+
+    # Release 0.5.0 started the owner's cluster as root, and left `cluster.json` unchanged.
+    directory.node_record_file(config.nodes[0]).touch()
+    [warning] = switch_to_owner(directory, StartNeeds(settings={}))
+    assert "root has already run the cluster" in warning
