@@ -29,6 +29,7 @@ slot_ranges = st.sets(st.integers(0, 60), max_size=20).map(compress_to_ranges)
 _BY_NAME: dict[str, st.SearchStrategy[Any]] = {
     "host": hosts,
     "bus_host": hosts,
+    "dialed_host": hosts,
     "ip": hosts,
     "hostname": hosts,
     "port": st.integers(0, 65_535),
@@ -89,6 +90,9 @@ def instances(kind: type[Any]) -> st.SearchStrategy[Any]:
             source=hex_ids,
             slots=slot_ranges.filter(bool),
         )
+    if kind is run_messages.SaveRequest:
+        nodes = st.lists(hex_ids, min_size=1, max_size=3).map(tuple)
+        return st.builds(kind, request_id=counters, nodes=nodes)
     if kind is ClusterMap:
         return st.builds(planned_cluster_map, st.sampled_from([2, 6]), st.integers(0, 1))
     if kind is MapDelta:

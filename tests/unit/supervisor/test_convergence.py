@@ -84,6 +84,7 @@ async def test_settings_are_applied_while_startup_waits_for_the_replicas(monkeyp
 
     supervisor = Mock(
         _claimed=Mock(initial_files={}),
+        _commit_users=AsyncMock(),
         _keep_on_failure=False,
         _may_sync_settings=trio.Event(),
         _settings_sync=AsyncMock(),
