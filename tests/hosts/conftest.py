@@ -34,9 +34,10 @@ def hosts(lan: Lan, tmp_path: Path) -> Iterator[tuple[Host, ...]]:
 
 
 @pytest.fixture
-def runbook(lan: Lan, tmp_path: Path) -> Iterator[Runbook]:
+def runbook(lan: Lan, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Runbook]:
     """Four hosts that have not been started, for the procedures of the guides."""
-    yield Runbook(lan, tmp_path)
+    # With the name of the test, the paths would be too long for Unix sockets.
+    yield Runbook(lan, tmp_path_factory.mktemp("runbook"))
     for machine in lan.machines:
         machine.kill_all()
 
