@@ -48,7 +48,7 @@ from pycluster.supervisor.settings.proxy_ports import ProxyPortOptions
 from pycluster.supervisor.settings.redis_cache_ports import PortRequests
 from pycluster.supervisor.settings.settings import check_combination, check_settings
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS
-from pycluster.supervisor.settings.users import check_password
+from pycluster.supervisor.settings.users import check_password, check_user_source
 
 NODES_DEFAULT = 6
 REPLICAS_DEFAULT = 1
@@ -194,6 +194,8 @@ class UpOptions:
             proxy_ports=joiner.proxy_ports,
             proxy_workers=joiner.cluster.proxy_workers,
         )
+        entries = [each.name for each in joiner.cluster.cluster_map.settings.entries if each.value]
+        check_user_source(joiner.cluster.settings, config.settings, self.settings, entries)
         self.placement.check(config, joiner.cluster.cluster_map.placement)
         config = self._with_proxy(config)
         check_proxy_targets(config)
@@ -254,6 +256,8 @@ class UpOptions:
         if self.settings:
             check_password(changed.settings, self.settings)
             check_combination(changed.settings)
+            entries = [name for name, each in config.common.items() if each.value]
+            check_user_source(config.settings, changed.settings, self.settings, entries)
         self.placement.check(changed, placement)
         replicas = (
             None if self.hosts.bus_port or config.bus_port or self.placement.is_auto else config.replicas

@@ -26,6 +26,7 @@ def resolve_host(
         given: The settings that `up` has stored on the host.
         defaulted: The names in `given` that hold a default of `up`, not an explicit value.
         cluster_wide: The cluster-wide settings. An entry `user NAME` replaces the rules of that user only.
+            An ACL file overrides all such entries.
     """
     layer: dict[str, str] = {}
     if "save" in cluster_wide and STOP_WRITES_SETTING in defaulted:
@@ -38,7 +39,7 @@ def resolve_host(
         elif not is_port_entry(name):
             layer[name] = value
     if rules:
-        layer[USERS] = with_rules(given.get(USERS, ""), rules)
+        layer[USERS] = "" if given.get("aclfile") else with_rules(given.get(USERS, ""), rules)
     host = Resolved(dict(given), {name: Source.HOST for name in given if name not in defaulted})
     return host.overridden(Source.CLUSTER_WIDE, layer)
 

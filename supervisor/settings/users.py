@@ -1,6 +1,6 @@
 """The ACL users in a cluster's settings, and how later options change them."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from pycluster.runtime.user_lines import (
     DEFAULT_USER,
@@ -9,10 +9,12 @@ from pycluster.runtime.user_lines import (
     each_line,
     unquote_name,
     user_name,
+    users_in_setting_names,
     with_password,
 )
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.open_users import acl_lines
+from pycluster.supervisor.wording import join_truncated
 
 
 def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict[str, str]:
@@ -66,6 +68,30 @@ def check_password(settings: Mapping[str, str], up_options: Mapping[str, str]) -
         raise InputError(
             f"the default user is defined in {settings['aclfile']}; change its password there and "
             "run `up --aclfile FILE` on each host, or `ACL LOAD` on the nodes"
+        )
+
+
+def check_user_source(
+    before: Mapping[str, str],
+    after: Mapping[str, str],
+    up_options: Mapping[str, str],
+    entries: Collection[str],
+) -> None:
+    """Raise `InputError` if a switch to or from an ACL file could silently restore revoked credentials.
+
+    `entries` holds the names of the non-empty cluster-wide entries, whose users an ACL file overrides.
+    """
+    users = sorted(users_in_setting_names(entries))
+    if aclfile := after.get("aclfile"):
+        if DEFAULT_USER in users and not find_default_user_line(after):
+            raise InputError(
+                f"{aclfile} must define the default user, because the file replaces that user's cluster-wide "
+                "password and rules; add a `user default` line"
+            )
+    elif users and before.get("aclfile") and "aclfile" not in up_options:
+        raise InputError(
+            f"without an ACL file, the earlier cluster-wide passwords and rules of {join_truncated(users)} "
+            "would apply again; pass --aclfile FILE, or accept that with `up --aclfile ''`"
         )
 
 

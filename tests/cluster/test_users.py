@@ -97,6 +97,24 @@ def test_last_given_user_or_aclfile_option_wins(up: Up, command_line: CommandLin
         assert _node(port).acl_users() == ["bob", "default"]
 
 
+def test_acl_file_overrides_cluster_wide_users(up: Up, command_line: CommandLine, tmp_path: Path) -> None:
+    port, users = up(nodes=1), tmp_path / "users.acl"
+    command_line.succeed("acl", "set", "bob", "on", ">old")
+    command_line.succeed("acl", "set", "default", "resetpass", ">old")
+    users.write_text("user ada on >secret +@all\n")
+    assert "must define the default user" in command_line.run("up", "--aclfile", str(users)).stderr
+    users.write_text("user ada on >secret +@all\nuser default on >new +@all\n")
+    for args in (("up", "--aclfile", str(users)), ("restart", str(port))):
+        command_line.succeed(*args)
+        assert _node(port, password="new").acl_users() == ["ada", "default"]
+        for password in (None, "old"):
+            with pytest.raises(redis.AuthenticationError):
+                _node(port, password=password, retry=NO_RETRY).ping()
+    assert "would apply again" in command_line.run("up", "--user", "eve on >secret").stderr
+    command_line.succeed("up", "--aclfile", "")
+    assert _node(port, password="old").acl_users() == ["bob", "default"]
+
+
 def test_changed_acl_file_is_reported_and_loaded_without_a_restart(
     up: Up, command_line: CommandLine, tmp_path: Path
 ) -> None:

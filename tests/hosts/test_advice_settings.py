@@ -134,3 +134,22 @@ def test_hosts_agree_on_the_number_of_databases_again(runbook: Runbook) -> None:
     for host in hosts:
         runbook.run(host, command)
     runbook.check(*hosts)
+
+
+@pytest.mark.extended("the switch to an ACL file on a single host")
+def test_hosts_switch_to_an_acl_file_after_a_password_change(runbook: Runbook) -> None:
+    first, second, third = hosts = runbook.hosts[:3]
+    runbook.keys, runbook.revoked_passwords = {CACHE_PORT: []}, ["first", "second"]
+    first.up("--nodes", "1", "--replicas", "0", "--cache-port", str(CACHE_PORT), "--requirepass", "first")
+    second.join(first, "--requirepass", "first")
+    second.cli.succeed("down")
+    second.up("--requirepass", "first")
+    assert "user default" not in second.cli.config.common
+    first.cli.succeed("up", "--requirepass", "second")
+    (users := first.folder / "users.acl").write_text(f"user default on >{runbook.password} ~* &* +@all\n")
+    for host in (first, second):
+        host.cli.succeed("up", "--aclfile", str(users))
+    with pytest.raises(AssertionError, match="--aclfile"):
+        third.join(first)
+    third.join(first, "--aclfile", str(users))
+    runbook.check(*hosts)
