@@ -102,8 +102,7 @@ def _history_notes(directory: ClusterDirectory) -> list[Finding]:
 def _exposure_finding(warning: str, format_cmd: CommandFormatter) -> Finding:
     """Convert a warning of `exposure_warnings` to a finding."""
     if warning == LEGACY_SECRET_WARNING:
-        command = format_cmd("restart --rolling --all-hosts")
-        remedy = Remedy(f"install this release on all hosts, then run `{command}`")
+        remedy = Remedy("start or restart every node with this release; the nodes then replace their secret")
     else:
         command = format_cmd("acl set USER resetpass '>PASSWORD'")
         remedy = Remedy(f"set a password for every user with `{command}`, or in the ACL file if you use one")

@@ -51,6 +51,7 @@ from pycluster.supervisor.diagnostics.remedies import (
     Remedy,
     restart_cluster_remedy,
     restart_node_remedy,
+    restart_witness_remedy,
     start_cluster_remedy,
 )
 from pycluster.supervisor.diagnostics.replication_checks import check_replication
@@ -152,7 +153,8 @@ def _check_host(
     for problem in certificate_warnings(config.settings, has_hosts=bool(config.bus_port)):
         if config.makes_certificates:
             remedy = Remedy(f"check the clock and that {directory.certificate_dir} is writable")
-            remedy = restart_cluster_remedy(format_cmd).preceded_by(remedy)
+            restart = restart_cluster_remedy if config.nodes else restart_witness_remedy
+            remedy = restart(format_cmd).preceded_by(remedy)
         else:
             files = join_truncated(
                 [config.settings[name] for name in TLS_FILE_SETTINGS if config.settings.get(name)]

@@ -14,7 +14,6 @@ from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.remedies import (
     Remedy,
     remote_host_remedy,
-    restart_cluster_remedy,
     start_cluster_remedy,
 )
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
@@ -63,7 +62,11 @@ def check_replies(cluster: CheckContext) -> Iterator[Finding]:
         remedy = cluster.recovery_remedies.get(BUS_NAME) or start_cluster_remedy(cluster.format_cmd)
         yield Finding(kind="silent", where="bus", problem="not responding", remedy=remedy)
     elif bus_version < newest:
-        remedy = restart_cluster_remedy(cluster.format_cmd)
+        # `up` refuses a state file that is older than the nodes' views.
+        remedy = Remedy(
+            "restart this host with the nodes' cluster map",
+            " && ".join(map(cluster.format_cmd, ("down", "up --detach --rebuild-state"))),
+        )
         if any(node.node_id not in cluster.names for node in cluster.view.nodes):
             remedy = Remedy("allow connections between the bus ports of all hosts in firewalls and routes")
         problem = _outdated_message(bus_version, newest)
@@ -209,7 +212,10 @@ def _check_node(cluster: CheckContext, node: NodeRecord, newest: int) -> Iterato
     moving |= {each.slot for each in node.open_slots}
     if stray := cluster.stray_slots.get(node.node_id, frozenset()) - moving:
         problem = f"has keys in {format_slots(compress_to_ranges(stray))}, which it does not own"
-        yield Finding(kind="stray-keys", where=name, problem=problem, remedy=restart)
+        # A node deletes only the keys of slots that another shard owns.
+        is_unassigned = bool(stray.difference(*(span for each in view.nodes for span in each.slots)))
+        remedy = cluster.fix_slots_remedy if is_unassigned else restart
+        yield Finding(kind="stray-keys", where=name, problem=problem, remedy=remedy)
 
 
 def _outdated_message(version: int, newest: int) -> str:

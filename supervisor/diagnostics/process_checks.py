@@ -9,6 +9,7 @@ from pycluster.supervisor.diagnostics.remedies import (
     Remedy,
     redis_cli_for_node,
     restart_cluster_remedy,
+    restart_witness_remedy,
     start_cluster_remedy,
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -106,7 +107,7 @@ def recovery_remedies(host: HostState, cluster: CheckContext, supervisor: Remedy
     if bus is not None and bus.is_suspended():
         found[BUS_NAME] = _resume_remedy(BUS_NAME, bus)
     elif not config.nodes:
-        found[BUS_NAME] = Remedy(f"stop the witness and start it again with `{format_cmd('witness')}`")
+        found[BUS_NAME] = restart_witness_remedy(format_cmd)
     else:
         found[BUS_NAME] = supervisor or _startup_failure_remedy(BUS_NAME, format_cmd)
     return found
@@ -141,8 +142,10 @@ def _hung_node_remedy(config: ClusterConfig, plan: NodePlan, format_cmd: Command
 
 def _replace_supervisor_remedy(supervisor: ProcessIdentity | None, format_cmd: CommandFormatter) -> Remedy:
     if supervisor is None:
-        return restart_cluster_remedy(format_cmd)
-    kill = Remedy("kill the supervisor", f"kill -KILL {supervisor.pid}")
+        # `down` cannot stop a hung supervisor without its pid either.
+        kill = Remedy("find and kill the supervisor, which may run in another PID namespace")
+    else:
+        kill = Remedy("kill the supervisor", f"kill -KILL {supervisor.pid}")
     return start_cluster_remedy(format_cmd, "start a new one, which adopts the running nodes").preceded_by(
         kill
     )
@@ -156,8 +159,11 @@ def _startup_failure_remedy(name: str, format_cmd: CommandFormatter) -> Remedy:
 
 def _node_error_remedy(node: NodeReport, format_cmd: CommandFormatter) -> Remedy:
     if node.trouble.startswith(FAILED_COMMANDS_PREFIX):
-        action = "install the primary's release on this host, then restart its processes"
-        return Remedy(action, format_cmd("restart --rolling"))
+        install = Remedy("install the primary's release on this host")
+        # A rolling restart would wait for this replica to be in sync.
+        if node.role == "replica" and node.link != "up":
+            return restart_cluster_remedy(format_cmd).preceded_by(install)
+        return Remedy("restart its processes", format_cmd("restart --rolling")).preceded_by(install)
     return Remedy(
         f"fix the error that `{format_cmd(f'logs {node.name}')}` shows, or after an out-of-memory kill lower "
         "--maxmemory or --cache; this finding clears once the node has run for ten minutes"

@@ -50,6 +50,11 @@ def restart_cluster_remedy(format_cmd: CommandFormatter) -> Remedy:
     )
 
 
+def restart_witness_remedy(format_cmd: CommandFormatter) -> Remedy:
+    """Restart a witness. This is a manual action, because a witness runs in the foreground."""
+    return Remedy(f"stop the witness and start it again with `{format_cmd('witness')}`")
+
+
 def restart_node_remedy(name: str, format_cmd: CommandFormatter) -> Remedy:
     """Restart a node of this host."""
     return Remedy(f"restart {name}", format_cmd(f"restart {name}"), needs_supervisor=True)

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator
 
 from pycluster.node.settings.layers import Source
-from pycluster.supervisor.diagnostics.cluster_settings import REDACTED_VALUE, ObservedSetting
+from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -31,11 +31,6 @@ def check_setting_drift(
                 expected = each.value or "none"
                 command = format_cmd(f"config set {each.name} {shlex.quote(each.value)}")
                 action = "apply the cluster-wide value again"
-                if each.value == REDACTED_VALUE:
-                    command, action = (
-                        format_cmd(f"config set {each.name} VALUE"),
-                        f"{action}, replacing VALUE with it",
-                    )
                 yield Finding(
                     kind="settings",
                     where=node,

@@ -9,9 +9,11 @@ from typing import Any
 import psutil
 import pytest
 import redis
-from support.command_line import pycluster
+from support.advice import wait_for_report, wait_until_resolved
+from support.command_line import CommandLine, pycluster
 from support.retries import NO_RETRY
 from support.single_node import accepts_secret, legacy_secret, single_node_cluster
+from support.tiers import RUN_ALL
 from support.waiting import wait_until
 
 from pycluster.runtime.member_login import INTERNAL_USER
@@ -105,16 +107,13 @@ def test_cluster_meet_requires_the_same_password(tmp_path: Path) -> None:
 def test_guessable_secrets_are_rotated_at_startup(tmp_path: Path) -> None:
     port = find_free_port_range(4)
 
-    def start_both(stack: ExitStack) -> list[Any]:
-        return [
-            stack.enter_context(
-                single_node_cluster(tmp_path, port + at, bus_port=port + 2 + at, password=PASSWORD)
-            )
-            for at in range(2)
-        ]
+    def start(stack: ExitStack, at: int) -> Any:
+        node = single_node_cluster(tmp_path, port + at, bus_port=port + 2 + at, password=PASSWORD)
+        return stack.enter_context(node)
 
     with ExitStack() as stack:
-        _first, second = start_both(stack)
+        start(stack, 0)
+        second = start(stack, 1)
         second.execute_command("CLUSTER", "MEET", "127.0.0.1", port, port + 2)
     weak = {"secret": legacy_secret("node", PASSWORD), "bus_secret": legacy_secret("bus", PASSWORD)}
     for at in range(2):
@@ -123,7 +122,11 @@ def test_guessable_secrets_are_rotated_at_startup(tmp_path: Path) -> None:
         del config["takes_guests"]
         file.write_text(json.dumps(config))
     with ExitStack() as stack:
-        start_both(stack)
+        cli, advice = CommandLine(tmp_path / f"cluster-{port}"), "restart every node with this release"
+        start(stack, 0)
+        if RUN_ALL:
+            wait_for_report(cli, "doctor", lambda output: advice in output)
+        start(stack, 1)
         wait_until(
             lambda: not any(accepts_secret(port + at, weak["secret"]) for at in range(2)),
             "the secret rotation",
@@ -133,3 +136,5 @@ def test_guessable_secrets_are_rotated_at_startup(tmp_path: Path) -> None:
             "agreement on the new secrets",
         )
         assert accepts_secret(port, secrets_in(tmp_path, port + 1)["secret"])
+        if RUN_ALL:
+            wait_until_resolved(cli, advice)

@@ -1,11 +1,21 @@
 """The advice of `status` and `doctor` for replicas, slots and hosts resolves the reported problem."""
 
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 
-from hosts.machines import BUS_PORT, PORT, Host, wait_for_placement, wait_for_voters
+import pytest
+from hosts.machines import (
+    BUS_PORT,
+    PORT,
+    Host,
+    blocked_replication,
+    wait_for_placement,
+    wait_for_voters,
+)
 from hosts.runbook import Runbook, sampled
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
 from support.programs import require_program
+from support.waiting import wait_until
 
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 
@@ -107,3 +117,34 @@ def test_host_without_its_state_joins_again(runbook: Runbook) -> None:
     runbook.run(first, recover, stdin="y\n")
     runbook.run(third, join)
     runbook.finish(*hosts)
+
+
+@pytest.mark.extended("the same advice for a shard on one host")
+def test_writes_are_acknowledged_in_another_zone(runbook: Runbook) -> None:
+    first, second = runbook.hosts[:2]
+    first.up("--zone", "a", "--nodes", "2", "--replicas", "1", "--consistency", "acknowledged")
+    second.join(first, "--zone", "b", "--nodes", "1", "--primaries", "1")
+    problem = "acknowledged within the primary's zone"
+    [add_replica] = advised_commands(first.cli, problem)
+    runbook.run(second, add_replica)
+    wait_until_resolved(first.cli, problem)
+
+
+@pytest.mark.extended
+def test_cancelled_drain_keeps_the_host_and_the_data(runbook: Runbook) -> None:
+    first, second = hosts = runbook.hosts[:2]
+    first.up("--nodes", "1", "--placement", "auto", "--replicas", "0")
+    second.join(first)
+    wait_for_placement(*hosts)
+    second_key = next(key for key in "abcdef" if not second.set(key, "value"))
+    cancel = "pycluster remove-host 10.0.0.2 --cancel"
+    assert "none of these hosts is being drained" in runbook.run(first, cancel)
+    assert "cannot be combined" in runbook.run(first, f"{cancel} --dry-run", status=2)
+    with ThreadPoolExecutor(1) as pool, blocked_replication([first], second):
+        drain = pool.submit(first.cli.run, "remove-host", second.machine.address, "--force")
+        wait_until(lambda: bool(first.cluster_map.draining_hosts) or drain.done(), "the drain")
+        assert "cancelled the drain" in runbook.run(first, cancel), drain.result()
+        assert (drain.result().returncode, "cancelled" in drain.result().stderr) == (1, True), drain.result()
+    wait_for_placement(*hosts)
+    assert (len(first.cluster_map.hosts), len(first.cluster_map.draining_hosts)) == (2, 0)
+    assert "value" in first.cli.succeed("cli", "GET", second_key)
