@@ -97,7 +97,8 @@ def test_tls_cluster_recovers_from_pod_rescheduling_and_a_lost_volume(
     stop(*processes)
     shutil.rmtree(directory(pods[0]))
     moved = make_pods(release, volumes_dir / "pods", machines[1:])
-    start(moved)
+    # The pod with the empty volume can join only after the other two have formed a quorum.
+    start(moved[::-1])
     assert client(moved[0], "secret", **tls).get("key") == "value"
     cluster_map = load_persistent_state(directory(moved[0])).committed_map
     assert len(cluster_map.hosts) == len(cluster_map.voters) == 3
