@@ -112,9 +112,15 @@ def test_hung_proxy_delays_writes_for_a_limited_time(cluster: ProxiedCluster) ->
             assert client.set("b", 1)
 
 
-def test_restart_without_a_replica_loses_no_message() -> None:
-    with (
-        proxied_cluster(nodes=1, settings=SETTINGS) as cluster,
-        running_workloads(workloads_at(proxy=cluster.port)),
-    ):
-        cluster.local.restart(cluster.primaries()[0].node_id)
+def test_restart_without_a_replica_loses_no_message_and_disconnects_event_subscribers() -> None:
+    with proxied_cluster(nodes=1, settings=SETTINGS) as cluster:
+        port, workloads = cluster.open_port("--redis-port"), workloads_at(proxy=cluster.port)
+        channels = {
+            kind: workloads[f"proxy {kind}"] for kind in ("channel", "shard", "script", "transaction")
+        }
+        with Wire(port) as at_redis_port, Wire(cluster.port) as at_proxy_port, running_workloads(channels):
+            at_redis_port.call(b"SUBSCRIBE", b"__keyevent@0__:expired")
+            at_proxy_port.call(b"PSUBSCRIBE", b"__key*:expired")
+            cluster.cli.succeed("restart", str(port))
+            cluster.local.restart(cluster.primaries()[0].node_id)
+            assert at_redis_port.read_to_end() == at_proxy_port.read_to_end() == b""

@@ -93,7 +93,15 @@ def test_write_that_a_hung_node_may_still_execute_is_not_reported_as_clusterdown
 def test_timed_out_change_of_state_closes_the_connection(cluster: ProxiedCluster) -> None:
     with ExitStack() as stack:
         wires = {
-            line: stack.enter_context(Wire(cluster.port)) for line in ("SELECT 1", "AUTH a b", "WATCH k")
+            line: stack.enter_context(Wire(cluster.port))
+            for line in (
+                "SELECT 1",
+                "AUTH a b",
+                "WATCH k",
+                "SUBSCRIBE news",
+                "PSUBSCRIBE n*",
+                "SSUBSCRIBE news",
+            )
         }
         for wire in wires.values():
             assert wire.call(b"CLIENT", b"SETNAME", b"admitted").text == b"OK"

@@ -58,6 +58,8 @@ pub(crate) struct Node {
     pub id: u64,
     pub shard_id: u64,
     unavailable_since_us: Option<u64>,
+    /// The latest incarnation of this node since it became a primary. It is retained while the node is down.
+    primary_incarnation: Option<u64>,
 }
 
 /// An immutable routing table.
@@ -69,6 +71,8 @@ pub(crate) struct Routes {
     owners: Vec<u16>,
     /// Increases whenever a slot gets another primary.
     pub epoch: u64,
+    /// Increases whenever a primary is replaced by its own next incarnation instead of a replica.
+    pub restarts: u64,
 }
 
 impl Routes {
@@ -98,18 +102,29 @@ impl Routes {
                 owners[usize::from(slot)] = index as u16;
             }
         }
+        let mut restarts = previous.restarts;
         let identify = |route: NodeRoute| {
             let shard_id = XxHash3_64::oneshot(route.shard.as_bytes());
-            let since_us =
-                previous.primary_of(shard_id).and_then(|index| previous.nodes[index].unavailable_since_us);
+            let primary = previous.primary_of(shard_id).map(|index| &previous.nodes[index]);
+            let since_us = primary.and_then(|node| node.unavailable_since_us);
             let unavailable_since_us = (!route.is_available).then(|| since_us.unwrap_or(now_us));
-            Node { id: XxHash3_64::oneshot(route.run_id.as_bytes()), shard_id, unavailable_since_us, route }
+            let id = XxHash3_64::oneshot(route.run_id.as_bytes());
+            let earlier = primary
+                .filter(|node| {
+                    node.route.host == route.host && node.route.address.port() == route.address.port()
+                })
+                .and_then(|node| node.primary_incarnation);
+            let primary_incarnation =
+                (route.is_primary && !route.run_id.is_empty()).then_some(id).or(earlier);
+            restarts += u64::from(earlier.is_some() && earlier != primary_incarnation);
+            Node { id, shard_id, unavailable_since_us, primary_incarnation, route }
         };
         let mut routes = Self {
             nodes: nodes.into_iter().map(identify).collect(),
             primary_count,
             owners,
             epoch: previous.epoch,
+            restarts,
         };
         let has_same_primaries =
             routes.primaries().iter().map(|node| node.id).eq(previous.primaries().iter().map(|node| node.id));

@@ -87,8 +87,15 @@ pub(crate) fn complete(
     operations: Range<usize>,
     completion: Completion,
 ) {
-    // After a timeout, the later requests would run in another state than the client expects.
-    if matches!(completion, Completion::Session(_) | Completion::Watched(_) | Completion::Tracking(_)) {
+    // After a timeout, the later requests would run in another state than the client expects. A subscriber would wait
+    // for messages forever, because libraries repeat their subscriptions only on a new connection.
+    if matches!(
+        completion,
+        Completion::Session(_)
+            | Completion::Subscribed(..)
+            | Completion::Watched(_)
+            | Completion::Tracking(_)
+    ) {
         client.is_closing |=
             operations.clone().any(|index| client.batch.reply(index).starts_with(b"-CLUSTERDOWN"));
     }

@@ -28,6 +28,9 @@ impl Worker {
             if routes.epoch != self.backend.routes.epoch {
                 self.read_subscription_links();
             }
+            if routes.restarts != self.backend.routes.restarts {
+                self.disconnect_event_subscribers();
+            }
             for key in self.backend.set_routes(routes) {
                 self.retire_link(key);
             }

@@ -4,10 +4,12 @@
 //! it until EOF. The node sends its remaining messages and rejects its paused commands, which makes their retry safe.
 //! The subscriptions are restored only after the EOF, so messages are neither repeated nor reordered.
 
+use pycluster_protocol::SubscriptionKind;
+use pycluster_protocol::proxy_link::{is_event_channel, receives_events};
 use rustix::io::ioctl_fionread;
 
-use super::Worker;
 use super::links::LinkFailure;
+use super::{Worker, enqueue};
 use crate::backend::{Lane, Link, Retirement};
 use crate::table::Key;
 
@@ -46,6 +48,31 @@ impl Worker {
                     self.retired.push(key)
                 }
                 _ => self.close_link(key, &replaced()),
+            }
+        }
+    }
+
+    /// Disconnects the subscribers to keyspace events, as a restart of Redis does. Keys that expire while their node
+    /// is down produce no event, and an open connection would hide that gap.
+    pub(super) fn disconnect_event_subscribers(&mut self) {
+        let has_events = !self.backend.settings.config.notify_keyspace_events.is_empty();
+        for client in self.clients.values_mut() {
+            let names = match &client.dedicated {
+                Some(dedicated) => Some(&dedicated.state.subscriptions),
+                None => {
+                    client.state.as_ref().and_then(|state| state.subscriptions.as_ref()).map(|it| &it.names)
+                }
+            };
+            let Some(names) = names else { continue };
+            let is_affected =
+                [SubscriptionKind::Channel, SubscriptionKind::Pattern].into_iter().any(|kind| {
+                    names[kind as usize]
+                        .iter()
+                        .any(|name| is_event_channel(name) || (has_events && receives_events(kind, name)))
+                });
+            if is_affected {
+                client.abort("it may have missed keyspace events while a primary restarted");
+                enqueue(&mut self.queued, client);
             }
         }
     }
