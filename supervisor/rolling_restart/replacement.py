@@ -13,7 +13,7 @@ from pycluster.shared_state.state_format import StateFileError
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.bus_watchdog import try_query_bus
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.bus_state import load_persistent_state
+from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
@@ -112,13 +112,15 @@ def collect_cluster_state(directory: ClusterDirectory, config: ClusterConfig) ->
     versions = query_versions(directory)
     try:
         _state_file, state = load(directory.path / STATE_FILE_NAME)
+        has_lease = lease_error(directory) is None
     except (OSError, StateFileError) as exc:
         raise SupervisorError(f"{directory.path / STATE_FILE_NAME}: {exc}") from exc
     return ClusterState(
         report=report,
         cluster_map=state.committed_map if isinstance(state, PersistentState) else None,
         incarnations={node_id: node.run_id for node_id, node in alive.items()},
-        has_coordinator=versions is None or versions.is_led,
+        # A bus remembers the last coordinator, so only the lease shows that a quorum still exists.
+        has_coordinator=(versions is None or versions.is_led) and (has_lease or not config.nodes),
         is_acknowledged=config.settings.get("consistency") == "acknowledged",
     )
 
