@@ -43,7 +43,9 @@ def check_replication(cluster: CheckContext) -> Iterator[Finding]:
             reported.add(shard[0].node_id)
             # The replica that a primary reports may be a server outside the cluster.
             remedy = _replication_remedy(cluster, [shard[0], node]) if node.role is Role.REPLICA else None
-            remedy = remedy or Remedy(f"restart that replica, and check that it can reach {address_of(node)}")
+            remedy = remedy or Remedy(
+                f"if that replica's host is up and can reach {address_of(node)}, restart the replica"
+            )
             yield Finding(kind="replication", where=cluster.node_name(node), problem=problem, remedy=remedy)
 
 

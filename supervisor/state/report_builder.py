@@ -49,6 +49,9 @@ def build_report(
     def local_report(plan: NodePlan) -> NodeReport:
         process, entry = processes[plan.node_id], entries.get(plan.node_id)
         primary_id = (entry.primary_id or ids_by_port.get(entry.primary_port, "")) if entry else ""
+        if primary_id == plan.node_id:
+            # The primary is on another host, where it has the same port number.
+            primary_id = ""
         node = NodeReport(
             name=plan.name,
             node_id=plan.node_id,
