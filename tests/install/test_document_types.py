@@ -10,7 +10,7 @@ DOCUMENTS = [CHECKOUT / "README.md", *sorted((CHECKOUT / "docs").rglob("*.md"))]
 # Text that is prepended to the examples of a page before they are checked.
 PRELUDES = {
     # Celery and Django have no type annotations.
-    "celery.md": "# mypy: allow-untyped-decorators\n",
+    "celery.md": "# mypy: allow-untyped-decorators\nimport celery\napp = celery.Celery()\n",
     "django.md": "# mypy: allow-untyped-decorators\n",
     "postgresql.md": "# mypy: allow-untyped-decorators, allow-subclassing-any\n",
     # Later examples use the client that the first example creates.

@@ -137,7 +137,7 @@ with start_worker(app, perform_ping_check=False, pool="threads", shutdown_timeou
 
 
 def test_celery_example_runs_a_task(ports: dict[int, int], tmp_path: Path) -> None:
-    (tasks,) = examples("celery.md")
+    tasks = "\n".join(examples("celery.md"))
     (tmp_path / "tasks.py").write_text(with_ports(tasks, ports))
     run_python(tmp_path, "-c", CELERY_CHECK)
 
