@@ -257,11 +257,18 @@ def test_restore_reports_writes_that_were_not_confirmed(cluster: LocalCluster, t
     with redis.Redis(port=primary.port) as client:
         client.flushall()
         client.mset({"{a}1": "old", "{a}2": "old"})
+        # This user cannot run the initial check for writes, so its restore fails only at the keys.
+        client.execute_command("ACL SETUSER unchecked on >secret ~* &* +@all -del")
     back_up(Address("127.0.0.1", primary.port), tmp_path / "backup")
     with short_ack_timeout(primary.port), stopped(replica.pid):
-        target = f"redis://127.0.0.1:{primary.port}"
-        done = run_command(["restore", str(tmp_path / "backup"), "--replace", "--to", target], timeout_s=60)
-    assert done.returncode == 1
+        restore = ["restore", str(tmp_path / "backup"), "--replace", "--to"]
+        refused = run_command([*restore, f"redis://127.0.0.1:{primary.port}"], timeout_s=60)
+        done = run_command([*restore, f"redis://unchecked:secret@127.0.0.1:{primary.port}"], timeout_s=60)
+    with redis.Redis(port=primary.port) as client:
+        client.acl_deluser("unchecked")
+        client.acl_log_reset()
+    assert (refused.returncode, done.returncode) == (1, 1)
+    assert re.search("does not accept writes .*nothing was restored", refused.stderr)
     assert "2 keys may have been written without confirmation" in done.stderr
     assert "nothing was restored" not in done.stderr
 
