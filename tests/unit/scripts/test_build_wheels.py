@@ -34,7 +34,7 @@ def test_unknown_argument_is_rejected_before_build(
     for script, argument in (
         ("build-wheels", "x86-64"),
         ("build-image", "--debian"),
-        ("try-install", "dist"),
+        ("tools/try-install", "dist"),
     ):
         result = run(script, argument)
         assert result.returncode == 2

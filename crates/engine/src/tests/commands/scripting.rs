@@ -28,10 +28,13 @@ fn step(host: &mut TestServer, wire: &mut TestClient, lines: &str) -> String {
 fn long_running_script_causes_busy_errors_until_killed() {
     let (mut host, mut first, mut second) = host_with_zero_busy_threshold();
     assert_eq!(step(&mut host, &mut first, INFINITE_LOOP_EVAL), "");
-    assert_eq!(
-        step(&mut host, &mut second, "GET k\nSELECT 0\nFUNCTION KILL"),
-        format!("{BUSY_REPLY}+OK\r\n{BUSY_REPLY}")
-    );
+    let mut replies = step(&mut host, &mut second, "GET k\nSELECT 0\nFUNCTION KILL");
+    // On a busy machine, the client's time slice can end after any of its commands.
+    for _ in 0..2 {
+        host.step();
+        replies += &second.received();
+    }
+    assert_eq!(replies, format!("{BUSY_REPLY}+OK\r\n{BUSY_REPLY}"));
     assert_eq!(host.run(&mut second, "SCRIPT KILL"), "+OK\r\n");
     let killed = "-ERR Script killed by user with SCRIPT KILL. script: on @user_script:1.\r\n";
     assert_eq!(first.received(), killed);
