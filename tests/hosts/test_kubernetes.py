@@ -2,6 +2,7 @@
 
 import shutil
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,7 @@ from hosts.machines import connect
 from hosts.pods import Container, make_pods, secret_values, start, stop
 from support.certificates import Authority
 from support.chart import Objects, job, render
-from support.waiting import wait_until
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.chaos.namespaces import Lan, Machine
@@ -147,8 +148,12 @@ def test_volume_from_the_legacy_manifest_is_reused_with_a_new_password(
     command = ["sh", "-c", f"exec pycluster up {location_args} {settings}"]
     before = attrs.evolve(pod, spec={**pod.spec, "command": command}).run()
     wait_until(lambda: is_served(pod, "old"), "the slots are served")
-    # This key's slot belongs to the first node.
-    client(pod, "old", NODE_PORT).set("b", "value")
+    # A new cluster with a bus port serves reads before it accepts writes.
+    for _attempt in attempts_until_timeout("the first write"):
+        with suppress(redis.exceptions.ClusterDownError):
+            # This key's slot belongs to the first node.
+            client(pod, "old", NODE_PORT).set("b", "value")
+            break
     stop(before)
     start([pod])
     assert client(pod, "new", NODE_PORT).get("b") == "value"

@@ -94,12 +94,14 @@ def test_first_host_with_an_empty_disk_refuses_writes_and_rejoins(runbook: Runbo
         assert "a second cluster" in host.cli.directory.bus_log.read_text()
     assert FOUNDED in runbook.run(first, "pycluster doctor", status=1)
     assert f"recover --lost {lost_id:.8}" in advised_commands(second.cli, REPLACED)[-1]
-    down, delete, recover, join = guide_commands("rejoin.md#replace-the-disk-of-the-first-host")
+    down, delete, recover, join, grow = guide_commands("rejoin.md#replace-the-disk-of-the-first-host")
     assert FOUNDED in runbook.run(first, join, status=2)
     runbook.run(first, down)
     runbook.run(first, delete)
     runbook.run(second, recover, stdin="y\n")
     runbook.run(first, join)
+    for host in hosts:
+        runbook.run(host, grow.replace("SIZE", "128mb"))
     wait_for_placement(*hosts)
     runbook.save(*hosts)
     runbook.finish(*hosts)

@@ -152,7 +152,8 @@ class Scripts(Workload):
         try:
             self._client.execute("EVAL", _SWEEP_SCRIPT, 0, f"{batch}*")
         except ClusterError as exc:
-            if self.port is Port.CACHE and isinstance(exc, ResponseError) and exc.code == "ERR":
+            # Release 0.5.0 refuses with ERR.
+            if self.port is Port.CACHE and isinstance(exc, ResponseError) and exc.code in ("REFUSED", "ERR"):
                 return
             raise
         if left := self._client.exists(*keys):
