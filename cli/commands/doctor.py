@@ -23,11 +23,11 @@ from pycluster.supervisor.directory.bus_state import prepare_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.directory.ownership import switch_to_owner
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.exposure import LEGACY_SECRET_WARNING, exposure_warnings
+from pycluster.supervisor.startup.ownership import switch_to_owner
 
 RECHECK_DELAY_S = 2.0
 """Delay before the second check. Only findings that persist are reported, as a change in progress causes

@@ -40,7 +40,6 @@ from pycluster.supervisor.diagnostics.outage import find_outage, wait_for_discov
 from pycluster.supervisor.directory.adoption import is_supervised
 from pycluster.supervisor.directory.bus_state import load_cluster_map, min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
@@ -77,6 +76,7 @@ from pycluster.supervisor.startup.change_messages import (
     print_notes,
 )
 from pycluster.supervisor.startup.claim import DirectoryClaim, claim_directory
+from pycluster.supervisor.startup.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.supervision.deferred_modules import DEFERRED_MODULES
 from pycluster.supervisor.supervision.display import DisplayOptions, make_display
 from pycluster.supervisor.wording import join_truncated

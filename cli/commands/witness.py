@@ -15,7 +15,6 @@ from pycluster.runtime.zones import ZONE_SETTING, zone_of
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
-from pycluster.supervisor.directory.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT
@@ -25,6 +24,7 @@ from pycluster.supervisor.provisioning.ports import check_bus_port
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
 from pycluster.supervisor.settings.tls_settings import check_tls, with_absolute_paths
+from pycluster.supervisor.startup.ownership import StartNeeds, switch_to_owner
 
 BUS_PORT_DEFAULT = 17_000
 
