@@ -39,6 +39,7 @@ from pycluster.supervisor.errors import NoAnswerError, NotRunningError
 from pycluster.supervisor.following.lag import followed_databases
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address, proxy_address
 from pycluster.supervisor.provisioning.exposure import exposure_warnings
+from pycluster.supervisor.report.capacity import describe_capacities, port_capacities
 from pycluster.supervisor.report.report import (
     SERVING,
     SILENT,
@@ -96,6 +97,8 @@ def status(*, path: Path, as_json: bool) -> None:
         report = outage.with_recover_command(host, lambda args: format_command(args, path)).applied_to(report)
     if as_json:
         extra: dict[str, object] = {} if placement is None else {"placement": attrs.asdict(placement)}
+        if capacities := port_capacities(report):
+            extra["capacities"] = [attrs.asdict(each) for each in capacities]
         if databases:
             extra["followed_databases"] = [attrs.asdict(each) for each in databases]
         click.echo(json.dumps(report.to_plain() | extra, indent=2))
@@ -264,6 +267,11 @@ def status_text(
     ]
     problems += [f"{node.name} {node.memory_problem}" for node in report.nodes if node.memory_problem]
     problems += [
+        f"{node.name} {node.memory_warning}; `doctor` shows the fix"
+        for node in report.nodes
+        if node.memory_warning
+    ]
+    problems += [
         f"{f'port {node.plain_port}' if node.plain_port else node.name} {node.memory_advice}"
         for node in report.nodes
         if node.memory_advice
@@ -293,7 +301,7 @@ def status_text(
     databases = [describe_database(node.plain_port, each) for node in report.nodes for each in node.databases]
     databases += [memcached_address(report.host, each) for each in report.memcached_ports]
     databases += [describe_proxy_port(report, each, tls=tls) for each in report.proxy_ports]
-    for section in (databases, problems):
+    for section in (databases, describe_capacities(report), problems):
         lines += ["", *section] if section else []
     return "\n".join(map(escape_line, lines))
 

@@ -413,7 +413,7 @@ def up(
         claimed = _change_placement(directory, up_options.placement, claimed)
     if claimed is None:
         if config is not None and up_options.affects_memory:
-            print_notes(describe_running_limits(config))
+            print_notes(describe_running_limits(directory, config))
         if join:
             wait_for_discovery(directory)
         if config is not None and config.bus_port and (outage := find_outage(directory)):

@@ -1,4 +1,4 @@
-"""Finds nodes of this host that are out of memory or cannot write their files, for `doctor`."""
+"""Finds nodes of this host that are short of memory or cannot write their files, for `doctor`."""
 
 import math
 from collections.abc import Iterator
@@ -20,6 +20,7 @@ from pycluster.supervisor.settings.memory import (
     SHARE_BYTES_MIN,
     cache_bytes,
 )
+from pycluster.supervisor.settings.port_entries import PortEntry
 from pycluster.supervisor.state.data_files import NO_FILE_PREFIX, describe_disk_problem
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.node_problems import COORDINATION_SETTING
@@ -38,7 +39,7 @@ def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Findi
         if problem := describe_disk_problem(cluster_path, config, plan, reply):
             remedy = _retry_write_remedy(config, plan, problem, format_cmd)
             yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
-        if problem := reply.problems.memory:
+        if problem := reply.problems.memory or reply.problems.memory_warning:
             if COORDINATION_SETTING in problem:
                 remedy = Remedy(f"shorten the periods of rate limits, or raise {COORDINATION_SETTING}")
             else:
@@ -78,8 +79,11 @@ def _raise_memory_limit_remedy(
         grown = [each for each in config.active_nodes if not port_overrides(config, each).get("maxmemory")]
     source = shard_settings(config, plan.plain_port).source("maxmemory")
     if source is Source.CACHE or (config.cache and plan.plain_port):
+        # A limit from CONFIG SET is not part of the budget.
+        override = PortEntry(plan.plain_port, "maxmemory").name
+        budgeted = maxmemory_bytes(config.with_cluster_wide_change({}, [override]), plan.plain_port)
         # One extra MiB per node compensates for the rounding of the per-node limits.
-        total = cache_bytes(config.cache) + len(grown) * (suggested - configured + _MIB)
+        total = cache_bytes(config.cache) + len(grown) * (max(suggested - budgeted, 0) + _MIB)
         options.append(f"--cache {_format_size(total)}")
         if (
             config.resolved.source(POLICY_SETTING) is Source.HOST

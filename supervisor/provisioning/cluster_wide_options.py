@@ -89,11 +89,11 @@ def apply_to_all_hosts(
     ]
 
 
-def reset_port_entries(
+def obsolete_port_entries(
     directory: ClusterDirectory, config: ClusterConfig, up_options: UpOptions
-) -> list[str]:
-    """Remove the settings that clients have changed at ports, if `up` changes them too or their port no
-    longer exists. Returns messages for the user. Blocks, and raises `SupervisorError`.
+) -> list[PortEntry]:
+    """Return the settings that clients have changed at ports, if `up` changes them too or their port no
+    longer exists.
     """
     if not port_entries(config.common):
         return []
@@ -108,14 +108,20 @@ def reset_port_entries(
             )
         if name in up_options.port_settings.get(port, {}):
             return up_options.port_settings[port][name] != config.port_settings.get(port, {}).get(name)
-        if name == "maxmemory" and up_options.cache not in (None, config.cache):
-            return True
         if name == COMPRESSION_SETTING and is_compression_on({name: config.common[entry.name].value}):
             # A reset would decompress the values at once. The new setting replaces the entry atomically.
             return False
         return name in up_options.settings and up_options.settings[name] != config.settings.get(name)
 
-    obsolete = {each.name: each for each in port_entries(config.common) if is_obsolete(each)}
+    return list(filter(is_obsolete, port_entries(config.common)))
+
+
+def discard_port_entries(directory: ClusterDirectory, entries: Collection[PortEntry]) -> list[str]:
+    """Remove those of `entries` that still exist, and return messages for the user. Blocks, and raises
+    `SupervisorError`.
+    """
+    config = directory.load_config() if entries else None
+    obsolete = {each.name: each for each in entries if config is not None and each.name in config.common}
     if not obsolete:
         return []
 

@@ -1,30 +1,21 @@
 """Describes the memory limit and eviction policy of each port, for the output of `up`."""
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
 
+from pycluster.supervisor.report.report import NodeReport
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.wording import join_truncated, join_with_and
 
 
-class NodeLimit(NamedTuple):
-    """The settings in effect on a node; `plain_port` is 0 for a node with slots."""
-
-    name: str
-    plain_port: int
-    maxmemory_bytes: int
-    policy: str
-
-
-def describe_limits(nodes: Iterable[NodeLimit], memcached_ports: Sequence[MemcachedPort]) -> list[str]:
+def describe_limits(nodes: Iterable[NodeReport], memcached_ports: Sequence[MemcachedPort]) -> list[str]:
     """Return a line for the nodes with slots and one for each plain or memcached port.
 
     Nodes of one port that differ get separate lines. A node that has reported no policy is omitted.
     """
     groups: dict[tuple[int, int, str], list[str]] = {}
     for node in nodes:
-        if node.policy:
-            groups.setdefault((node.plain_port, node.maxmemory_bytes, node.policy), []).append(node.name)
+        if policy := node.maxmemory_policy:
+            groups.setdefault((node.plain_port, node.maxmemory_bytes, policy), []).append(node.name)
     lines: list[str] = []
     for (port, limit_bytes, policy), names in sorted(groups.items()):
         shared = [port, *(each.port for each in memcached_ports if each.plain_port == port != each.port)]
@@ -55,7 +46,10 @@ def describe_limit(limit_bytes: int) -> str:
     """Format a `maxmemory` value, where 0 means no limit."""
     if not limit_bytes:
         return "unlimited"
-    if limit_bytes < 2**20:
-        return f"{limit_bytes} bytes per node"
-    size, unit = (limit_bytes / 2**30, "GiB") if limit_bytes >= 2**30 else (limit_bytes / 2**20, "MiB")
-    return f"{size:.2f}".rstrip("0").rstrip(".") + f" {unit} per node"
+    return f"{describe_size(limit_bytes) if limit_bytes >= 2**20 else f'{limit_bytes} bytes'} per node"
+
+
+def describe_size(size_bytes: int) -> str:
+    """Format an amount of memory in MiB or GiB."""
+    size, unit = (size_bytes / 2**30, "GiB") if size_bytes >= 2**30 else (size_bytes / 2**20, "MiB")
+    return f"{size:.2f}".rstrip("0").rstrip(".") + f" {unit}"

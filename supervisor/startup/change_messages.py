@@ -1,6 +1,6 @@
 """The messages in which `up` reports applied changes and ignored options."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import click
 
@@ -21,12 +21,14 @@ from pycluster.supervisor.provisioning.databases import cluster_databases_count
 from pycluster.supervisor.provisioning.eviction_policies import describe_policies
 from pycluster.supervisor.provisioning.ports import console_url
 from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.report.capacity import describe_memory
 from pycluster.supervisor.report.connection_help import Credentials
-from pycluster.supervisor.report.limits import NodeLimit, describe_limits
-from pycluster.supervisor.settings.port_entries import port_entries
+from pycluster.supervisor.report.report import SERVING, ProcessReport
+from pycluster.supervisor.settings.port_entries import PortEntry, port_entries
 from pycluster.supervisor.settings.settings import describe_changes, setting_default
 from pycluster.supervisor.settings.tls_settings import client_files
 from pycluster.supervisor.state.collector import probe_nodes
+from pycluster.supervisor.state.report_builder import build_report
 
 
 def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
@@ -58,18 +60,20 @@ def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list
     ]
 
 
-def describe_running_limits(config: ClusterConfig) -> list[str]:
-    """Query this host's nodes, and describe each port's memory limit and eviction policy."""
+def describe_running_limits(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Query this host's nodes, and describe each port's memory limit, eviction policy and capacity."""
     plans = config.active_nodes
     replies = zip(plans, probe_nodes(config, plans), strict=True)
-    limits = (
-        NodeLimit(
-            plan.name, plan.plain_port, reply.number("maxmemory"), reply.info.get("maxmemory_policy", "")
-        )
-        for plan, reply in replies
-        if reply is not None
+    process = ProcessReport(pid=None, state=SERVING)
+    report = build_report(
+        directory.path,
+        config,
+        supervisor_pid=None,
+        bus=process,
+        processes={plan.node_id: process for plan in plans},
+        node_replies={plan.node_id: reply for plan, reply in replies if reply and reply.myself},
     )
-    return describe_limits(limits, config.memcached_ports)
+    return describe_memory(report)
 
 
 def client_credentials(config: ClusterConfig) -> Credentials:
@@ -112,15 +116,21 @@ def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after:
     return advice if advice and has_other_hosts(directory) else []
 
 
-def describe_overridden_options(config: ClusterConfig, up_options: UpOptions) -> list[str]:
-    """Return a line for each option that is ignored because a cluster-wide setting overrides it."""
+def describe_overridden_options(
+    config: ClusterConfig, up_options: UpOptions, replaced: Collection[PortEntry]
+) -> list[str]:
+    """Return a line for each option that is ignored because a cluster-wide setting overrides it.
+
+    `replaced` lists the port entries that this `up` is about to remove.
+    """
     given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
     cluster_values = {name: config.common[name].value for name in given if name in config.common}
     kept_at_ports = [
         f"{each.setting} of {each.scope} keeps its value from CONFIG SET; remove that override with "
         f"`{program_name()} config unset {each.setting}`"
         for each in port_entries(config.common)
-        if each.setting in given or each.setting in up_options.port_settings.get(each.port, {})
+        if each not in replaced
+        and (each.setting in given or each.setting in up_options.port_settings.get(each.port, {}))
     ]
     kept_settings = [
         f"{name} remains {value}, because it is set cluster-wide; remove that override with "

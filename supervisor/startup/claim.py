@@ -43,6 +43,7 @@ from pycluster.supervisor.provisioning.secrets import without_weak_secrets
 from pycluster.supervisor.provisioning.start_users import join_user_notes, plan_start_users
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.rolling_restart.reexec import STOPPED_DURING_REEXEC_ERROR
+from pycluster.supervisor.settings.port_entries import PortEntry
 from pycluster.supervisor.settings.tls_settings import check_tls
 from pycluster.supervisor.settings.user_history import UserHistory, declarations
 from pycluster.supervisor.startup.change_messages import (
@@ -62,7 +63,11 @@ from pycluster.supervisor.startup.checks import (
     plan_change,
     validated_config,
 )
-from pycluster.supervisor.startup.reconfigure import apply_cluster_wide_options, reconfigure_running_cluster
+from pycluster.supervisor.startup.reconfigure import (
+    apply_cluster_wide_options,
+    discard_replaced_limits,
+    reconfigure_running_cluster,
+)
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
@@ -169,9 +174,10 @@ def _claim_existing(
     confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)
     up_options.hosts.direct_bus(directory.path)
     is_start = adoption.running_supervisor(directory) is None
+    replaced_limits: list[PortEntry] = []
     if allow_running and not is_start:
-        before = apply_cluster_wide_options(directory, before, up_options)
-    override_notes = describe_overridden_options(before, up_options)
+        before, replaced_limits = apply_cluster_wide_options(directory, before, up_options)
+    override_notes = describe_overridden_options(before, up_options, replaced_limits)
     named_users, new_history = tuple(declarations(up_options.settings, before.settings)), None
     if is_start:
         history = load_user_history(directory, before)
@@ -193,6 +199,7 @@ def _claim_existing(
             raise InputError(already_running_message(directory))
         wait_for_supervisor(directory)
         reconfigure_running_cluster(directory, before, config, up_options)
+        discard_replaced_limits(directory, replaced_limits)
         return None
     with _release_on_error(lock):
         if is_replacement and not adoption.is_up(directory, before):

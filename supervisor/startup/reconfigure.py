@@ -1,5 +1,7 @@
 """Handles `up` on a running cluster by sending the changes to its supervisor."""
 
+from collections.abc import Sequence
+
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor, wait_until_up
@@ -12,7 +14,8 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.live_settings import drop_node_overrides
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
-from pycluster.supervisor.settings.port_entries import port_entries
+from pycluster.supervisor.settings.memory import POLICY_SETTING
+from pycluster.supervisor.settings.port_entries import PortEntry, port_entries
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.startup.change_messages import (
     already_running_message,
@@ -24,6 +27,8 @@ from pycluster.supervisor.startup.change_messages import (
     print_notes,
 )
 from pycluster.supervisor.wording import join_truncated, pluralize
+
+_LIMIT_SETTINGS = ("maxmemory", POLICY_SETTING)
 
 
 def reconfigure_running_cluster(
@@ -103,18 +108,39 @@ def reconfigure_running_cluster(
 
 def apply_cluster_wide_options(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
-) -> ClusterConfig:
-    """Apply the cluster-wide options to all hosts of a running cluster, and return the updated config."""
+) -> tuple[ClusterConfig, list[PortEntry]]:
+    """Apply the cluster-wide options to all hosts of a running cluster.
+
+    Returns:
+        The updated config, and the `CONFIG SET` overrides of memory limits and policies that the options
+        replace. Pass them to `discard_replaced_limits` once the options apply: any earlier, the nodes would
+        briefly return to an older limit, and evict keys or refuse writes.
+    """
     if not (before.common or has_other_hosts(directory)) or not (
         up_options.settings or port_entries(before.common)
     ):
-        return before
-    from pycluster.supervisor.provisioning.cluster_wide_options import apply_to_all_hosts, reset_port_entries
+        return before, []
+    from pycluster.supervisor.provisioning.cluster_wide_options import (
+        apply_to_all_hosts,
+        discard_port_entries,
+        obsolete_port_entries,
+    )
 
     wait_for_supervisor(directory)
-    print_notes(reset_port_entries(directory, before, up_options))
+    obsolete = obsolete_port_entries(directory, before, up_options)
+    local_ports = {plan.plain_port for plan in before.active_nodes}
+    limits = [each for each in obsolete if each.setting in _LIMIT_SETTINGS and each.port in local_ports]
+    print_notes(discard_port_entries(directory, [each for each in obsolete if each not in limits]))
     print_notes(apply_to_all_hosts(directory, before, up_options.settings))
-    return directory.load_config() or before
+    return directory.load_config() or before, limits
+
+
+def discard_replaced_limits(directory: ClusterDirectory, limits: Sequence[PortEntry]) -> None:
+    """Remove the overrides that `apply_cluster_wide_options` has returned. Raises `SupervisorError`."""
+    if limits:
+        from pycluster.supervisor.provisioning.cluster_wide_options import discard_port_entries
+
+        print_notes(discard_port_entries(directory, limits))
 
 
 def _connection_instructions(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:

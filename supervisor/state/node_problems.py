@@ -11,6 +11,8 @@ FULL_MARGIN_RATIO = 0.01
 """A full node may have up to this fraction of its limit free, as client buffers also count towards the
 limit.
 """
+NEARLY_FULL_RATIO = 0.9
+"""A primary that cannot evict is reported from this fraction of its limit, as by `PyclusterMemoryFull`."""
 OVER_LIMIT_MS_MAX = 1_000
 """How long a node with an evicting policy may exceed its limit before it is considered unable to evict."""
 HIT_RATE_GAIN_MIN = 3.0
@@ -23,14 +25,15 @@ or with a large value.
 
 
 class NodeProblems(NamedTuple):
-    """Descriptions of failed disk writes, of writes refused with OOM and of stalled replication, and a change
-    that would raise the hit rate. Each is empty if there is none.
+    """Descriptions of failed disk writes, of writes refused with OOM and of stalled replication, a change
+    that would raise the hit rate, and a warning that precedes OOM. Each is empty if there is none.
     """
 
     disk: str = ""
     memory: str = ""
     link: str = ""
     advice: str = ""
+    memory_warning: str = ""
 
 
 def find_problems(fields: Mapping[str, str]) -> NodeProblems:
@@ -38,7 +41,8 @@ def find_problems(fields: Mapping[str, str]) -> NodeProblems:
     disk, link = " and ".join(_disk_problems(fields)), " and ".join(_link_problems(fields))
     if disk and fields.get("full_sync_unsaved") == "1":
         disk += ", so the data of its last full sync is not on disk"
-    return NodeProblems(disk, _memory_problem(fields), link, memory_advice(fields))
+    memory = _memory_problem(fields)
+    return NodeProblems(disk, memory, link, memory_advice(fields), "" if memory else _memory_warning(fields))
 
 
 def _memory_problem(fields: Mapping[str, str]) -> str:
@@ -48,6 +52,37 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
     limit_bytes = int(fields.get("maxmemory", "0"))
     if not limit_bytes or fields.get("role") != "master":
         return ""
+    if reason := _why_nothing_is_evicted(fields):
+        left_bytes = limit_bytes - _counted_bytes(fields)
+        is_full = left_bytes <= min(FULL_MARGIN_BYTES, FULL_MARGIN_RATIO * limit_bytes)
+    else:
+        # Only the node knows which keys are protected. Evicting down to a lowered limit also takes time, but
+        # causes no OOM errors.
+        is_stuck = int(fields.get("current_eviction_exceeded_time", "0")) >= OVER_LIMIT_MS_MAX
+        is_full, reason = is_stuck and "errorstat_OOM" in fields, "no evictable keys remain"
+    if not is_full:
+        return _coordination_problem(fields)
+    return f"refuses writes with OOM: maxmemory ({limit_bytes / 2**20:.1f} MiB) is reached and {reason}"
+
+
+def _memory_warning(fields: Mapping[str, str]) -> str:
+    """Describe a primary that is close to its limit and will not evict; empty otherwise."""
+    limit_bytes = int(fields.get("maxmemory", "0"))
+    if not limit_bytes or fields.get("role") != "master":
+        return ""
+    ratio, reason = _counted_bytes(fields) / limit_bytes, _why_nothing_is_evicted(fields)
+    if ratio < NEARLY_FULL_RATIO or not reason:
+        return ""
+    usage = f"uses {100 * ratio:.0f} % of maxmemory ({limit_bytes / 2**20:.1f} MiB)"
+    return f"{usage} and will refuse writes when it is full, because {reason}"
+
+
+def _counted_bytes(fields: Mapping[str, str]) -> int:
+    return int(fields.get("used_memory", "0")) - int(fields.get("mem_not_counted_for_evict", "0"))
+
+
+def _why_nothing_is_evicted(fields: Mapping[str, str]) -> str:
+    """Return why the node's policy cannot evict any of its keys, or an empty string if it can."""
     policy = fields.get("maxmemory_policy", "")
     has_expiring = any(
         int(parse_pairs(value).get("expires", "0"))
@@ -55,22 +90,10 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
         if _DB_FIELD_PATTERN.fullmatch(name)
     )
     if policy.startswith("allkeys-") or (policy.startswith("volatile-") and has_expiring):
-        # Only the node knows which keys are protected. Evicting down to a lowered limit also takes time, but
-        # causes no OOM errors.
-        is_stuck = int(fields.get("current_eviction_exceeded_time", "0")) >= OVER_LIMIT_MS_MAX
-        is_full, reason = is_stuck and "errorstat_OOM" in fields, "no evictable keys remain"
-    else:
-        used_bytes = int(fields.get("used_memory", "0")) - int(fields.get("mem_not_counted_for_evict", "0"))
-        left_bytes = limit_bytes - used_bytes
-        is_full = left_bytes <= min(FULL_MARGIN_BYTES, FULL_MARGIN_RATIO * limit_bytes)
-        reason = (
-            "the policy is noeviction"
-            if policy == "noeviction"
-            else "the policy evicts only keys with an expiry, of which there are none"
-        )
-    if not is_full:
-        return _coordination_problem(fields)
-    return f"refuses writes with OOM: maxmemory ({limit_bytes / 2**20:.1f} MiB) is reached and {reason}"
+        return ""
+    if policy == "noeviction":
+        return "the policy is noeviction"
+    return "the policy evicts only keys with an expiry, of which there are none"
 
 
 def _coordination_problem(fields: Mapping[str, str]) -> str:

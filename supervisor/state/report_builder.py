@@ -109,6 +109,7 @@ def _with_reply(
         offset=reply.offset,
         lag_bytes=reply.lag_behind(primary) if primary and reply.link == "up" else None,
         memory_problem=reply.problems.memory,
+        memory_warning=reply.problems.memory_warning,
         memory_advice=reply.problems.advice,
         link_problem=reply.problems.link,
         maxclients=reply.number("maxclients"),

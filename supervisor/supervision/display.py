@@ -14,8 +14,8 @@ import attrs
 
 from pycluster.runtime import clock
 from pycluster.supervisor.processes.process import describe_exit_status
+from pycluster.supervisor.report.capacity import describe_memory
 from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
-from pycluster.supervisor.report.limits import NodeLimit, describe_limits
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
 from pycluster.supervisor.report.table import COLUMNS, INITIAL_WIDTHS, fit_columns, format_row
 
@@ -100,11 +100,7 @@ class Display(ABC):
             if awaited_hosts:
                 state = f"this host is up and will serve once the other hosts are reachable\n{awaited_hosts}"
             origin = [f"cluster   {self._options.origin}"] if self._options.origin else []
-            limits = (
-                NodeLimit(node.name, node.plain_port, node.maxmemory_bytes, node.maxmemory_policy)
-                for node in report.nodes
-            )
-            summary = [*origin, *describe_limits(limits, report.memcached_ports), connect]
+            summary = [*origin, *describe_memory(report), connect]
             self._print("\n".join(["", state, "", *summary]))
         else:
             self._print("this host has no nodes; it only acts as a voter when needed\n")

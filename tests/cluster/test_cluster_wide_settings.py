@@ -58,9 +58,11 @@ def test_cluster_wide_setting_applies_to_all_nodes_and_survives_restarts(
     assert _value(port) == str(512 * MIB)
     changed = command_line.run("up", "--maxmemory", "400mb")
     assert (changed.returncode, changed.stderr.splitlines()[0]) == (0, "maxmemory is now 400mb on all hosts")
-    assert changed.stderr.splitlines()[1:] == [
-        f"memory    ports {port}-{port + 1}: 400 MiB per node, noeviction (writes fail when full)"
-    ]
+    limits, capacity = changed.stderr.splitlines()[1:]
+    assert (
+        limits == f"memory    ports {port}-{port + 1}: 400 MiB per node, noeviction (writes fail when full)"
+    )
+    assert capacity.startswith(f"capacity  ports {port}-{port + 1}: 400 MiB, ")
     assert "is already running" in command_line.run("up", "--maxmemory", "400mb").stderr
     command_line.succeed("down")
     # A start script passes the same options every time, so they must not override a cluster-wide setting.

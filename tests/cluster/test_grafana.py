@@ -185,9 +185,9 @@ def test_coordination_alert_fires_only_near_a_limit(tmp_path: Path) -> None:
 
 
 def test_memory_alert_fires_only_for_a_full_primary_that_cannot_evict(tmp_path: Path) -> None:
-    def full(role: str, policy: str, evicted: str = "0x10") -> dict[str, str]:
+    def full(role: str, policy: str, evicted: str = "0x10", used: int = 99) -> dict[str, str]:
         return {
-            'redis_memory_used_bytes{instance="a"}': "99x10",
+            'redis_memory_used_bytes{instance="a"}': f"{used}x10",
             'redis_memory_max_bytes{instance="a"}': "100x10",
             'redis_evicted_keys_total{instance="a"}': evicted,
             f'redis_instance_info{{instance="a",role="{role}",maxmemory_policy="{policy}"}}': "1x10",
@@ -196,6 +196,8 @@ def test_memory_alert_fires_only_for_a_full_primary_that_cannot_evict(tmp_path: 
     check_rules(
         tmp_path,
         scenario(full("master", "noeviction"), "PyclusterMemoryFull"),
+        scenario(full("master", "noeviction", used=91), "PyclusterMemoryFull"),
+        scenario(full("master", "noeviction", used=89)),
         scenario(full("master", "volatile-lru"), "PyclusterMemoryFull"),
         scenario(full("master", "volatile-lru", evicted="0+5x10")),
         scenario(full("master", "allkeys-lru")),

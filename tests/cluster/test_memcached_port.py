@@ -33,8 +33,9 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     limits = (
         f"memory    ports {first}-{first + 1}: unlimited, noeviction\n"
         f"          port {port}: 100 MiB per node, allkeys-s3fifo\n"
+        f"capacity  memcached port {port}: 100 MiB"
     )
-    assert (result.returncode, result.stderr) == (0, served + limits)
+    assert (result.returncode, result.stderr.rpartition(", ")[0]) == (0, served + limits)
     client = client_of(port)
     assert client.set("kept", b"1", expire=1_000, noreply=False)
     again = command_line.run("up", "--memcached-port", str(port))

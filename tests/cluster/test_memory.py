@@ -1,9 +1,12 @@
 """How a host's memory is divided as a running cluster grows, and per-port limits of plain ports."""
 
+import json
+import os
 from collections.abc import Callable
 from typing import Any
 
 import redis
+from support.advice import follow_advice, wait_for_report
 from support.command_line import CommandLine
 from support.ports import free_port
 
@@ -79,3 +82,28 @@ def test_lower_limit_does_not_evict_under_the_policy_that_it_replaces(
         client.mset({f"{{a}}{number}": bytes(2_000) for number in range(4_000)})
         command_line.succeed("up", "--maxmemory", "4mb", "--maxmemory-policy", "noeviction")
         assert (limit(port), client.dbsize()) == ((4, "noeviction"), 4_000)
+
+
+def test_redis_port_is_reported_before_it_is_full_and_its_limit_is_never_lowered(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    up(nodes=4, replicas=1)
+    jobs, cache = free_port(), free_port()
+    result = command_line.run("up", "--cache", "120mb", "--redis-port", str(jobs), "--cache-port", str(cache))
+    for output in (result.stderr, command_line.run("status").stdout):
+        assert f"capacity  cache port {cache}: 40 MiB in 2 shards, " in output
+        assert f"          Redis port {jobs}: 20 MiB, " in output
+
+    with redis.Redis(port=jobs) as queue:
+        queue.config_set("maxmemory", "50mb")
+        while queue.info("memory")["used_memory"] < 47 * MIB:
+            queue.rpush("jobs", os.urandom(100_000))
+        raised = command_line.run("up", "--cache", "180mb")
+        assert f"maxmemory of port {jobs} keeps its value from CONFIG SET" in raised.stderr
+        assert limit(jobs)[0] == 50
+
+        wait_for_report(command_line, "status", lambda output: "will refuse writes when it is full" in output)
+        follow_advice(command_line, "will refuse writes when it is full")
+    wait_for_report(command_line, "doctor", lambda output: output.startswith("no problems found"))
+    capacities = json.loads(command_line.succeed("status", "--json"))["capacities"]
+    assert [each["capacity_bytes"] // MIB for each in capacities] == [60, 75]

@@ -87,7 +87,9 @@ def test_up_applies_settings_to_a_running_cluster(up: Up, command_line: CommandL
     before = command_line.pids()
     changed = command_line.run("up", "--appendonly", "yes", "--maxmemory", "50mb", "--requirepass", "secret")
     assert (changed.returncode, changed.stdout) == (0, "")
-    assert changed.stderr.splitlines() == [
+    *lines, capacity = changed.stderr.splitlines()
+    assert capacity.startswith(f"capacity  ports {port}-{port + 1}: 100 MiB in 2 shards, ")
+    assert lines == [
         "requirepass has changed",
         "maxmemory is now 50mb",
         "appendonly is now yes",

@@ -95,10 +95,10 @@ groups:
         # Replicas never evict, and a primary with an allkeys policy evicts as soon as a write needs memory.
         expr: >
           (redis_memory_used_bytes - pycluster_value_compression_allowance_bytes or redis_memory_used_bytes)
-          / (redis_memory_max_bytes > 0) > 0.95
+          / (redis_memory_max_bytes > 0) > 0.9
           and on (job, instance) rate(redis_evicted_keys_total[5m]) == 0
           and on (job, instance) redis_instance_info{role="master", maxmemory_policy!~"allkeys-.*"}
-        for: 5m
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its maxmemory and is not evicting keys"

@@ -75,6 +75,25 @@ def test_primary_refusing_writes_with_oom_is_reported(
 
 
 @pytest.mark.parametrize(
+    ("policy", "percent", "is_reported"),
+    [
+        ("noeviction", 89, False),
+        ("noeviction", 91, True),
+        ("volatile-lru", 97, True),
+        ("allkeys-lru", 97, False),
+        pytest.param("noeviction", 100, False, id="reported as full"),
+    ],
+)
+def test_nearly_full_primary_that_cannot_evict_is_reported(
+    policy: str, percent: int, is_reported: bool
+) -> None:
+    memory = f"used_memory:{percent << 20}\r\nmaxmemory:{100 << 20}\r\nmaxmemory_policy:{policy}\r\n"
+    assert _probe(INFO, NODES, REPLICATION + memory).problems.memory_warning == ""
+    warning = _probe(INFO, NODES, REPLICATION.replace("slave", "master") + memory).problems.memory_warning
+    assert (f"uses {percent} % of maxmemory (100.0 MiB)" in warning) is is_reported
+
+
+@pytest.mark.parametrize(
     ("stats", "is_refusing"),
     [
         ("current_eviction_exceeded_time:1000\r\nerrorstat_OOM:count=3\r\n", True),
