@@ -160,6 +160,7 @@ def restore(
                 missing=missing or (bool(lost) and not replace),
                 lost=lost,
                 settings=settings,
+                accepts_evictions=yes,
                 dry_run=is_dry,
             )
             _restore(backup, plan, assume_yes=yes)

@@ -226,12 +226,15 @@ def test_restore_into_undersized_cluster_fails_and_reports_partial_changes(backu
             client.config_set("maxmemory", "40mb")
             client.config_set("maxmemory-policy", "allkeys-lru")
             client.mset_nonatomic({f"own:{number}": "x" * 10_000 for number in range(4_000)})
-            evicting = run(
-                "restore", str(backup), "--dir", str(cluster.directory), "--only", "slots", "--replace"
-            )
+            args = ("restore", str(backup), "--dir", str(cluster.directory), "--only", "slots", "--replace")
+            evicting = run(*args)
             assert (evicting.returncode, "evicted keys during the restore" in evicting.stderr) == (1, True), (
                 evicting
             )
+            client.flushall()
+            client.mset_nonatomic({f"own:{number}": "x" * 10_000 for number in range(4_000)})
+            accepted = run(*args, "--yes")
+            assert (accepted.returncode, "maxmemory and evicted" in accepted.stderr) == (0, True), accepted
 
 
 class NodeKillingBackup:

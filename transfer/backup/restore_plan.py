@@ -31,6 +31,7 @@ class RestorePlan:
         replace: overwrite what already exists in the target.
         missing: keep what already exists in the target.
         settings: also apply the backup's settings.
+        accepts_evictions: only warn if the restored keys cause evictions in a target that has data.
         dry_run: report without changing anything.
     """
 
@@ -41,6 +42,7 @@ class RestorePlan:
     replace: bool = False
     missing: bool = False
     settings: bool = False
+    accepts_evictions: bool = False
     dry_run: bool = False
 
     def slots_of(self, data: DataSet) -> int:

@@ -284,7 +284,7 @@ class RestoreRun:
         if not evicted:
             return
         advice = self._checks.advise_compression(target, has_evicted=True)
-        if target.state.keys and not self._checks.accepts_evictions:
+        if target.state.keys and not (self._plan.accepts_evictions or self._checks.accepts_evictions):
             # The evicted keys may include existing keys that are not in the backup, so this is a failure.
             self._evicted += evicted
             self._eviction_advice += advice
