@@ -33,6 +33,22 @@ def shards_without_failover(cluster_map: ClusterMap, host_id: HostId) -> list[st
     ]
 
 
+def recover_command(cluster_map: ClusterMap, host_id: HostId) -> str:
+    """Return the command that gives up a lost host's data.
+
+    The command also names the other replaced hosts that block a failover, because `recover` refuses to give
+    up a shard while a host that it does not remove may have a copy.
+    """
+    blocking = {
+        old.host_id
+        for new in cluster_map.hosts
+        if not new.is_fenced
+        for old in replaced_hosts(cluster_map, new.host_id)
+        if shards_without_failover(cluster_map, old.host_id)
+    }
+    return " ".join(["pycluster recover", *(f"--lost {each:.8}" for each in sorted({host_id, *blocking}))])
+
+
 def pending_redundancy(cluster_map: ClusterMap, host_id: HostId) -> Iterator[str]:
     """Describe the replicas and voters that the cluster is about to add, if this host was the last to join.
 

@@ -6,6 +6,7 @@ import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, MemberRecord, RunId, ShardRecord
 from pycluster.cluster.map.lost_hosts import surviving_members
+from pycluster.cluster.map.replacement import replaced_hosts
 from pycluster.cluster.slots import compress_to_ranges
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
@@ -118,6 +119,12 @@ def _has_keys(states: Collection[Survivor]) -> bool:
 
 def query_survivor(config: ClusterConfig, cluster_map: ClusterMap, member: MemberRecord) -> Survivor:
     """Query a node's incarnation, and whether it has keys or is loading them."""
+    if cluster_map.hosts_by_id[member.host_id].is_fenced and replaced_hosts(cluster_map, member.host_id):
+        # A node of the other host could reply at this node's address.
+        return Survivor(
+            problem=f"host {member.host_id:.8} may have the last copy of a shard, but another host has its "
+            f"address: bring its disk back, or add --lost {member.host_id:.8}"
+        )
     host = cluster_map.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
     is_plain = bool(cluster_map.shards_by_id[member.shard_id].plain_port)
     target = Target.for_node(config, host, member.port, is_plain=is_plain)

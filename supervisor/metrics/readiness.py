@@ -7,7 +7,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
-from pycluster.cluster.map.replacement import pending_redundancy, replaced_hosts, shards_without_failover
+from pycluster.cluster.map.replacement import (
+    pending_redundancy,
+    recover_command,
+    replaced_hosts,
+    shards_without_failover,
+)
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role, ShardId
 from pycluster.runtime import clock
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
@@ -78,7 +83,7 @@ def membership_problems(cluster_map: ClusterMap, host_id: HostId) -> Iterator[st
     """Yield the reasons why a host that has joined with an empty disk does not provide redundancy yet."""
     for host in replaced_hosts(cluster_map, host_id):
         name = f"host {host.host_id:.8}, which had this address,"
-        command = f"`pycluster recover --lost {host.host_id:.8}`"
+        command = f"`{recover_command(cluster_map, host.host_id)}`"
         if shards := shards_without_failover(cluster_map, host.host_id):
             yield f"{name} may have the only copy of {shards[0]}: bring its disk back, or run {command}"
         elif host.host_id in cluster_map.lost_hosts:

@@ -10,7 +10,7 @@ import os
 import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
-from pycluster.cluster.map.replacement import replaced_hosts, shards_without_failover
+from pycluster.cluster.map.replacement import recover_command, replaced_hosts, shards_without_failover
 from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.directory.bus_state import load_persistent_state
@@ -46,7 +46,7 @@ async def _remove(directory: ClusterDirectory, cluster_map: ClusterMap, host_id:
     if shards := shards_without_failover(cluster_map, host_id):
         raise SupervisorError(
             f"its disk may hold the only copy of {shards[0]}; bring that disk back, or accept the loss with "
-            f"`pycluster recover --lost {host_id:.8}`"
+            f"`{recover_command(cluster_map, host_id)}`"
         )
     request = RemoveHostRequest(host_id=host_id)
     reply = await query_bus(directory.bus_socket, request, MembershipReply, timeout_s=REPLY_TIMEOUT_S)

@@ -89,6 +89,16 @@ def test_only_the_host_that_replaces_a_lost_host_is_unready(lost: int, reason: s
     assert not list(membership_problems(replaced_map(lost), HOST_IDS[2]))
 
 
+def test_advice_names_every_replaced_host_that_had_a_copy() -> None:
+    before = replaced_map(0)
+    hosts = list(before.hosts)
+    hosts[1] = attrs.evolve(hosts[1], is_fenced=True)
+    hosts[2] = attrs.evolve(hosts[2], bus_host=hosts[1].bus_host)
+    for host_id in HOST_IDS[2:4]:
+        [problem] = membership_problems(attrs.evolve(before, hosts=tuple(hosts)), host_id)
+        assert problem.endswith(f"`pycluster recover --lost {HOST_IDS[0]:.8} --lost {HOST_IDS[1]:.8}`")
+
+
 def test_newest_host_is_unready_until_the_replicas_and_voters_are_restored() -> None:
     voters = (HOST_IDS[0], HOST_IDS[2])
     before = attrs.evolve(replaced_map(1), voters=voters, previous_voters=voters)
