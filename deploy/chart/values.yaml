@@ -163,6 +163,12 @@ backup:
   restore: ""
   # A backup is restored once, even if the release is reinstalled. Raise this number to restore the same backup again.
   restoreAttempt: 0
+  # Restores only the data that `pycluster recover` has reported as lost. If neither value is set, all data is restored.
+  lost:
+    # The value of --lost-slots, such as "0-100,200".
+    slots: ""
+    # Whether it printed --lost-port, which stands for the data at service.port.
+    port: false
   resources: {}
 
 # Runs `pycluster follow`, which invalidates cached values when rows change in PostgreSQL.

@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import sys
+import uuid
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
@@ -19,6 +20,7 @@ from pycluster.chaos.namespaces import Machine
 STOP_TIMEOUT_S = 120
 """Longer than a pod takes to stop on any machine, and shorter than its termination grace period."""
 ZONE_FIELD = "metadata.labels['topology.kubernetes.io/zone']"
+JOB_UID_FIELD = "metadata.labels['batch.kubernetes.io/controller-uid']"
 MEMORY_MIB = 1024
 
 
@@ -44,7 +46,7 @@ class Container:
         own, shared = root / name.rpartition("-")[2], root / "shared"
         folders = {
             each["mountPath"]: (shared if each["name"] == "backups" else own) / each["name"]
-            for each in spec["volumeMounts"]
+            for each in spec.get("volumeMounts", ())
         }
         program = root / "bin" / "pycluster"
         if not program.exists():
@@ -64,8 +66,8 @@ class Container:
         """Create the volume folders and write the ConfigMap and Secret files. Other files are left
         unchanged.
         """
-        volumes = {each["name"]: each for each in pod["volumes"]}
-        mounts = {each["name"]: self.folders[each["mountPath"]] for each in self.spec["volumeMounts"]}
+        volumes = {each["name"]: each for each in pod.get("volumes", ())}
+        mounts = {each["name"]: self.folders[each["mountPath"]] for each in self.spec.get("volumeMounts", ())}
         for name, folder in mounts.items():
             folder.mkdir(parents=True, exist_ok=True)
             volume = volumes.get(name, {})
@@ -83,7 +85,7 @@ class Container:
 
     def run(self) -> subprocess.Popen[bytes]:
         """Start the container's process in its own session, which gives it its own share of CPU time."""
-        args = self._wrap_command(self.spec["command"])
+        args = self._wrap_command([*self.spec["command"], *self.spec.get("args", ())])
         return subprocess.Popen(args, env=self.environment, start_new_session=True)
 
     @property
@@ -109,6 +111,8 @@ class Container:
 
     def translate(self, text: str) -> str:
         """Replace the mount paths in `text` with the local volume folders."""
+        if not self.folders:
+            return text
         paths = "|".join(map(re.escape, self.folders))
         return re.sub(rf"(?<![\w/.-])({paths})(?![\w-])", lambda match: str(self.folders[match[1]]), text)
 
@@ -125,6 +129,7 @@ class Container:
                     "metadata.name": self.name,
                     "spec.nodeName": f"machine-{self.name[-1]}",
                     ZONE_FIELD: f"zone-{self.name[-1]}",
+                    JOB_UID_FIELD: str(uuid.uuid4()),
                 }
                 value = fields[source["fieldRef"]["fieldPath"]]
             else:

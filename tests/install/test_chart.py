@@ -80,6 +80,7 @@ def references(found: Any) -> list[tuple[str, str]]:
             "maxmemory-policy cannot be set here: use the chart value maxmemoryPolicy",
         ),
         ("auth.aclUsers.default=null", "auth: without a user `default`"),
+        ("backup.lost.slots=0-100", "backup.lost.slots: there are no shards"),
         ("rbac.create=false,rbac.readNodeZone=true", "requires rbac.create"),
         (f"{AUTO},cluster.replicasPerShard=0,extraConfig=consistency acknowledged", "too few replicas"),
         ("tls.enabled=true", "tls: the certificate is missing"),

@@ -13,31 +13,40 @@ from support.kubernetes_api import existing
 
 VALUES = ("--set", "cluster.enabled=true,cluster.placement=auto,backup.enabled=true")
 RESTORE = (*VALUES, "--set", "backup.restore=monday")
+FAKE_PYCLUSTER = """#!/bin/sh
+[ "$7" != --dry-run ] || exec test -d "$2"
+[ ! -e "$2/interrupt" ] || exit 1
+[ "$6" = 0-16383 ] || slots=":$6"
+echo "$(basename "$2")$slots" >&2
+"""
 
 
 @pytest.fixture
 def backups(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A volume with the backup `monday`, and a `pycluster` that logs the directory it is given."""
+    """A volume with the backup `monday`, and a `pycluster` that logs the directory that it restores.
+
+    A dry run fails if the directory is missing, and a restore fails if it contains the file `interrupt`.
+    """
     for part in ("server", "cluster"):
         (tmp_path / "monday" / part).mkdir(parents=True)
     (tmp_path / "monday" / ".restores-are-recorded").touch()
-    (program := tmp_path / "pycluster").write_text('#!/bin/sh\ntest -d "$2" && basename "$2" >&2\n')
+    (program := tmp_path / "pycluster").write_text(FAKE_PYCLUSTER)
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     monkeypatch.setenv("KUBECACHEDIR", str(tmp_path))
     return tmp_path
 
 
-def run(found: Any, backups: Path) -> tuple[int, list[str]]:
+def run(found: Any, backups: Path, uid: str = "first") -> tuple[int, list[str]]:
     """Run a Job. Return its exit status and the directories that it restored."""
     command = found["spec"]["template"]["spec"]["containers"][0]["command"]
-    variables = {**os.environ, **environment(found), "BACKUPS": str(backups)}
+    variables = {**os.environ, **environment(found), "BACKUPS": str(backups), "JOB_UID": uid}
     result = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
     return result.returncode, result.stderr.split()
 
 
-def restore(backups: Path, *args: str) -> tuple[int, list[str]]:
-    return run(job(render(*RESTORE, *args), "restore"), backups)
+def restore(backups: Path, *args: str, uid: str = "first") -> tuple[int, list[str]]:
+    return run(job(render(*RESTORE, *args), "restore"), backups, uid)
 
 
 @pytest.mark.parametrize("values", [VALUES, RESTORE])
@@ -59,17 +68,38 @@ def test_backup_claim_has_a_consumer_before_helm_waits(backups: Path) -> None:
 
 def test_backup_is_restored_once_per_attempt(backups: Path) -> None:
     assert restore(backups) == (0, ["server", "cluster"])
-    assert restore(backups, "--set", "image.tag=v2") == (0, [])
+    assert restore(backups, "--set", "image.tag=v2", uid="second") == (0, [])
     assert restore(backups, "--set", "backup.restoreAttempt=1") == (0, ["server", "cluster"])
     shutil.rmtree(backups / "monday")
     assert restore(backups, "--set", "backup.restoreAttempt=1") == (0, [])
 
 
-def test_retry_skips_the_keyspace_that_is_restored(backups: Path) -> None:
+def test_both_keyspaces_are_checked_before_either_is_restored(backups: Path) -> None:
     (backups / "monday" / "cluster").rmdir()
-    assert restore(backups) == (1, ["server"])
+    assert restore(backups) == (1, [])
     (backups / "monday" / "cluster").mkdir()
+    assert restore(backups, uid="second") == (0, ["server", "cluster"])
+
+
+def test_only_the_same_job_continues_an_interrupted_restore(backups: Path) -> None:
+    (interrupt := backups / "monday" / "cluster" / "interrupt").touch()
+    assert restore(backups) == (1, ["server"])
+    interrupt.unlink()
+    assert restore(backups, uid="second") == (1, [])
     assert restore(backups) == (0, ["cluster"])
+
+
+@pytest.mark.parametrize(
+    ("lost", "restored"),
+    [
+        ('{"slots": "0-100,200"}', ["cluster:0-100,200"]),
+        ('{"port": true}', ["server"]),
+        ('{"slots": "0", "port": true}', ["server", "cluster:0"]),
+    ],
+)
+def test_only_the_lost_data_is_restored(backups: Path, lost: str, restored: list[str]) -> None:
+    assert restore(backups, "--set-json", f"backup.lost={lost}") == (0, restored)
+    assert restore(backups, uid="second") == (0, [])
 
 
 def test_upgrade_does_not_repeat_the_restore_of_an_earlier_chart(backups: Path) -> None:

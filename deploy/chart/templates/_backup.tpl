@@ -1,4 +1,5 @@
-{{/* The pod template of a Job that runs `script` with the backup volume mounted, and with the optional variables in `env`. */}}
+{{/* The pod template of a Job that runs `script` with the backup volume mounted, and with the optional variables in `env`.
+`needsJobUid` adds the variable JOB_UID. */}}
 {{- define "pycluster.backupPod" -}}
 {{- $values := .root.Values -}}
 metadata:
@@ -32,6 +33,10 @@ spec:
         - {name: KEEP, value: {{ $values.backup.keep | quote }}}
         {{- range $name, $value := .env }}
         - {name: {{ $name }}, value: {{ quote $value }}}
+        {{- end }}
+        {{- if .needsJobUid }}
+        - name: JOB_UID
+          valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/controller-uid']"}}
         {{- end }}
         - {name: TMPDIR, value: /tmp}
         # service.port and the cluster port serve separate keyspaces, so each is backed up to its own directory.

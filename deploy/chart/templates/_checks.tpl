@@ -31,6 +31,9 @@
 {{- if and $isAuto (lt (int .Values.cluster.replicasPerShard) (include "pycluster.ackReplicas" . | int)) -}}
   {{- fail "cluster.replicasPerShard: there would be too few replicas to acknowledge a write: raise it, or leave it empty" -}}
 {{- end -}}
+{{- if and .Values.backup.lost.slots (not .Values.cluster.enabled) -}}
+  {{- fail "backup.lost.slots: there are no shards to restore: set cluster.enabled=true" -}}
+{{- end -}}
 {{- if and .Values.rbac.readNodeZone (not .Values.rbac.create) -}}
   {{- fail "rbac.readNodeZone requires rbac.create" -}}
 {{- end -}}

@@ -53,7 +53,7 @@ tls:
 metrics:
   podMonitor: {labels: {}, basicAuth: {}}
   prometheusRule: {labels: {}}
-backup: {schedule: "0 3 * * *", keep: 7, size: 8Gi, restore: "", restoreAttempt: 0, resources: {}}
+backup: {schedule: "0 3 * * *", keep: 7, size: 8Gi, restore: "", restoreAttempt: 0, lost: {slots: "", port: false}, resources: {}}
 follower: {enabled: false, existingSecret: "", dsnKey: dsn, replicasKey: "", name: "", target: "", replicas: 2}
 podDisruptionBudget: {enabled: true, maxUnavailable: 1}
 rbac: {create: true, readNodeZone: false}

@@ -39,6 +39,10 @@ spec:
 {{- with .Values.backup.restore }}
   {{- $attempt := int $.Values.backup.restoreAttempt }}
   {{- $env := dict "RESTORE" . "ATTEMPT" $attempt "RELEASE" (printf "%s/%s" $.Release.Namespace $name) }}
+  {{- $lost := $.Values.backup.lost }}
+  {{- $isPartial := or $lost.slots $lost.port }}
+  {{- $_ := set $env "SERVER_SLOTS" (ternary "0-16383" "" (or $lost.port (not $isPartial))) }}
+  {{- $_ := set $env "CLUSTER_SLOTS" (ternary "0-16383" $lost.slots (not $isPartial)) }}
   {{- /* Charts before 0.6.0 named the Job after the backup, and kept no other record of a restore. */}}
   {{- $earlier := lookup "batch/v1" "Job" $.Release.Namespace (include "pycluster.jobName" (list $ "restore" .)) }}
   {{- if and (not $attempt) (dig "status" "succeeded" 0 $earlier) }}
@@ -46,7 +50,7 @@ spec:
   {{- end }}
   {{- $job = dict "purpose" "restore" "script" ($.Files.Get "files/restore.sh") "env" $env }}
 {{- end }}
-{{- $pod := include "pycluster.backupPod" (dict "root" . "script" $job.script "claim" $claim "env" $job.env) }}
+{{- $pod := include "pycluster.backupPod" (dict "root" . "script" $job.script "claim" $claim "env" $job.env "needsJobUid" .Values.backup.restore) }}
 ---
 apiVersion: batch/v1
 kind: Job
