@@ -2,30 +2,46 @@
 cut, a start, and a check of the data, the password and `doctor`.
 """
 
+import json
 import re
 import shutil
+import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 import redis
+from hosts.pods import Container, stop
 from hosts.statefulset import Release, empty_release
+from support.cached_queries import ORDERS, CachedQuery
 from support.certificates import Authority
 from support.chart import ROOT, job
-from support.waiting import WAIT_TIMEOUT_S
+from support.followed_database import FollowedDatabase
+from support.retries import NO_RETRY
+from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Lan
+from pycluster.chaos.postgres import PostgresError, PostgresServer, find_programs
 from pycluster.cluster.map.fault_tolerance import effect_of_losing
 from pycluster.cluster.map.placement_changes import is_placement_pending
+from pycluster.cluster.slots import key_slot
 
 pytestmark = pytest.mark.timeout(1200)
 
-REDIS_PORT, CACHE_PORT = 6379, 16380
+REDIS_PORT, CACHE_PORT, MEMCACHED_PORT = 6379, 16380, 16381
 PASSWORD, JOBS, VALUE = "hunter2", [f"job-{number}" for number in range(100)], "v" * 8_000
 CACHED_KEYS = [f"cached-{number}" for number in range(100)]
 AUTO = "cluster.enabled=true,cluster.placement=auto"
+BOTH_PORTS = (
+    "redisPort.enabled=true",
+    "cluster.enabled=true,cachePort.enabled=true,cluster.maxmemoryPolicy=allkeys-lru",
+)
+OWN_SECRETS = "auth.usersExistingSecret=redis,hosts.existingSecret=redis"
+SECRETS = {("Secret", "redis"): {"stringData": {"default": PASSWORD, "secret": "s" * 64}}}
+SIZE = "cluster.shards=2,maxmemory=16mb,redisPort.timeout=30,cachePort.timeout=30"
+GUIDE = ROOT / "docs/guides/kubernetes.md"
 
 
 @pytest.fixture
@@ -55,24 +71,123 @@ def test_pod_with_an_empty_volume_is_ready_only_once_it_has_replaced_its_host(re
 @pytest.mark.extended
 def test_only_copy_of_a_shard_is_not_discarded_automatically(release: Release) -> None:
     install(release, AUTO, "backup.enabled=true", replicas=5)
-    backup, lost = back_up(release), queue_pods(release)
+    lost = queue_pods(release)
+    with client(release, CACHE_PORT) as cache:
+        cache.set(deleted := key_outside(release, lost), "value")
+        backup = back_up(release)
+        assert cache.delete(deleted)
     release.cut_power(*lost, loses_volume=True)
-    survivor = min(release.pods)
+    survivor = release.pods[min(release.pods)]
     release.start()
-    advice = []
-    for pod in map(release.pods.__getitem__, lost):
-        release.wait_until_resolved(lambda pod=pod: "only copy" not in pod.probe().stdout)  # type: ignore[misc]
-        advice.append(re.findall(r"`(.*?)`", pod.probe().stdout)[0])
-    cluster_map = release.cluster_map(survivor)
+    new_pods = [release.pods[each] for each in lost]
+    release.wait_until_resolved(lambda: [each for each in new_pods if "only copy" not in each.probe().stdout])
+    cluster_map = release.cluster_map(min(release.pods.keys() - lost))
     assert (len(cluster_map.hosts), cluster_map.placement.lost) == (7, ())
-    for command in advice:
-        result = release.pods[survivor].execute(*command.split(), "--yes")
-        assert result.returncode == 0, result.stderr
-    release.apply(f"backup.restore={backup}")
+    [command] = re.findall(r"`(.*?)`", new_pods[-1].probe().stdout)
+    [primary] = [cluster_map.members_by_id[each.primary_id] for each in cluster_map.shards if each.plain_port]
+    refused = survivor.execute("pycluster", "recover", "--lost", primary.host_id, "--yes")
+    assert "another host has its address" in refused.stderr
+    result = survivor.execute(*command.split(), "--yes")
+    assert result.returncode == 0, result.stderr
+    assert f"--lost-port {REDIS_PORT}" in result.stdout
+    slots = "".join(re.findall(r"--lost-slots ([-,\d]+)", result.stdout)).replace(",", r"\,")
+    # The new pods take over slots of the full shards, which needs more memory than these shards had.
+    release.wait_until_ready()
+    release.apply("maxmemory=24mb")
+    release.apply(f"backup.restore={backup},backup.lost.port=true,backup.lost.slots={slots}")
     settle(release)
     assert release.run_job(job(release.objects, "restore")) == 0
+    with client(release, CACHE_PORT) as cache:
+        assert not cache.exists(deleted)
     save(release)
     finish(release)
+
+
+@pytest.mark.extended
+def test_lost_quorum_is_recovered_and_the_empty_pods_join(release: Release) -> None:
+    install(release)
+    names = [each.bus_host for each in release.cluster_map().hosts if ordinal_of(each.bus_host) != 2]
+    release.cut_power(0, 1, loses_volume=True)
+    release.start()
+    survivor = release.pods[2]
+    release.wait_until_resolved(lambda: survivor.is_ready)
+    result = survivor.execute("pycluster", "recover", *(f"--lost={each}" for each in names), "--yes")
+    assert result.returncode == 0, result.stderr
+    finish(release)
+    assert len(release.cluster_map().voters) == 3
+
+
+@pytest.mark.extended
+def test_existing_release_gains_ports_and_automatic_placement(release: Release) -> None:
+    release.objects = SECRETS
+    release.apply(f"{OWN_SECRETS},{SIZE}")
+    with client(release, REDIS_PORT) as server:
+        server.rpush("queue", *JOBS)
+    release.apply(",".join((*BOTH_PORTS, "memcachedPort.enabled=true,extraConfig=cluster-databases 16")))
+    fill_cache(release)
+    with client(release, CACHE_PORT) as cache:
+        assert cache.execute_command("SELECT", 15)
+    release.apply(AUTO)
+    assert release.cluster_map().placement.is_auto
+    save(release)
+    finish(release)
+    machine, login = release.machines[0], f"default {PASSWORD}"
+    with (
+        machine.in_namespace(),
+        socket.create_connection((machine.address, MEMCACHED_PORT), WAIT_TIMEOUT_S) as link,
+    ):
+        link.sendall(f"set login 0 0 {len(login)}\r\n{login}\r\n".encode())
+        assert link.recv(1_024) == b"STORED\r\n"
+
+
+@pytest.mark.extended
+def test_followers_keep_the_cache_correct_and_warm(release: Release) -> None:
+    try:
+        find_programs()
+    except PostgresError as exc:
+        pytest.skip(str(exc))
+    install(release, AUTO)
+    machine, cache_url = (
+        release.machines[-1],
+        f"redis://:{PASSWORD}@{release.machines[0].address}:{CACHE_PORT}",
+    )
+    with (
+        machine.in_namespace(),
+        PostgresServer() as server,
+        closing(FollowedDatabase(server, cache_url, release.root)) as database,
+        ExitStack() as cleanup,
+    ):
+        database.execute(f"{ORDERS} CREATE TABLE plans (id int PRIMARY KEY)")
+        release.objects = {
+            **release.objects,
+            ("Secret", "shop-database"): {"stringData": {"dsn": database.dsn}},
+        }
+        [values] = re.findall(r"(?s)```yaml\n(follower:.*?)```", GUIDE.read_text())
+        (release.root / "follower.yaml").write_text(values)
+        release.values += ["--values", str(release.root / "follower.yaml")]
+        release.apply("follower.enabled=true")
+        spec, followers = release.objects["Deployment", "pycluster-follower"]["spec"], []
+        for _ in range(spec["replicas"]):
+            pod = Container.make("follower", spec["template"]["spec"], release.objects, release.root, machine)
+            followers.append(cleanup.enter_context(pod.run()))
+            cleanup.callback(followers[-1].kill)
+
+        def following_count() -> int:
+            return sum(
+                json.loads(each)["state"] == "following" for each in database.client.hvals("cdc:followers")
+            )
+
+        wait_until(lambda: following_count() == 2, "both followers")
+        query = CachedQuery(database, user_id=1).warm()
+        release.delete(1, while_down=lambda: database.execute("UPDATE orders SET note = 'changed'"))
+        settle(release)
+        assert not query.is_hit()
+        query.warm()
+        stop(followers[0])
+        assert query.is_hit()
+        finish(release)
+        database.execute("UPDATE orders SET note = 'changed again'")
+        assert not query.is_hit()
 
 
 @pytest.mark.extended
@@ -121,14 +236,14 @@ def test_acknowledged_writes_continue_during_a_rollout(release: Release) -> None
 @pytest.mark.extended
 def test_recreated_restore_job_does_not_bring_deleted_keys_back(release: Release) -> None:
     install(release, "backup.enabled=true")
-    with client(release, REDIS_PORT) as server:
-        server.set("deleted", "value")
-    release.apply(f"backup.restore={back_up(release)}")
-    for expected in ("value", None):
-        with client(release, REDIS_PORT) as server:
-            assert server.delete("deleted") == 1
+    with client(release, REDIS_PORT) as server, client(release, CACHE_PORT) as cache:
+        for port in (server, cache):
+            port.set("deleted", "value")
+        release.apply(f"backup.restore={back_up(release)}")
+        for expected in ("value", None):
+            assert (server.delete("deleted"), cache.delete("deleted")) == (1, 1)
             assert release.run_job(job(release.objects, "restore")) == 0
-            assert server.get("deleted") == expected
+            assert (server.get("deleted"), cache.get("deleted")) == (expected, expected)
     finish(release)
 
 
@@ -145,29 +260,34 @@ def test_tls_is_enabled_in_three_rollouts(release: Release) -> None:
         release.apply(f"tls.enabled=true,tls.existingSecret=tls,extraConfig={config}")
         check_data(release)
     finish(release)
+    for port in (REDIS_PORT, CACHE_PORT):
+        with (
+            release.machines[-1].in_namespace(),
+            redis.Redis(release.machines[0].address, port, password=PASSWORD, retry=NO_RETRY) as plaintext,
+            pytest.raises(redis.RedisError, match="TLS connections only"),
+        ):
+            plaintext.ping()
 
 
 def install(release: Release, *documented: str, replicas: int = 3) -> None:
     """Install a release with values that the guide contains, and fill and save both ports."""
-    values = (
-        "redisPort.enabled=true",
-        "cluster.enabled=true,cachePort.enabled=true,cluster.maxmemoryPolicy=allkeys-lru",
-        "auth.usersExistingSecret=redis,hosts.existingSecret=redis",
-        *documented,
-    )
-    guide = (ROOT / "docs/guides/kubernetes.md").read_text()
-    assert [each for each in values if each not in guide] == []
-    release.objects = {("Secret", "redis"): {"stringData": {"default": PASSWORD, "secret": "s" * 64}}}
-    size = f"replicas={replicas},cluster.shards=2,maxmemory=16mb,redisPort.timeout=30,cachePort.timeout=30"
-    release.apply(",".join((*values, size)).replace('"', ""))
+    values = (*BOTH_PORTS, OWN_SECRETS, *documented)
+    assert [each for each in values if each not in GUIDE.read_text()] == []
+    release.objects = SECRETS
+    release.apply(",".join((*values, SIZE, f"replicas={replicas}")).replace('"', ""))
     settle(release)
-    with client(release, REDIS_PORT) as server, client(release, CACHE_PORT) as cache:
+    with client(release, REDIS_PORT) as server:
         server.rpush("queue", *JOBS)
-        for batch in range(25 * replicas):
-            cache.mset({f"filler-{batch}-{number}": VALUE for number in range(100)})
-        assert cache.dbsize() < 2_500 * replicas
-        cache.mset(dict.fromkeys(CACHED_KEYS, "value"))
+    fill_cache(release)
     save(release)
+
+
+def fill_cache(release: Release) -> None:
+    with client(release, CACHE_PORT) as cache:
+        for batch in range(25 * release.replicas):
+            cache.mset({f"filler-{batch}-{number}": VALUE for number in range(100)})
+        assert cache.dbsize() < 2_500 * release.replicas
+        cache.mset(dict.fromkeys(CACHED_KEYS, "value"))
 
 
 def save(release: Release) -> None:
@@ -179,7 +299,9 @@ def save(release: Release) -> None:
 
 
 def back_up(release: Release) -> str:
-    """Run the nightly backup, and return its name."""
+    """Run the nightly backup, and return its name. Its restore may evict only the filler keys."""
+    result = release.pods[0].execute("pycluster", "config", "set", "eviction-protect", "cached-* deleted*")
+    assert result.returncode == 0, result.stderr
     assert release.run_job(release.objects["CronJob", "pycluster-backup"]["spec"]["jobTemplate"]) == 0
     [backup] = (release.root / "shared" / "backups").iterdir()
     return backup.name
@@ -221,6 +343,15 @@ def queue_pods(release: Release) -> list[int]:
     cluster_map = release.cluster_map()
     [shard] = [each for each in cluster_map.shards if each.plain_port]
     return [ordinal_of(member.host) for member in cluster_map.members_by_shard[shard.shard_id]]
+
+
+def key_outside(release: Release, ordinals: list[int]) -> str:
+    """Return a key of a shard that has no copy on these pods."""
+    cluster_map = release.cluster_map()
+    inside = {each.shard_id for each in cluster_map.members if ordinal_of(each.host) in ordinals}
+    ranges = [slots for each in cluster_map.shards if each.shard_id not in inside for slots in each.slots]
+    keys = (f"deleted-{number}" for number in range(1_000))
+    return next(key for key in keys if any(key_slot(key.encode()) in slots for slots in ranges))
 
 
 def ordinal_of(hostname: str) -> int:
