@@ -57,6 +57,7 @@ class FailoverRecord:
         is_unconfirmed: The change was proposed, but it is unknown whether it was committed.
         shard_id, map_version: The shard, and the version of the cluster map with the change.
         before_run_id, after_run_id: The run ids of the old and new primary, which link a shard's records.
+        out_of_sync_keys: The new primary's key count, if it had restarted or was not an in-sync replica.
     """
 
     unix_ms: int
@@ -80,6 +81,7 @@ class FailoverRecord:
     map_version: int = attrs.field(default=0, metadata={LATER: True})
     before_run_id: str = attrs.field(default="", metadata={LATER: True})
     after_run_id: str = attrs.field(default="", metadata={LATER: True})
+    out_of_sync_keys: int | None = attrs.field(default=None, metadata={LATER: True})
 
 
 def failover_record(
@@ -103,6 +105,7 @@ def failover_record(
             cluster_map.display_names_by_id[node_id]: offset for node_id, offset in change.offsets.items()
         },
         "lost_bytes": change.lost_bytes,
+        "out_of_sync_keys": change.out_of_sync_keys,
         "decided_ms": decided_ms,
         "counted_ms": counted_ms,
         "waits_ms": waits_ms,

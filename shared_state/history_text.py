@@ -1,7 +1,7 @@
 """Formats the records of `history.jsonl` for people."""
 
 from pycluster.shared_state.history import FailoverRecord
-from pycluster.shared_state.history_loss import is_loss_unknown
+from pycluster.shared_state.history_loss import is_loss_unknown, is_promoted_empty
 
 
 def describe_failover(failover: FailoverRecord) -> str:
@@ -13,6 +13,8 @@ def describe_failover(failover: FailoverRecord) -> str:
         outcome += f", {failover.lost_bytes} B lost"
     elif is_loss_unknown(failover):
         outcome += ", loss unknown"
+    if is_promoted_empty(failover):
+        outcome += ", no keys left"
     if failover.is_unconfirmed:
         outcome += ", commit unconfirmed"
     steps = [f"elected after {failover.decided_ms} ms", f"committed after {failover.counted_ms} ms"]

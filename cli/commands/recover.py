@@ -73,14 +73,17 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     has_quorum = _check_quorum(directory, state.committed_map, lost_ids)
     cluster_map, loss = _assess(directory, config, lost_ids, has_quorum=has_quorum)
     gaps = gaps.including(loss.emptied)
-    restore = format_command(gaps.restore_command, path)
+    emptied, failover_lines = _failover_losses(directory, cluster_map, lost_ids, path)
+    restore = format_command((gaps | emptied).restore_command, path)
     lines = _describe_consequences(cluster_map, lost)
     lines += describe_reachable_hosts(cluster_map, lost) if has_quorum else []
+    lines += failover_lines
     lines += loss.describe_partial_losses(partial(format_command, path=path))
     if gaps:
         _check_supervisor(directory, config, path)
         lines.append(f"{gaps}: the data is lost, because no remaining host has a copy")
         lines += _describe_recreation(directory, config, lost_ids, gaps)
+    if gaps or emptied:
         # This precedes the first change, because a repeated `recover` cannot know what is already recreated.
         lines.append(f"afterwards, fill only the lost data from a backup with `{restore}`")
     for line in lines:
@@ -99,7 +102,7 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
         _print_rebuild(directory, path)
     else:
         click.echo(f"check for missing replicas with `{format_command('doctor', path)}`")
-    if gaps:
+    if gaps or emptied:
         click.echo(f"fill only the lost data from a backup with `{restore}`")
 
 
@@ -159,6 +162,36 @@ def _assess(
                 "name all lost hosts in one command, each with its own --lost"
             )
     return cluster_map, loss
+
+
+def _failover_losses(
+    directory: ClusterDirectory, cluster_map: "ClusterMap", lost: set[str], path: Path
+) -> tuple[KeyspaceGaps, list[str]]:
+    """Return the slots and ports that failovers have already emptied, and a line for each lossy failover."""
+    from pycluster.shared_state.history_loss import is_promoted_empty
+    from pycluster.supervisor.diagnostics.failover_loss import gaps_of, lossy_failovers
+    from pycluster.supervisor.diagnostics.history import (
+        HISTORY_BYTES_MAX,
+        collect_history,
+        describe_promotion,
+    )
+    from pycluster.supervisor.diagnostics.host_loss import describe_partial_loss
+
+    if not lost:
+        return KeyspaceGaps(), []
+    history = collect_history(
+        directory, bytes_max=HISTORY_BYTES_MAX, waits_for_pending=True, skipped_hosts=lost
+    )
+    emptied = KeyspaceGaps()
+    lines = [f"warning: losses in failovers may be unreported, because {each}" for each in history.missing]
+    for failover in lossy_failovers(history.failovers, cluster_map, lost, unix_ms=clock.unix_ms()):
+        gaps, cause = gaps_of(failover), describe_promotion(failover)
+        if is_promoted_empty(failover):
+            emptied |= gaps
+            lines.append(f"{gaps}: the data is lost, because {cause}")
+        else:
+            lines.append(describe_partial_loss(gaps, cause, partial(format_command, path=path)))
+    return emptied, lines
 
 
 def _check_supervisor(directory: ClusterDirectory, config: ClusterConfig, path: Path) -> None:

@@ -19,6 +19,7 @@ from pycluster.supervisor.diagnostics.auto_placement import placement_report
 from pycluster.supervisor.diagnostics.fault_tolerance import describe_placement
 from pycluster.supervisor.diagnostics.history import (
     describe_crash,
+    describe_emptied_shards,
     describe_loss,
     describe_removed_shard_losses,
     with_history,
@@ -197,6 +198,7 @@ def cluster_report(host: HostState) -> ClusterReport:
         removed_shard_losses=describe_removed_shard_losses(history.failovers, cluster_map)
         if cluster_map
         else (),
+        emptied_shards=describe_emptied_shards(history.failovers),
         missing_history=history.missing,
         versions=known_versions(host),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
@@ -287,6 +289,7 @@ def status_text(
     problems += [describe_crash(node) for node in report.nodes if node.died_in]
     problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes or node.unknown_losses]
     problems += report.removed_shard_losses
+    problems += report.emptied_shards
     problems += [f"lost writes may be unreported, because {each}" for each in report.missing_history]
     problems += [
         f"cache port {port} {problem}"

@@ -35,6 +35,7 @@ class PrimaryChange:
         is_cold_start: All processes of the shard had been stopped.
         is_partitioned: The previous primary was alive, but its replicas could not reach it.
         lost_bytes: How much of the previous primary's stream the new primary lacks; None if unknown.
+        out_of_sync_keys: The new primary's key count, if it had restarted or was not in the in-sync set.
         waits_ms: What the change waited for until `decided_ms`, with the durations.
     """
 
@@ -48,6 +49,7 @@ class PrimaryChange:
     is_cold_start: bool = False
     is_partitioned: bool = False
     lost_bytes: int | None = None
+    out_of_sync_keys: int | None = None
     waits_ms: Mapping[str, int] = attrs.field(factory=dict)
 
 
@@ -220,6 +222,7 @@ class ShardController:
             and not any(map(incarnations.live_report, shard.in_sync_set)),
             is_partitioned=partition_ms is not None,
             lost_bytes=0 if is_planned else lost_bytes,
+            out_of_sync_keys=None if is_planned else _out_of_sync_keys(shard, change, incarnations),
             waits_ms=self.waits.totals_ms(),
         )
 
@@ -331,6 +334,16 @@ class ShardController:
         if action is not None:
             changes.append(action)
         return Decision(directives=() if save is None else (save,), wake_ms=wake_ms)
+
+
+def _out_of_sync_keys(
+    shard: ShardRecord, change: PromotePrimary, incarnations: IncarnationTable
+) -> int | None:
+    """Return the new primary's key count, or None if it is in sync or the shard has no data to lose."""
+    if shard.is_new or not shard.holds_data or change.incarnation in shard.in_sync_set:
+        return None
+    report = incarnations.live_report(change.incarnation)
+    return None if report is None or report.data is None else report.data.keys_count
 
 
 def _has_fenced_nodes(shard: ShardRecord, cluster_map: ClusterMap, incarnations: IncarnationTable) -> bool:

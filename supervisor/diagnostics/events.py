@@ -8,7 +8,7 @@ import attrs
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.slots import from_bitset, to_bitset
 from pycluster.shared_state.history import FailoverRecord
-from pycluster.shared_state.history_loss import is_loss_unknown
+from pycluster.shared_state.history_loss import is_loss_unknown, is_promoted_empty
 from pycluster.shared_state.restarts import KILLED, RESUMED, SPARED, HangRecord, RestartRecord
 
 
@@ -71,6 +71,7 @@ def failover_event(failover: FailoverRecord) -> ClusterEvent:
     reason = f"{failover.reason} in {failover.command.upper()}" if failover.command else failover.reason
     lost = f", {failover.lost_bytes} B lost" if failover.lost_bytes else ""
     lost += ", loss unknown" if is_loss_unknown(failover) else ""
+    lost += ", no keys left" if is_promoted_empty(failover) else ""
     is_first = before is None or failover.reason == "started"
     return ClusterEvent(
         unix_ms=failover.unix_ms,

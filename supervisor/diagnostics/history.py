@@ -1,6 +1,6 @@
 """Collects the failover history of all hosts, for `status` and `history`."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
@@ -17,7 +17,7 @@ from pycluster.shared_state.history import (
     read_history,
     read_last_lines,
 )
-from pycluster.shared_state.history_loss import is_loss_unknown, may_have_lost_writes
+from pycluster.shared_state.history_loss import is_loss_unknown, is_promoted_empty, may_have_lost_writes
 from pycluster.shared_state.pending_history import PendingHistory
 from pycluster.shared_state.proposed_history import ProposedHistory
 from pycluster.shared_state.replicated_history import is_marker, merge_records, read_replicated, with_address
@@ -52,13 +52,18 @@ class FailoverHistory:
 
 
 def collect_history(
-    directory: ClusterDirectory, *, bytes_max: int, voters_only: bool = False, waits_for_pending: bool = False
+    directory: ClusterDirectory,
+    *,
+    bytes_max: int,
+    voters_only: bool = False,
+    waits_for_pending: bool = False,
+    skipped_hosts: Collection[str] = (),
 ) -> FailoverHistory:
     """Merge the last `bytes_max` bytes of each host's failover history.
 
     With `voters_only`, only the current voters are queried, as they replicate the records of all
     hosts. A bus records a failover up to a second late, because the record includes the time of the first
-    write. `waits_for_pending` waits for such records.
+    write. `waits_for_pending` waits for such records. `skipped_hosts` are the ids of hosts not to query.
     """
     if waits_for_pending:
         _wait_for_local_records(directory)
@@ -83,6 +88,7 @@ def collect_history(
             voters_only,
             waits_for_pending=waits_for_pending,
             with_replicated=True,
+            skipped_hosts=skipped_hosts,
         )
     )
     others = [
@@ -148,6 +154,7 @@ async def query_other_hosts(
     with_restarts: bool = False,
     waits_for_pending: bool = False,
     with_replicated: bool = False,
+    skipped_hosts: Collection[str] = (),
 ) -> "list[tuple[HostRecord, HistoryReply]]":
     """Query the other hosts for their history. Return the replies in cluster map order."""
     import trio
@@ -157,8 +164,8 @@ async def query_other_hosts(
 
     own_id = own_host_id(directory)
     cluster_map = load_cluster_map(directory)
-    host_ids = cluster_map.voters if voters_only else cluster_map.hosts_by_id
-    hosts = [host for host in cluster_map.hosts if host.host_id in host_ids and host.host_id != own_id]
+    host_ids = {*(cluster_map.voters if voters_only else cluster_map.hosts_by_id)} - {own_id, *skipped_hosts}
+    hosts = [host for host in cluster_map.hosts if host.host_id in host_ids]
     answers: dict[str, HistoryReply] = {}
 
     async def query_host(host: "HostRecord") -> None:
@@ -313,6 +320,25 @@ def describe_removed_shard_losses(
         f"{_format_time(each.unix_ms)}; run `history` for details"
         for each in latest.values()
     )
+
+
+def describe_emptied_shards(failovers: Iterable[FailoverRecord]) -> tuple[str, ...]:
+    """Describe the shards that have recently continued without their keys."""
+    since_unix_ms = clock.unix_ms() - LOSS_REPORT_WINDOW_MS
+    latest = {
+        each.shard_id: each for each in failovers if is_promoted_empty(each) and each.unix_ms >= since_unix_ms
+    }
+    return tuple(
+        f"the shard of {each.slots} has lost any keys that it had, because {describe_promotion(each)}"
+        for each in latest.values()
+    )
+
+
+def describe_promotion(failover: FailoverRecord) -> str:
+    """Describe the promotion of a node that was not in sync."""
+    state = "without keys" if is_promoted_empty(failover) else "while it was not in sync"
+    node = failover.after_at or failover.after
+    return f"{node} became the primary {state} at {_format_time(failover.unix_ms)}"
 
 
 def _format_time(unix_ms: int | None) -> str:

@@ -58,15 +58,20 @@ class HostLoss:
             (KeyspaceGaps(compress_to_ranges(self.split_slots)), "some keys had migrated to a lost host"),
         ):
             if gaps:
-                lines.append(
-                    f"{gaps}: part of the data may be lost, because {problem}; add the missing keys, "
-                    f"including those deleted since the backup, with `{format_cmd(gaps.restore_command)}`"
-                )
+                lines.append(describe_partial_loss(gaps, problem, format_cmd))
         if gaps := KeyspaceGaps().including(self.promoted):
             lines.append(f"{gaps}: a replica takes over, and may lack the latest writes")
         if gaps := KeyspaceGaps().including(self.unacknowledged):
             lines.append(f"{gaps}: writes fail until new replicas can acknowledge them")
         return lines
+
+
+def describe_partial_loss(gaps: KeyspaceGaps, cause: str, format_cmd: Callable[[str], str]) -> str:
+    """Describe slots and ports that may lack some of their keys, with the command that adds them."""
+    return (
+        f"{gaps}: part of the data may be lost, because {cause}; add the missing keys, "
+        f"including those deleted since the backup, with `{format_cmd(gaps.restore_command)}`"
+    )
 
 
 def assess_loss(

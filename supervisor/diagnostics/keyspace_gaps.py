@@ -48,6 +48,10 @@ class KeyspaceGaps:
         slots = [f"--lost-slots {','.join(map(str, self.slots))}"] if self.slots else []
         return " ".join(["restore BACKUP", *slots, *(f"--lost-port {port}" for port in self.ports)])
 
+    def __or__(self, other: "KeyspaceGaps") -> Self:
+        ports = tuple(sorted({*self.ports, *other.ports}))
+        return attrs.evolve(self, slots=normalize_ranges([*self.slots, *other.slots]), ports=ports)
+
     def __bool__(self) -> bool:
         return bool(self.slots or self.ports)
 

@@ -194,6 +194,7 @@ class ClusterReport:
         index_faults: Describes the nodes that are rebuilding search indexes, or whose backfill has stalled.
         new_indexes: Describes the other nodes that are building search indexes.
         removed_shard_losses: Describes the recent losses of shards that no longer exist.
+        emptied_shards: Describes the shards that have recently got a primary without keys.
         missing_history: Describes the voters that could not be queried, or the history's recent gaps.
     """
 
@@ -218,6 +219,7 @@ class ClusterReport:
     index_faults: tuple[str, ...] = ()
     new_indexes: tuple[str, ...] = ()
     removed_shard_losses: tuple[str, ...] = ()
+    emptied_shards: tuple[str, ...] = ()
     missing_history: tuple[str, ...] = ()
     proxy_ports: tuple[ProxyPort, ...] = ()
     proxy: ProcessReport | None = None

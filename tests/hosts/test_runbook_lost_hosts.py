@@ -3,10 +3,11 @@
 import re
 
 import pytest
-from hosts.machines import Host, connect, wait_for_replicas, wait_for_voters
+from hosts.machines import Host, connect, running_witness, wait_for_replicas, wait_for_voters
 from hosts.runbook import CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
 from support.shell_blocks import guide_commands
+from support.waiting import wait_until
 
 from pycluster.cluster.map.lost_hosts import lost_shards
 from pycluster.cluster.slots import key_slot, to_bitset
@@ -92,6 +93,31 @@ def test_slots_of_a_replica_that_restarted_empty_are_restored(runbook: Runbook) 
     assert "0-16383: the data is lost" in output
     runbook.run(second, printed_restore(output))
     assert second.get("key") == "value"
+
+
+@sampled
+def test_slots_of_an_empty_replica_that_a_quorum_promoted_are_restored(runbook: Runbook) -> None:
+    first, second, witness, _fourth = runbook.hosts
+    first.up("--nodes", "1", "--replicas", "0")
+    second.join(first)
+    with running_witness(witness, first):
+        wait_for_voters(second, 3)
+        wait_for_replicas(second, 1)
+        first.set_once_writable("key", "value")
+        runbook.run(first, f"pycluster backup {second.folder}/monday")
+        for host in (second, first):
+            host.machine.kill_all()
+        for file in second.cli.path.glob("nodes/*/dump.rdb"):
+            file.unlink()
+        second.cli.run("up", "--detach")
+        second.set_once_writable("newer", "value")
+        wait_for_report(second.cli, "status", lambda text: "0-16383 has lost any keys that it had" in text)
+        assert "no keys left" in second.cli.succeed("history")
+        wait_until(lambda: any(each.is_fenced for each in second.cluster_map.hosts), "the fence")
+        output = runbook.run(second, f"pycluster recover --lost {first.machine.address} --yes")
+        assert "0-16383: the data is lost" in output
+        runbook.run(second, printed_restore(output))
+        assert (second.get("key"), second.get("newer")) == ("value", "value")
 
 
 @sampled

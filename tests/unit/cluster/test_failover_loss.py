@@ -1,0 +1,88 @@
+"""A failover to a node that was not in sync is reported by `history`, `status` and `recover`."""
+
+import attrs
+import pytest
+from unit.cluster.test_recovery import LOST, two_host_cluster_map
+
+from pycluster.cluster.controller.controller import Controller
+from pycluster.cluster.map.changes import PromotePrimary, SetHostFenced, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
+from pycluster.cluster.messages.peers import HostReport
+from pycluster.cluster.rules import FailoverRules
+from pycluster.runtime import clock
+from pycluster.shared_state.history import (
+    FailoverRecord,
+    failover_record,
+    parse_failover_records,
+    to_json_line,
+)
+from pycluster.shared_state.history_text import describe_failover
+from pycluster.supervisor.diagnostics.failover_loss import gaps_of, lossy_failovers
+from pycluster.supervisor.diagnostics.history import LOSS_REPORT_WINDOW_MS, describe_emptied_shards
+from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
+
+LATER_MS = 60_000
+
+
+def fail_over(*, has_restarted: bool, keys_count: int) -> tuple[FailoverRecord, ClusterMap]:
+    """Lose the host of the first shard's primary. Return the failover's record and the resulting map."""
+    cluster_map, _rejected = apply_changes(
+        two_host_cluster_map(), [SetHostFenced(host_id=LOST, is_fenced=True)]
+    )
+    shard = cluster_map.shards[0]
+    [replica] = shard.in_sync_set
+    replica = attrs.evolve(replica, run_id="f" * 40) if has_restarted else replica
+    controller = Controller(FailoverRules(ack_replicas=0, node_timeout_ms=2_000))
+    controller.handle_cluster_map(cluster_map)
+    controller.handle_host_verdict(unreachable=frozenset({LOST}), lease_expired=frozenset({LOST}))
+    data = ReplicationState(fence_version=shard.entry_version, keys_count=keys_count)
+    report = IncarnationReport(incarnation=replica, is_connected=True, data=data)
+    host_id = cluster_map.members_by_id[replica.node_id].host_id
+    controller.handle_report(host_id, HostReport(seq=1, incarnations=(report,), exited=()))
+    controller.reconcile(now_ms=0)
+    changes, _directives = controller.reconcile(now_ms=LATER_MS)
+    cluster_map, _rejected = apply_changes(
+        cluster_map, [each for each in changes if isinstance(each, PromotePrimary)]
+    )
+    controller.handle_cluster_map(cluster_map)
+    [change] = controller.primary_changes
+    record = failover_record(
+        change, cluster_map, counted_ms=LATER_MS, unix_ms=clock.unix_ms(), reason="not heard"
+    )
+    [stored] = parse_failover_records([to_json_line(record)])
+    return stored, cluster_map
+
+
+@pytest.mark.parametrize("keys_count", [0, 5])
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_promotion_of_a_restarted_replica_is_reported(keys_count: int, *, has_restarted: bool) -> None:
+    record, cluster_map = fail_over(has_restarted=has_restarted, keys_count=keys_count)
+    is_emptied = has_restarted and not keys_count
+    assert ("no keys left" in describe_failover(record)) is is_emptied
+    assert bool(describe_emptied_shards([record])) is is_emptied
+    listed = lossy_failovers([record], cluster_map, {LOST}, unix_ms=record.unix_ms)
+    expected = [KeyspaceGaps(cluster_map.shards[0].slots)] if has_restarted else []
+    assert [gaps_of(each) for each in listed] == expected
+
+
+def test_empty_primary_with_all_writes_has_lost_nothing() -> None:
+    record, cluster_map = fail_over(has_restarted=True, keys_count=0)
+    record = attrs.evolve(record, lost_bytes=0)
+    assert not describe_emptied_shards([record])
+    assert not lossy_failovers([record], cluster_map, {LOST}, unix_ms=record.unix_ms)
+
+
+def test_recover_lists_only_the_failovers_during_the_absence_of_the_host() -> None:
+    record, cluster_map = fail_over(has_restarted=True, keys_count=0)
+    before_the_loss = attrs.evolve(record, map_version=0)
+    compared_all = attrs.evolve(record, offsets=dict.fromkeys(cluster_map.display_names_by_id.values(), 0))
+    later_ms = record.unix_ms + 2 * LOSS_REPORT_WINDOW_MS
+    failovers = [before_the_loss, compared_all, record]
+    assert lossy_failovers(failovers, cluster_map, {LOST}, unix_ms=later_ms) == [record]
+
+
+def test_loss_of_a_port_is_restored_by_its_number() -> None:
+    record, _cluster_map = fail_over(has_restarted=True, keys_count=0)
+    gaps = gaps_of(attrs.evolve(record, slots="port 6379")) | gaps_of(attrs.evolve(record, slots="0-5 9"))
+    assert gaps.restore_command == "restore BACKUP --lost-slots 0-5,9 --lost-port 6379"
