@@ -103,6 +103,20 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
     )
 
 
+def check_state(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Check the state file before a bus starts, because the file may have changed since `prepare_state`.
+
+    Raises:
+        StartError: the bus must not start from the file.
+        OSError: the file cannot be read or written.
+    """
+    from pycluster.shared_state.initial_state import STATE_FILE_NAME
+
+    if problem := state_file_problem(directory, config):
+        command = format_command("doctor", directory.path)
+        raise StartError(f"{directory.path / STATE_FILE_NAME} {problem}; run `{command}` for the fix")
+
+
 def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> str:
     """Return why the bus must not start from the state file, such as `is missing`, or an empty string.
 
@@ -120,9 +134,6 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
     from pycluster.shared_state.view_file import saved_map_version
 
     path = directory.path / STATE_FILE_NAME
-    # Read the nodes' versions first: the state file is always written before a node receives its version.
-    folders = map(directory.node_directory, config.active_nodes)
-    node_version = max((saved_map_version(folder, config.cluster_id) for folder in folders), default=0)
     settings_version = max((each.version for each in config.common.values()), default=0)
     try:
         _state_file, saved = load(path)
@@ -137,12 +148,18 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
     cluster_map = state.committed_map
     if cluster_map.cluster_id != config.cluster_id:
         return f"belongs to another cluster ({cluster_map.cluster_id:.8})"
-    if cluster_map.version < node_version and cluster_map.has_quorum({state.host_id}):
+    if not cluster_map.has_quorum({state.host_id}):
+        # The other voters have the current map. Reading the views would only delay the renewal of the lease.
+        return ""
+    folders = map(directory.node_directory, config.active_nodes)
+    node_version = max((saved_map_version(folder, config.cluster_id) for folder in folders), default=0)
+    # A running bus may have saved a version meanwhile. It does so before any node receives that version.
+    if cluster_map.version < node_version and load_cluster_map(directory).version == cluster_map.version:
         return (
             f"is out of date (it has version {cluster_map.version}, but a node has stored version "
             f"{node_version})"
         )
-    if cluster_map.version < settings_version and cluster_map.has_quorum({state.host_id}):
+    if cluster_map.version < settings_version:
         return (
             f"is out of date (it has version {cluster_map.version}, but the settings are from version "
             f"{settings_version})"

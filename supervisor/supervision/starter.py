@@ -7,7 +7,7 @@ import trio
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.bus_state import add_members
+from pycluster.supervisor.directory.bus_state import add_members, check_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.processes.fork_requests import bus_request, node_request
@@ -63,6 +63,7 @@ class ChildLauncher:
                 prepare, self.prepare_bus = self.prepare_bus, None
                 if prepare is not None:
                     await trio.to_thread.run_sync(prepare)
+                await trio.to_thread.run_sync(check_state, self._directory, config)
                 await trio.to_thread.run_sync(add_members, self._directory, config)
                 return await self._forker.fork(
                     bus_request(self._directory, config), self._sockets.descriptors()

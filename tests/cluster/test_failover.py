@@ -11,6 +11,7 @@ from functools import partial
 import pytest
 import redis
 import trio
+from support.advice import follow_advice
 from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.tiers import RUN_ALL
@@ -18,8 +19,11 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster, key_slot
 from pycluster.shared_state.history import HISTORY_FILE_NAME, FailoverRecord, read_history
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.view_file import saved_map_version
 from pycluster.supervisor.connections.bus_watchdog import query_bus_status
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.processes.process import kill_all
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
@@ -126,6 +130,27 @@ def test_failover_record_survives_a_crash_of_the_bus(
     assert command_line.succeed("history").count(f"  {port} -> ") == 1
     command_line.succeed("up", "--detach")
     assert command_line.succeed("history").count(f"  {port} -> ") == 1
+
+
+def test_supervisor_does_not_restart_the_bus_from_an_outdated_state_file(
+    up: Up, command_line: CommandLine
+) -> None:
+    port = up(nodes=2, replicas=0)
+    directory, config, state = command_line.directory, command_line.config, command_line.path / STATE_FILE_NAME
+    outdated = state.read_bytes()
+    command_line.succeed("cli", "SET", "{b}", "value")
+    command_line.succeed("move-slots", str(key_slot(b"b")), "--to", str(port + 1))
+    version, folder = load_cluster_map(directory).version, directory.node_directory(config.nodes[0])
+    wait_until(lambda: saved_map_version(folder, config.cluster_id) >= version, "the saved view")
+    bus = adoption.running_bus(directory)
+    assert bus is not None
+    state.write_bytes(outdated)
+    kill_all([bus])
+    wait_until(lambda: "bus.state is out of date" in directory.supervisor_log.read_text(), "the refusal")
+    assert adoption.running_bus(directory) is None
+    follow_advice(command_line, "bus.state: ")
+    with Cluster("127.0.0.1", port) as client:
+        assert client.get("{b}") == b"value"
 
 
 def test_status_reports_an_unknown_loss_after_a_crash_but_not_after_down(
