@@ -107,6 +107,9 @@ def restore(
     --missing is required. --lost-slots and --lost-port default to --missing, and restore no users. The backup
     and all targets are checked before anything changes. FILE is a zip archive of a backup, or an RDB file.
 
+    Users that were deleted after the backup are created again, unless --match is given. A warning names them
+    first, and on a terminal the command asks for confirmation.
+
     \b
     Examples:
       pycluster restore /backups/monday

@@ -1,9 +1,11 @@
 """Restore edge cases: full caches, and data or users that come from other servers."""
 
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import click
 import pytest
 import redis
 from differential.server import oracle_binary
@@ -16,7 +18,12 @@ from support.real_server import server
 from support.redis88 import redis_88_program
 
 from pycluster.cluster.slots import key_slot
+from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.testing.local_cluster import LocalCluster
+from pycluster.transfer.backup.reader import open_backup
+from pycluster.transfer.backup.restore_plan import RestorePlan
+from pycluster.transfer.backup.restore_run import RestoreRun
+from pycluster.transfer.backup.targets import resolve_targets
 
 
 @pytest.fixture(scope="module")
@@ -60,20 +67,71 @@ def test_undersized_target_evicts_with_a_warning_or_fails_in_isolation(
         slots.flushall()
         plain.flushall()
 
+    flush()
+    slots.set("own", "value")
+    for options in (("--missing",), ("--replace",), ("--missing", "--match", "*")):
+        assert "slots: the target is too small" in run(*restore, *options, status=1).stderr
+        assert (slots.keys(), plain.keys()) == ([b"own"], [])
+    assert "10 keys restored" in run(*restore, "--replace", "--match", "page:?").stdout
     # The size of the keys that `--replace` overwrites is unknown, so only the restore shows the shortage.
-    for options, reason, order in (
-        ((), "the target is too small", None),
-        (("--replace",), "the cluster is out of memory", b"paid"),
-    ):
-        flush()
-        assert f"slots: {reason}" in run(*restore, *options, status=1).stderr
-        assert plain.get("order") == order
+    for number in range(300):
+        slots.set(f"page:{number}", "small")
+    slots.config_set("maxmemory-policy", "volatile-lru")
+    slots.set("session", "value", ex=3_600)
+    failure = run(*restore, "--replace", status=1).stderr
+    assert "slots: the cluster is out of memory" in failure
+    assert "it evicted 1 key during the restore" in failure
+    assert plain.get("order") == b"paid"
     flush()
     slots.config_set("maxmemory-policy", "allkeys-lru")
     assert "warning: slots: the target will evict keys" in run(*restore, "--dry-run").stderr
     assert "warning: slots: the target reached its maxmemory" in run(*restore).stderr
     assert slots.dbsize() > 0
     assert plain.get("order") == b"paid"
+
+
+def test_replacing_a_large_key_needs_no_free_memory(cluster: LocalCluster, slots: Any, tmp_path: Path) -> None:
+    slots.mset({f"{{small}}{number}": number for number in range(1_000)})
+    slots.set("large", bytes(12_000_000))
+    run("backup", tmp_path / "backup", "--dir", cluster.directory)
+    slots.config_set("maxmemory", slots.info("memory")["used_memory"] + 4_000_000)
+    restore = ("restore", tmp_path / "backup", "--dir", cluster.directory, "--match", "large", "--replace")
+    assert "1 key would be restored" in run(*restore, "--dry-run").stdout
+    slots.delete("large")
+    slots.set("other", bytes(12_000_000))
+    assert "the target is too small" in run(*restore, "--dry-run", status=1).stderr
+
+
+def test_deleted_and_changed_users_are_named_before_anything_changes(
+    cluster: LocalCluster, slots: Any, tmp_path: Path
+) -> None:
+    for name in ("deleted", "disabled"):
+        slots.execute_command("ACL", "SETUSER", name, "on", ">password")
+    slots.set("key", "old")
+    run("backup", tmp_path / "backup", "--dir", cluster.directory)
+    slots.acl_deluser("deleted")
+    slots.execute_command("ACL", "SETUSER", "disabled", "off")
+    slots.set("key", "new")
+    impacts: list[Impact] = []
+
+    def decline(impact: Impact) -> None:
+        impacts.append(impact)
+        raise click.Abort
+
+    with open_backup(str(tmp_path / "backup"), sys.stdin.buffer) as backup, pytest.raises(click.Abort):
+        plan = RestorePlan(targets=resolve_targets(cluster.directory, backup.manifest.data, None), replace=True)
+        RestoreRun(backup, plan, print, lambda _done, _total: None, decline).run()
+    [[created, reset]] = [each.losses for each in impacts]
+    assert created.endswith("even if they were deleted after the backup: deleted")
+    assert reset.endswith("to the backup's: disabled")
+    restore = ("restore", tmp_path / "backup", "--dir", cluster.directory, "--replace")
+    warnings = f"warning: {created}\nwarning: {reset}\n"
+    assert warnings in run(*restore, "--dry-run").stderr
+    assert (slots.get("key"), slots.acl_getuser("deleted")) == (b"new", None)
+    assert "users" not in run(*restore, "--match", "*").stderr
+    assert warnings in run(*restore).stderr
+    for name in ("deleted", "disabled"):
+        run("acl", "del", name, "--dir", cluster.directory)
 
 
 def test_no_target_changes_if_another_rejects_writes(

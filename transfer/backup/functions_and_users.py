@@ -56,6 +56,23 @@ def users_to_restore(
     ]
 
 
+def describe_user_changes(restored: Sequence[str], existing: Sequence[str]) -> list[str]:
+    """Describe how the ``restored`` ACL lines could undo a revocation, given the ``existing`` lines."""
+    known = {user_name(line.removeprefix("user ")) for line in existing}
+    names = [user_name(line) for line in restored]
+    changes = []
+    if created := [name for name in names if name not in known]:
+        changes.append(
+            "the restore creates these users with their passwords, even if they were deleted after the "
+            f"backup: {', '.join(created)}"
+        )
+    if replaced := [name for name in names if name in known]:
+        changes.append(
+            f"the restore resets the passwords and rules of these users to the backup's: {', '.join(replaced)}"
+        )
+    return changes
+
+
 def users_with_new_passwords(restored: Sequence[str], existing: Sequence[str]) -> list[str]:
     """Return the names of the ``existing`` users whose passwords differ in the ``restored`` lines."""
     before = {

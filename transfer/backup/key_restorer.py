@@ -55,6 +55,8 @@ class RestoreCounts:
         unmatched: skipped because they match no pattern.
         rejected: rejected because the target does not support their value.
         unconfirmed: sent, but neither acknowledged nor rejected.
+        checked_bytes: the size in the backup of the keys that a dry run has looked up in the target.
+        absent_bytes: the part of `checked_bytes` whose keys the target lacks.
     """
 
     restored: int = 0
@@ -65,6 +67,8 @@ class RestoreCounts:
     unmatched: int = 0
     rejected: int = 0
     unconfirmed: int = 0
+    checked_bytes: int = 0
+    absent_bytes: int = 0
 
     def __add__(self, other: "RestoreCounts") -> "RestoreCounts":
         return RestoreCounts(*(a + b for a, b in zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
@@ -251,6 +255,10 @@ class _PartWorker:
         ]
         if errors:
             raise errors[0]
+        if self._options.dry_run:
+            for (_database, key, _expiry_ms, value), exists in zip(batch, replies, strict=True):
+                self.counts.checked_bytes += len(key) + len(value)
+                self.counts.absent_bytes += 0 if exists else len(key) + len(value)
 
     def _execute_batch(self, client: Cluster[bytes], batch: Sequence[Record]) -> list[object]:
         """Send a batch and return the target's reply for each key."""

@@ -11,6 +11,7 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.settings.memory import NOEVICTION
 from pycluster.transfer.backup.availability import check_writable
+from pycluster.transfer.backup.functions_and_users import describe_user_changes
 from pycluster.transfer.backup.key_restorer import KeyRestorer, RestoreOptions
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.reader import Backup, unexpired_fraction
@@ -21,6 +22,7 @@ from pycluster.transfer.backup.target_state import (
     TargetState,
     check_capacity,
     describe_uncompressed_shortage,
+    fits_entirely,
     lacks_compression,
 )
 from pycluster.transfer.copying import TARGET_FULL_MESSAGE
@@ -48,11 +50,9 @@ class RestoreChecks:
         """Require a confirmation if data that the source compressed does not fit without compression."""
         losses = []
         for target in targets:
-            if self._checks_capacity and NOEVICTION in target.state.policies:
-                # `check_capacity` rejects such a target, which no confirmation can override.
-                continue
             selected = self._selected_fraction(target.data)
-            if shortage := describe_uncompressed_shortage(target.data, target.state, selected):
+            shortage = describe_uncompressed_shortage(target.data, target.state, selected)
+            if shortage and not (NOEVICTION in target.state.policies and self._lacks_capacity(target)):
                 loss = f"without {COMPRESSION_SETTING} {shortage}, so {_describe_overflow(target.state)}"
                 losses.append(self._plan.name_data_set(target.data, loss))
         if not losses:
@@ -75,7 +75,7 @@ class RestoreChecks:
                 check_writable(
                     target.client, target.state, plan.slots_of(target.data) & _slots_in(target.data)
                 )
-                warning = self._check_capacity(target) if self._checks_capacity else ""
+                warning = self._check_capacity(target)
             except TargetFullError as exc:
                 failures.append(self.describe_shortage(target, str(exc)))
             except TargetError as exc:
@@ -84,18 +84,31 @@ class RestoreChecks:
                 # A real run reports the actual number of evictions instead.
                 if warning and plan.dry_run:
                     self._warn(self.describe_shortage(target, warning))
-                elif warning and plan.lost and target.state.keys:
+                elif warning and target.state.keys:
                     evictions.append(self._plan.name_data_set(target.data, warning))
         if failures:
             if len(failures) < len(targets):
                 selection = "omit its --lost-slots or --lost-port" if plan.lost else "use --only"
                 failures.append(f"to restore the other data sets alone, {selection}")
             raise TargetError("; ".join(failures))
-        if evictions:
-            remedy = "to keep the newer keys, first add hosts or raise the memory limit"
+        remedy = "to keep the newer keys, first add hosts or raise the memory limit"
+        if evictions and not plan.lost:
+            self._confirm(Impact(losses=evictions, remedy=remedy))
+        elif evictions:
             refusal = f"the lost data does not fit: {remedy}; or accept the eviction of keys with --yes"
             self._confirm(Impact(losses=evictions, refusal=refusal, remedy=remedy))
             self.accepts_evictions = True
+
+    def confirm_users(self, users: Sequence[str], existing: Sequence[str]) -> None:
+        """State which access the ACL lines `users` give back, and ask an interactive user to confirm it."""
+        if not (changes := describe_user_changes(users, existing)):
+            return
+        if self._plan.dry_run:
+            for change in changes:
+                self._warn(change)
+        else:
+            remedy = "to restore only the keys, cancel and add --match '*'"
+            self._confirm(Impact(losses=changes, remedy=remedy))
 
     def advise_compression(self, target: RestoreTarget, *, has_evicted: bool = False) -> str:
         """Return a message suffix with the fixes for a target that lacks compression, once per restore."""
@@ -120,21 +133,28 @@ class RestoreChecks:
         return partial(unexpired_fraction, self._backup, data, matches=matches)
 
     def _check_capacity(self, target: RestoreTarget) -> str:
-        """Apply `check_capacity` to the selected keys of a data set."""
-        data, state = target.data, target.state
-        if self._plan.lost and state.keys and state.free_bytes is not None:
-            # Most keys of the target are not part of the lost data, so count those that are.
-            counter = KeyRestorer(self._backup, RestoreOptions(dry_run=True), lambda _done: None)
-            counter.restore(data, target.endpoint, slots=self._plan.slots_of(data))
-            if not counter.counts.restored:
-                return ""
-            state = attrs.evolve(state, keys=counter.counts.already_present)
-        return check_capacity(data, state, self._selected_fraction(data))
+        """Apply `check_capacity` to the selected keys that the target lacks.
 
-    @property
-    def _checks_capacity(self) -> bool:
-        """Whether `check_capacity` applies, which needs the number of keys that the target already has."""
-        return bool(self._plan.lost) or not (self._plan.patterns or self._plan.replace)
+        A key that `--replace` overwrites is assumed to keep its size.
+        """
+        data, state, absent_share = target.data, attrs.evolve(target.state, keys=0), 1.0
+        if target.state.keys and not fits_entirely(data, state):
+            options = RestoreOptions(matches=self._plan.key_matcher(), dry_run=True)
+            counter = KeyRestorer(self._backup, options, lambda _done: None)
+            counter.restore(data, target.endpoint, slots=self._plan.slots_of(data))
+            if not counter.counts.absent_bytes:
+                return ""
+            absent_share = counter.counts.absent_bytes / counter.counts.checked_bytes
+        selected = self._selected_fraction(data)
+        return check_capacity(data, state, lambda unix_ms: absent_share * selected(unix_ms))
+
+    def _lacks_capacity(self, target: RestoreTarget) -> bool:
+        """Whether `check_targets` rejects the target as too small, which no confirmation can override."""
+        try:
+            self._check_capacity(target)
+        except TargetFullError:
+            return True
+        return False
 
     @property
     def _compression_remedy(self) -> str:

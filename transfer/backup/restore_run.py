@@ -122,6 +122,7 @@ class RestoreRun:
             early, settings, self._targets = self._config.plan_early_settings(settings, targets)
             self._checks.confirm_uncompressed_restore(self._targets)
             self._checks.check_targets(self._targets)
+            self._checks.confirm_users(users, existing_users)
             restored = self._restore_all(self._targets, early)
             if not plan.dry_run:
                 before = self._config.fetch_target_states(watched)
@@ -200,6 +201,9 @@ class RestoreRun:
                     self._restore(target)
             except TargetFullError as exc:
                 failures.append(self._checks.describe_shortage(target, str(exc)))
+                # A target with a `volatile` policy evicts what it can before it rejects a key.
+                if evicted := wait_for_state(target.endpoint).evicted_since(target.state):
+                    failures.append(f"it evicted {pluralize(evicted, 'key')} during the restore")
             else:
                 restored.append(target)
         if not restored:

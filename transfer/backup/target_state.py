@@ -167,7 +167,7 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
     Raises:
         TargetFullError: The non-evictable keys do not fit in the target.
     """
-    if not _describe_memory_shortage(data, state, 1.0):
+    if fits_entirely(data, state):
         return ""
     if not (shortage := _describe_memory_shortage(data, state, unexpired_fraction(clock.unix_ms()))):
         return ""
@@ -183,6 +183,11 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
     if not can_evict:
         raise TargetFullError(f"the target is too small: {shortage}; {CAPACITY_REMEDY}")
     return f"the target will evict keys: {shortage}"
+
+
+def fits_entirely(data: DataSet, state: TargetState) -> bool:
+    """Return whether the complete data set may fit in the target. The arguments are as for `check_capacity`."""
+    return not _describe_memory_shortage(data, state, 1.0)
 
 
 def lacks_compression(data: DataSet, state: TargetState) -> bool:
