@@ -98,9 +98,10 @@ def witness(
             "with --dir"
         )
     else:
-        config = up_options.applied_to(stored_config.with_settings(settings))
+        config = stored_config.with_settings(settings)
         if bind is not None:
             config = attrs.evolve(config, bind=bind, host=main_host(bind))
+        config = up_options.applied_to(config)
     options = UpOptions(settings=settings, makes_certificates=makes_certificates, tls_names=tls_names)
     config = options.with_certificate(config).with_tls_directory(directory.path)
     config = attrs.evolve(config, log_format=log_format or config.log_format)

@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 
 TLS_AUTH_CLIENTS = "tls-auth-clients"
 
+ANNOUNCE_HOST_OPTION = "announce-host"
+
 
 def settings_by_port(settings: Mapping[Any, Mapping[str, str]]) -> dict[int, dict[str, str]]:
     """Convert the keys of per-port settings, which are strings in JSON, to port numbers."""
@@ -91,7 +93,8 @@ class ClusterConfig:
         host: The address at which nodes are reached; one of the addresses in `bind`.
         bind: The addresses that nodes listen on.
         given: The settings passed to `up` on this host (`settings` in the file).
-        defaulted: The names of settings that hold a default, not an explicit value.
+        defaulted: The names of settings that hold a default, not an explicit value. It includes
+            `announce-host` if `announce_host` was detected when the host joined.
         nodes_first: The initial number of sharded nodes; 0 if it is unchanged.
         bus_port: The port at which other hosts reach the bus; 0 if there is none.
         bus_secret: Authenticates buses to each other. It is rotated like `secret`.
@@ -252,6 +255,19 @@ class ClusterConfig:
     def active_nodes(self) -> tuple[NodePlan, ...]:
         """The nodes that are not being removed."""
         return tuple(plan for plan in self.nodes if not plan.is_leaving)
+
+    @property
+    def is_announce_host_detected(self) -> bool:
+        """Whether `announce_host` was detected instead of given with `--announce-host`."""
+        return ANNOUNCE_HOST_OPTION in self.defaulted
+
+    def with_announce_host(self, host: str, *, is_detected: bool) -> Self:
+        """Return a copy that announces `host`."""
+        defaulted = self.defaulted
+        if is_detected != self.is_announce_host_detected:
+            others = tuple(name for name in defaulted if name != ANNOUNCE_HOST_OPTION)
+            defaulted = (*others, ANNOUNCE_HOST_OPTION) if is_detected else others
+        return attrs.evolve(self, announce_host=host, defaulted=defaulted)
 
     @property
     def public_host(self) -> str:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.runtime import clock
-from pycluster.runtime.bind import PORT_MAX
+from pycluster.runtime.bind import PORT_MAX, is_foreign_ip, is_loopback
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_text
 from pycluster.shared_state.join_files import end_probation, read_seed, write_probation, write_seed
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -122,10 +122,26 @@ class HostOptions:
             config,
             bus_port=bus_port,
             bus_secret=config.bus_secret or self.secret or (clock.new_secret() if needs_secret else ""),
-            announce_host=config.announce_host if self.announce_host is None else self.announce_host,
         )
         check_bus_port_conflict(config)
-        return config
+        if self.announce_host is not None:
+            return config.with_announce_host(self.announce_host, is_detected=False)
+        return self._with_current_address(config) if config.is_announce_host_detected else config
+
+    def _with_current_address(self, config: ClusterConfig) -> ClusterConfig:
+        """Replace a detected address that the host no longer has.
+
+        Without a replacement, the other hosts use the address of `--bind`, or that of its connections.
+        """
+        from pycluster.cluster.view import WILDCARD_HOSTS
+        from pycluster.supervisor.provisioning.joining import JoinTarget
+
+        is_wildcard = config.host in WILDCARD_HOSTS
+        if is_wildcard and not is_foreign_ip(config.announce_host):
+            return config
+        host = JoinTarget.parse(self.join, "", {}).local_address() if is_wildcard and self.join else ""
+        host = "" if is_loopback(host) else host
+        return config.with_announce_host(host, is_detected=bool(host))
 
 
 def check_bus_port_conflict(config: ClusterConfig) -> None:

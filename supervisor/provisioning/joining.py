@@ -1,6 +1,7 @@
 """Adds this host to a cluster that runs on other hosts, for `up --join`."""
 
 import re
+import socket
 import time
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -88,17 +89,34 @@ class JoinTarget:
             makes_certificate=makes_certificate,
         )
 
+    def local_address(self) -> str:
+        """Return this machine's address on the route to the bus, or "" if there is none. Sends no packet."""
+        try:
+            [(family, kind, _, _, address), *_] = socket.getaddrinfo(
+                self.host, self.port, type=socket.SOCK_DGRAM
+            )
+            with socket.socket(family, kind) as probe:
+                probe.connect(address)
+                return str(probe.getsockname()[0])
+        except OSError:
+            # The bus keeps trying this address, and reports why it fails.
+            return ""
+
     def __str__(self) -> str:
         return f"{self.host}:{self.port}"
 
 
 @attrs.define
 class JoiningHost:
-    """The state of this host while it joins a cluster."""
+    """The state of this host while it joins a cluster.
+
+    With `is_address_detected`, the address in `identity` is the local address of the connection to `target`.
+    """
 
     target: JoinTarget
     identity: "PeerIdentity"
     cluster: "ClusterInfoReply"
+    is_address_detected: bool = False
 
     @classmethod
     def contact(cls, target: JoinTarget, *, bind_host: str, announce_host: str, bus_port: int) -> Self:
@@ -138,8 +156,9 @@ class JoiningHost:
                 f"the cluster's other hosts cannot reach nodes that listen on {bind_host}; add "
                 f"--bind {local_host}"
             )
-        host = announce_host or (local_host if bind_host in WILDCARD_HOSTS else bind_host)
-        return cls(target, attrs.evolve(new_identity, bus_host=host, bus_port=bus_port), cluster)
+        is_detected = not announce_host and bind_host in WILDCARD_HOSTS
+        host = local_host if is_detected else announce_host or bind_host
+        return cls(target, attrs.evolve(new_identity, bus_host=host, bus_port=bus_port), cluster, is_detected)
 
     def host_config(self, bind: str, settings: Mapping[str, str]) -> ClusterConfig:
         """Build this host's config as a member of the cluster, without nodes. Raises `InputError`."""
@@ -155,8 +174,7 @@ class JoiningHost:
             nodes=(),
             settings=self.merge_settings(settings),
             bus_port=self.identity.bus_port,
-            announce_host="" if bus_host == host else bus_host,
-        )
+        ).with_announce_host("" if bus_host == host else bus_host, is_detected=self.is_address_detected)
 
     def merge_settings(self, up_options: Mapping[str, str]) -> dict[str, str]:
         """Merge the cluster's settings with this host's options. Raises `InputError` if they conflict."""

@@ -64,6 +64,7 @@ def reconfigure_running_cluster(
         "bus_port": config.bus_port,
         "bus_secret": config.bus_secret,
         "announce_host": config.announce_host,
+        "is_announce_host_detected": config.is_announce_host_detected,
         "metrics_port": config.metrics_port,
         "console_port": config.console_port,
         "console_bind": config.console_bind,

@@ -455,12 +455,16 @@ class SupervisorRun:
                 log_format=request["log_format"],
                 bus_port=request.get("bus_port", before.bus_port),
                 bus_secret=request.get("bus_secret", before.bus_secret),
-                announce_host=request.get("announce_host", before.announce_host),
                 metrics_port=request.get("metrics_port", before.metrics_port),
                 console_port=request.get("console_port", before.console_port),
                 console_bind=request.get("console_bind", before.console_bind),
                 proxy_workers=request.get("proxy_workers", before.proxy_workers),
             )
+            if (host := request.get("announce_host")) is not None:
+                # The command line of an earlier release omits the flag.
+                is_unchanged = before.is_announce_host_detected and host == before.announce_host
+                is_detected = request.get("is_announce_host_detected", is_unchanged)
+                after = after.with_announce_host(host, is_detected=is_detected)
             if "proxy_ports" in request:
                 after = attrs.evolve(after, proxy_ports=ProxyPort.deserialize_all(request["proxy_ports"]))
             after = after.with_tls_directory(self._directory.path)

@@ -49,7 +49,11 @@ def test_all_hosts_restart_with_new_or_swapped_addresses(runbook: Runbook) -> No
 
 
 @pytest.mark.extended
-def test_witness_and_hosts_with_wildcard_addresses_are_renumbered(tmp_path: Path, lan: Lan) -> None:
+@pytest.mark.parametrize("case", ["joins", "is the seed", "announces"])
+def test_witness_and_hosts_with_wildcard_addresses_are_renumbered(
+    tmp_path_factory: pytest.TempPathFactory, lan: Lan, case: str
+) -> None:
+    tmp_path = tmp_path_factory.mktemp("renumbered")
     # The fixture only skips the test without namespaces, because other tests need its addresses.
     with Lan(3) as network:
         first, second, witness = hosts = [
@@ -58,20 +62,25 @@ def test_witness_and_hosts_with_wildcard_addresses_are_renumbered(tmp_path: Path
         ]
         try:
             first.up("--nodes", "1", "--replicas", "0", "--bind", "0.0.0.0", "--protected-mode", "no")
-            second.join(first, "--bind", "0.0.0.0")
+            announce = ("--announce-host", second.machine.address) if case == "announces" else ()
+            second.join(first, "--bind", "0.0.0.0", *announce)
             with running_witness(witness, first):
                 wait_for_voters(first, 3)
                 wait_for_replicas(first, 1)
                 for host in hosts:
                     host.machine.kill_all()
             first, second, witness = hosts = [_renumber(host) for host in hosts]
-            with running_witness(witness, first):
-                first.cli.succeed("up", "--detach")
-                second.cli.succeed("up", "--detach", "--join", f"{witness.machine.address}:{BUS_PORT}")
-                follow_advice(second.cli, "not an address of this machine", ADDRESS=second.machine.address)
+            seed, joiner = (second, first) if case == "is the seed" else (first, second)
+            with running_witness(witness, seed):
+                seed.cli.succeed("up", "--detach")
+                joiner.cli.succeed("up", "--detach", "--join", f"{witness.machine.address}:{BUS_PORT}")
+                if announce:
+                    problem = "not an address of this machine"
+                    follow_advice(second.cli, problem, ADDRESS=second.machine.address)
                 expected = {host.machine.address for host in hosts}
                 wait_until(lambda: {each.bus_host for each in first.cluster_map.hosts} == expected, "the map")
                 wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
+                wait_for_replicas(first, 1)
         finally:
             for machine in network.machines:
                 machine.kill_all()

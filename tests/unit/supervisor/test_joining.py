@@ -13,6 +13,7 @@ from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.join import ClusterInfoReply, JoinReply, JoinRequest
 from pycluster.supervisor.diagnostics.hosts import format_host_lines, is_needed_for_quorum
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning import host_options
 from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
 from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget, UnreachableError
 from pycluster.supervisor.provisioning.up_options import UpOptions
@@ -102,6 +103,27 @@ def test_joining_host_config_is_derived_from_cluster() -> None:
     for announced, host in (("cache-2", "cache-2"), (None, "cache-2"), ("", "10.0.0.2")):
         config = HostOptions(announce_host=announced).applied_to(config)
         assert config.public_host == host
+
+
+@pytest.mark.parametrize(
+    ("options", "bind", "has_moved", "announced"),
+    [
+        (HostOptions(join="10.0.1.1:17000"), "0.0.0.0", True, "10.0.1.2"),
+        (HostOptions(join="10.0.1.1:17000"), "0.0.0.0", False, "10.0.0.2"),
+        (HostOptions(), "0.0.0.0", True, ""),
+        (HostOptions(), "10.0.1.3", False, ""),
+        (HostOptions(announce_host="10.0.0.2"), "0.0.0.0", True, "10.0.0.2"),
+    ],
+)
+def test_only_a_detected_address_follows_the_machine(
+    monkeypatch: pytest.MonkeyPatch, options: HostOptions, bind: str, announced: str, *, has_moved: bool
+) -> None:
+    monkeypatch.setattr(host_options, "is_foreign_ip", lambda _host: has_moved)
+    monkeypatch.setattr(JoinTarget, "local_address", lambda _target: "10.0.1.2")
+    joined = attrs.evolve(joining_host(), is_address_detected=True).host_config("0.0.0.0", {})
+    config = options.applied_to(attrs.evolve(joined, host=bind, bind=bind))
+    assert config.announce_host == announced
+    assert HostOptions(join=options.join).applied_to(config).announce_host == announced
 
 
 def test_joining_host_inherits_memory_limits_by_default() -> None:
