@@ -11,6 +11,7 @@ import click
 import trio
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role
 from pycluster.runtime import clock
@@ -109,6 +110,24 @@ async def wait_for_lease_renewal(directory: ClusterDirectory) -> None:
     with trio.move_on_after(LEASE_TIMEOUT_S):
         while lease_end_ms(directory) in (None, inherited_ms):  # noqa: ASYNC110 - shared memory
             await trio.sleep(POLL_INTERVAL_S)
+
+
+async def has_quorum(directory: ClusterDirectory, *, timeout_s: float) -> bool:
+    """Return whether a quorum renews this host's lease in time, or the host needs no lease.
+
+    A valid lease proves nothing, because it outlives the voters that granted it.
+
+    Raises:
+        OSError: the lease page cannot be read.
+    """
+    renewed_until_ms = clock.boottime_ms() + LEASE_DURATION_MS
+    with trio.move_on_after(timeout_s):
+        while True:
+            until_ms, _text = read_page(directory.path)
+            if until_ms is None or until_ms > renewed_until_ms:
+                return True
+            await trio.sleep(POLL_INTERVAL_S)
+    return False
 
 
 def wait_for_view(directory: ClusterDirectory, config: ClusterConfig) -> None:

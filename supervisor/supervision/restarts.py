@@ -20,6 +20,7 @@ from pycluster.supervisor.report.redundancy import (
 from pycluster.supervisor.rolling_restart.nodes import next_to_restart
 from pycluster.supervisor.rolling_restart.replacement import collect_cluster_state
 from pycluster.supervisor.state.backfills import ProgressNotes, check_progress, query_backfills
+from pycluster.supervisor.state.convergence import has_quorum
 from pycluster.supervisor.supervision.children import Child
 from pycluster.supervisor.supervision.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated
@@ -38,6 +39,8 @@ FORCED_TIMEOUT_MS = 60_000
 """How long a forced restart waits for replicas. Data that the replicas lack is lost, but the node has to stop
 soon.
 """
+QUORUM_TIMEOUT_S = 30
+"""How long a step of a rolling restart waits for a quorum that was lost since the previous step."""
 POLL_INTERVAL_S = 0.2
 
 
@@ -49,10 +52,11 @@ class NodeRestarter:
         self._tree = tree
         self._lock = trio.Lock()
 
-    async def restart(self, name: str, *, is_forced: bool = False) -> str:
+    async def restart(self, name: str, *, is_forced: bool = False, needs_quorum: bool = False) -> str:
         """Restart a node gracefully, and wait until it serves and is in sync.
 
-        With `is_forced`, data that no other node has is discarded instead of being saved first.
+        With `is_forced`, data that no other node has is discarded instead of being saved first. With
+        `needs_quorum`, the node is not stopped without a quorum, which a switchover needs.
 
         Returns:
             A warning if the node's sync makes no progress, otherwise an empty string.
@@ -60,14 +64,19 @@ class NodeRestarter:
         Raises:
             InputError: there is no such node.
             StartError: the node keeps serving because it cannot save data that no other node has or because
-                a replica has rejected a setting or stopped building its search indexes, or the node does not
-                come back.
+                a replica has rejected a setting or stopped building its search indexes, a required quorum is
+                missing, or the node does not come back.
         """
         async with self._lock:
             node = self._child_of(self._tree.config.find_node(name))
             has_no_replica = await self._wait_for_replicas(node, is_forced=is_forced) and not is_forced
             while not is_forced and await self._wait_for_indexes(node):
                 has_no_replica = await self._wait_for_replicas(node, is_forced=False)
+            if needs_quorum and not await has_quorum(self._directory, timeout_s=QUORUM_TIMEOUT_S):
+                raise StartError(
+                    f"{node.name} was not restarted, because the cluster has lost its quorum; start the "
+                    "unreachable hosts that `status` shows, and repeat the command"
+                )
             # The node may have to save its data and then load it again.
             timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
             with trio.move_on_after(timeout_s) as scope:

@@ -332,8 +332,11 @@ class SupervisorRun:
             case "Status":
                 return {"t": "Report", "report": (await self.report()).to_plain()}
             case "Restart":
-                is_forced = bool(request.get("force"))
-                problem = await self._restarter.restart(str(request.get("node")), is_forced=is_forced)
+                problem = await self._restarter.restart(
+                    str(request.get("node")),
+                    is_forced=bool(request.get("force")),
+                    needs_quorum=bool(request.get("needs_quorum")),
+                )
                 return {"t": "Done", "problem": problem}
             case "RestartBus":
                 async with self._change_lock:

@@ -9,10 +9,13 @@ import pytest
 from unit.cluster.plans import node_id
 from unit.supervisor.test_redundancy import CLUSTER_MAP, STATE, node
 
+from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
+from pycluster.runtime import clock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.redundancy import ClusterState
+from pycluster.supervisor.state import convergence
 from pycluster.supervisor.supervision import restarts
 from pycluster.supervisor.supervision.children import Child
 from pycluster.supervisor.supervision.process_tree import ProcessTree
@@ -96,6 +99,21 @@ async def test_restart_waits_for_syncing_replica_but_times_out_on_disconnected_o
     polled_states.clear()
     await _restarter(tree).restart("7000")
     assert tree.restarted == [("7000", False), ("7000", True), ("7000", True)]
+
+
+async def test_step_of_a_rolling_restart_needs_a_lease_that_is_renewed_after_it_began(
+    polled_states: list[ClusterState], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(restarts, "QUORUM_TIMEOUT_S", 0)
+    polled_states.append(_state())
+    tree, last_lease_ms = FakeTree(), clock.boottime_ms() + LEASE_DURATION_MS
+    monkeypatch.setattr(convergence, "read_page", lambda _path: (last_lease_ms, ""))
+    with pytest.raises(StartError, match="7000 was not restarted, because the cluster has lost its quorum"):
+        await _restarter(tree).restart("7000", needs_quorum=True)
+    assert not tree.restarted
+    monkeypatch.setattr(convergence, "read_page", lambda _path: (clock.boottime_ms() + 2_000, ""))
+    await _restarter(tree).restart("7000", needs_quorum=True)
+    assert tree.restarted == [("7000", False)]
 
 
 async def test_forced_restart_skips_save_but_waits_for_syncing_replica(
