@@ -1,5 +1,6 @@
 """Daemonizes the current process."""
 
+import contextlib
 import os
 import signal
 import sys
@@ -44,7 +45,9 @@ def daemonize(directory: Path, output: Path) -> DetachCallback:
             os.dup2(source, descriptor)
         os.close(null)
         os.close(log)
-        os.write(write_fd, b"serving" if ok else b"failing")
+        # The parent may have been killed, for example by closing its terminal. The server keeps running.
+        with contextlib.suppress(BrokenPipeError):
+            os.write(write_fd, b"serving" if ok else b"failing")
         os.close(write_fd)
 
     return detach
