@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_settings import ClusterSettings
 
 TLS_AUTH_CLIENTS = "tls-auth-clients"
-
 ANNOUNCE_HOST_OPTION = "announce-host"
 
 

@@ -72,11 +72,8 @@ class NodeRestarter:
             has_no_replica = await self._wait_for_replicas(node, is_forced=is_forced) and not is_forced
             while not is_forced and await self._wait_for_indexes(node):
                 has_no_replica = await self._wait_for_replicas(node, is_forced=False)
-            if needs_quorum and not await has_quorum(self._directory, timeout_s=QUORUM_TIMEOUT_S):
-                raise StartError(
-                    f"{node.name} was not restarted, because the cluster has lost its quorum; start the "
-                    "unreachable hosts that `status` shows, and repeat the command"
-                )
+            if needs_quorum:
+                await self._check_quorum(node)
             # The node may have to save its data and then load it again.
             timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
             with trio.move_on_after(timeout_s) as scope:
@@ -107,6 +104,18 @@ class NodeRestarter:
             if node.plan and node.plan.node_id == plan.node_id:
                 return node
         raise InputError(f"node {plan.name} is being removed from the cluster")
+
+    async def _check_quorum(self, node: Child) -> None:
+        """Raise `StartError` unless a quorum is known to exist now."""
+        try:
+            if await has_quorum(self._directory, timeout_s=QUORUM_TIMEOUT_S):
+                return
+        except OSError as exc:
+            raise StartError(f"{node.name} was not restarted, because the lease is unreadable: {exc}") from exc
+        raise StartError(
+            f"{node.name} was not restarted, because the cluster has lost its quorum; start the "
+            "unreachable hosts that `status` shows, and repeat the command"
+        )
 
     async def _wait_for_replicas(self, node: Child, *, is_forced: bool) -> bool:
         """Wait until the other replicas of the node's shard are up to date or have stopped making progress.
