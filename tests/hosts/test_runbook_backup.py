@@ -3,10 +3,17 @@
 import re
 from pathlib import Path
 
+import redis
 from hosts.machines import BUS_PORT, PORT, Host
-from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled
+from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
+from support.certificates import Authority
+from support.programs import require_program
 from support.shell_blocks import CHECKOUT, guide_commands
 from support.waiting import wait_until
+
+from pycluster.transfer.sentinels import HELLO_CHANNEL
+
+SOURCE_PORT, SETUP_PORT, SENTINEL_PORT = 6379, 6390, 26379
 
 
 def _flush(runbook: Runbook, *hosts: Host) -> None:
@@ -58,6 +65,60 @@ def test_streamed_and_remote_backups_restore_deleted_keys(runbook: Runbook) -> N
         line = f"pycluster restore port-{port} --to redis://10.0.0.1:{port} --password-file password"
         runbook.run(outsider, line)
     runbook.finish(first, second)
+
+
+def _start_redis(runbook: Runbook, host: Host, *options: str) -> None:
+    program = require_program("redis-server")
+    runbook.run_in_background(host, f"{program} {' '.join(options)} --bind 10.0.0.4 --protected-mode no")
+
+
+def _restore_remote_key(runbook: Runbook, host: Host) -> None:
+    runbook.run(host, f"pycluster restore monday --missing --redis-port {REDIS_PORT}")
+    runbook.keys[REDIS_PORT].append("remote")
+    runbook.finish(host)
+
+
+def _write_remote_key(runbook: Runbook, source: Host, port: int) -> None:
+    def write() -> bool:
+        try:
+            with runbook.client(source, port, password=None) as client:
+                return bool(client.set("remote", value_of("remote")))
+        except redis.ConnectionError:
+            return False
+
+    wait_until(write, "the source's startup")
+
+
+@sampled
+def test_server_that_requires_a_client_certificate_is_backed_up(runbook: Runbook, single_host: Host) -> None:
+    source = runbook.hosts[3]
+    authority = Authority.make(source.folder / "authority")
+    files = authority.issue("server", hosts=f"IP:{source.machine.address}")
+    authority.issue("client")
+    options = (f"--{name} {path}" for name, path in files.items())
+    _start_redis(runbook, source, f"--port {SETUP_PORT} --tls-port {SOURCE_PORT}", *options)
+    _write_remote_key(runbook, source, SETUP_PORT)
+    runbook.run(single_host, f"cp {authority.folder}/{{ca.crt,client.crt,client.key}} .")
+    [backup] = guide_commands("backup.md#back-up-a-remote-server")
+    runbook.run(single_host, re.sub(r"&[^']*", "", backup), status=1)
+    runbook.run(single_host, backup)
+    _restore_remote_key(runbook, single_host)
+
+
+@sampled
+def test_server_that_sentinel_manages_is_verified_and_backed_up(runbook: Runbook, single_host: Host) -> None:
+    source = runbook.hosts[3]
+    _start_redis(runbook, source, f"--port {SOURCE_PORT}")
+    _write_remote_key(runbook, source, SOURCE_PORT)
+    [backup] = guide_commands("backup.md#stale-sources")
+    assert "no Sentinel is connected" in runbook.run(single_host, backup, status=1)
+    monitor = f"sentinel monitor main {source.machine.address} {SOURCE_PORT} 1\n"
+    (source.folder / "sentinel.conf").write_text(monitor)
+    _start_redis(runbook, source, f"sentinel.conf --sentinel --port {SENTINEL_PORT}")
+    with runbook.client(source, SOURCE_PORT, password=None) as client:
+        wait_until(lambda: client.pubsub_numsub(HELLO_CHANNEL)[0][1] == 1, "the Sentinel's subscription")
+    assert "verified: Sentinel" in runbook.run(single_host, backup)
+    _restore_remote_key(runbook, single_host)
 
 
 def test_scheduled_backups_outlive_the_removal_of_their_host(runbook: Runbook) -> None:

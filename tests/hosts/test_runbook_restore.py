@@ -2,8 +2,11 @@
 
 import shutil
 
-from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
+import redis
+from hosts.machines import PORT, wait_for_placement
+from hosts.runbook import AUTO_PLACEMENT, CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled, value_of
 from support.shell_blocks import guide_commands
+from support.waiting import wait_until
 
 
 @sampled
@@ -29,3 +32,39 @@ def test_keys_are_restored_from_a_backup_and_a_dump(runbook: Runbook) -> None:
         runbook.run(first, roll_back)
         assert client.get(key) == value_of(key)
     runbook.finish(*hosts)
+
+
+@sampled
+def test_settings_users_and_indexes_are_restored_into_a_new_cluster(runbook: Runbook) -> None:
+    old_hosts, (first, second) = runbook.create(2), runbook.hosts[2:]
+    runbook.run(old_hosts[0], "pycluster config set hz 20")
+    runbook.run(old_hosts[0], "pycluster acl set app on '>secret' '~*' +@all")
+    with runbook.client(old_hosts[0], REDIS_PORT) as client:
+        client.execute_command("FT.CREATE", "orders", "PREFIX", 1, "order:", "SCHEMA", "state", "TAG")
+        client.hset("order:1", "state", "paid")
+    runbook.run(old_hosts[0], f"pycluster backup {first.folder}/monday")
+    runbook.power_cut()
+    first.up(*f"{PORTS_AND_CACHE} {AUTO_PLACEMENT} --requirepass-file {first.folder}/password".split())
+    second.join(first)
+    wait_for_placement(first, second)
+    preview, restore = guide_commands("restore.md#restore-settings-and-users")
+    output = runbook.run(first, preview)
+    for expected in ("hz", "even if they were deleted after the backup: app", "would be restored: orders"):
+        assert expected in output
+    with runbook.client(first, REDIS_PORT) as client:
+        assert client.dbsize() == 0
+    runbook.run(first, restore)
+    runbook.finish(first, second)
+    for host in (first, second):
+        with runbook.client(host, PORT, username="app", password="secret") as client:
+            assert client.config_get("hz") == {"hz": "20"}
+    wait_until(lambda: _finds_paid_order(runbook), "the backfill of the index")
+
+
+def _finds_paid_order(runbook: Runbook) -> bool:
+    with runbook.client(runbook.hosts[3], REDIS_PORT, protocol=2) as client:
+        try:
+            reply = client.execute_command("FT.SEARCH", "orders", "@state:{paid}", "NOCONTENT")
+        except redis.BusyLoadingError:
+            return False
+    return bool(reply == [1, b"order:1"])
