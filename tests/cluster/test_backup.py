@@ -215,10 +215,9 @@ def test_restore_into_undersized_cluster_fails_and_reports_partial_changes(backu
         assert "nothing was restored" in small.stderr
         with redis.RedisCluster(*cluster.address) as client:
             assert client.dbsize() == 0
-            # With --replace the size check is skipped, as the keys may already exist. A write then fails.
-            full = run(
-                "restore", str(backup), "--dir", str(cluster.directory), "--only", "slots", "--replace"
-            )
+            # With --replace, --yes overrides the estimate. A write then fails.
+            options = ("--only", "slots", "--replace", "--yes")
+            full = run("restore", str(backup), "--dir", str(cluster.directory), *options)
             assert full.returncode == 1
             assert "the cluster is out of memory" in full.stderr
             assert f"{client.dbsize()} keys were restored and remain" in full.stderr
@@ -228,6 +227,7 @@ def test_restore_into_undersized_cluster_fails_and_reports_partial_changes(backu
             client.mset_nonatomic({f"own:{number}": "x" * 10_000 for number in range(4_000)})
             args = ("restore", str(backup), "--dir", str(cluster.directory), "--only", "slots", "--replace")
             evicting = run(*args)
+            assert "warning: the target will evict keys" in evicting.stderr
             assert (evicting.returncode, "evicted keys during the restore" in evicting.stderr) == (1, True), (
                 evicting
             )

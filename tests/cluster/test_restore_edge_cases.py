@@ -1,5 +1,6 @@
 """Restore edge cases: full caches, and data or users that come from other servers."""
 
+import random
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -69,8 +70,8 @@ def test_undersized_target_evicts_with_a_warning_or_fails_in_isolation(
 
     flush()
     slots.set("own", "value")
-    for options in (("--missing",), ("--replace",), ("--missing", "--match", "*")):
-        assert "slots: the target is too small" in run(*restore, *options, status=1).stderr
+    for options, status in ((("--missing",), 1), (("--replace",), 2), (("--missing", "--match", "*"), 2)):
+        assert "slots: the target is too small" in run(*restore, *options, status=status).stderr
         assert (slots.keys(), plain.keys()) == ([b"own"], [])
     assert "10 keys restored" in run(*restore, "--replace", "--match", "page:?").stdout
     # The size of the keys that `--replace` overwrites is unknown, so only the restore shows the shortage.
@@ -90,16 +91,20 @@ def test_undersized_target_evicts_with_a_warning_or_fails_in_isolation(
     assert plain.get("order") == b"paid"
 
 
-def test_replacing_a_large_key_needs_no_free_memory(cluster: LocalCluster, slots: Any, tmp_path: Path) -> None:
+def test_replacing_a_large_key_needs_no_free_memory(
+    cluster: LocalCluster, slots: Any, tmp_path: Path
+) -> None:
     slots.mset({f"{{small}}{number}": number for number in range(1_000)})
-    slots.set("large", bytes(12_000_000))
+    slots.set("large", random.Random(1).randbytes(12_000_000))
     run("backup", tmp_path / "backup", "--dir", cluster.directory)
-    slots.config_set("maxmemory", slots.info("memory")["used_memory"] + 4_000_000)
+    slots.config_set("maxmemory", "18mb")
     restore = ("restore", tmp_path / "backup", "--dir", cluster.directory, "--match", "large", "--replace")
-    assert "1 key would be restored" in run(*restore, "--dry-run").stdout
+    assert run(*restore, "--dry-run").stderr == ""
+    slots.config_set("maxmemory", 0)
     slots.delete("large")
     slots.set("other", bytes(12_000_000))
-    assert "the target is too small" in run(*restore, "--dry-run", status=1).stderr
+    slots.config_set("maxmemory", "18mb")
+    assert "the target is too small" in run(*restore, "--dry-run").stderr
 
 
 def test_deleted_and_changed_users_are_named_before_anything_changes(
@@ -118,9 +123,11 @@ def test_deleted_and_changed_users_are_named_before_anything_changes(
         impacts.append(impact)
         raise click.Abort
 
-    with open_backup(str(tmp_path / "backup"), sys.stdin.buffer) as backup, pytest.raises(click.Abort):
-        plan = RestorePlan(targets=resolve_targets(cluster.directory, backup.manifest.data, None), replace=True)
-        RestoreRun(backup, plan, print, lambda _done, _total: None, decline).run()
+    with open_backup(str(tmp_path / "backup"), sys.stdin.buffer) as backup:
+        targets = resolve_targets(cluster.directory, backup.manifest.data, None)
+        plan = RestorePlan(targets=targets, replace=True)
+        with pytest.raises(click.Abort):
+            RestoreRun(backup, plan, print, lambda _done, _total: None, decline).run()
     [[created, reset]] = [each.losses for each in impacts]
     assert created.endswith("even if they were deleted after the backup: deleted")
     assert reset.endswith("to the backup's: disabled")
@@ -131,7 +138,7 @@ def test_deleted_and_changed_users_are_named_before_anything_changes(
     assert "users" not in run(*restore, "--match", "*").stderr
     assert warnings in run(*restore).stderr
     for name in ("deleted", "disabled"):
-        run("acl", "del", name, "--dir", cluster.directory)
+        run("acl", "delete", name, "--dir", cluster.directory)
 
 
 def test_no_target_changes_if_another_rejects_writes(

@@ -68,7 +68,8 @@ def describe_user_changes(restored: Sequence[str], existing: Sequence[str]) -> l
         )
     if replaced := [name for name in names if name in known]:
         changes.append(
-            f"the restore resets the passwords and rules of these users to the backup's: {', '.join(replaced)}"
+            "the restore resets the passwords and rules of these users to the backup's: "
+            f"{', '.join(replaced)}"
         )
     return changes
 

@@ -69,7 +69,9 @@ class RestoreChecks:
 
     def check_targets(self, targets: Sequence[RestoreTarget]) -> None:
         """Check that every target accepts writes and has capacity. Raises TargetError or ClusterError."""
-        plan, failures, evictions = self._plan, [], []
+        plan, failures, shortages, evictions = self._plan, [], [], []
+        # The memory of a part of the backup is extrapolated from its size on disk, so it can be far off.
+        is_estimate_rough = bool(plan.patterns or plan.replace) and not plan.lost
         for target in targets:
             try:
                 check_writable(
@@ -77,7 +79,9 @@ class RestoreChecks:
                 )
                 warning = self._check_capacity(target)
             except TargetFullError as exc:
-                failures.append(self.describe_shortage(target, str(exc)))
+                (shortages if is_estimate_rough else failures).append(
+                    self.describe_shortage(target, str(exc))
+                )
             except TargetError as exc:
                 failures.append(self._plan.name_data_set(target.data, str(exc)))
             else:
@@ -91,6 +95,11 @@ class RestoreChecks:
                 selection = "omit its --lost-slots or --lost-port" if plan.lost else "use --only"
                 failures.append(f"to restore the other data sets alone, {selection}")
             raise TargetError("; ".join(failures))
+        if shortages and plan.dry_run:
+            self._warn(f"{'; '.join(shortages)}; otherwise --yes will be needed")
+        elif shortages:
+            refusal = "the keys are not expected to fit: add memory, or risk a partial restore with --yes"
+            self._confirm(Impact(losses=shortages, refusal=refusal))
         remedy = "to keep the newer keys, first add hosts or raise the memory limit"
         if evictions and not plan.lost:
             self._confirm(Impact(losses=evictions, remedy=remedy))
@@ -149,7 +158,7 @@ class RestoreChecks:
         return check_capacity(data, state, lambda unix_ms: absent_share * selected(unix_ms))
 
     def _lacks_capacity(self, target: RestoreTarget) -> bool:
-        """Whether `check_targets` rejects the target as too small, which no confirmation can override."""
+        """Whether `check_targets` reports the target as too small."""
         try:
             self._check_capacity(target)
         except TargetFullError:

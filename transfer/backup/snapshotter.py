@@ -317,6 +317,8 @@ class Snapshotter:
         self._names.add(stem)
         if saved_bytes:
             memory_bytes = self._measure_again(origin.client, link.address, memory_bytes)
+        # `used_memory_dataset` can omit large values while they are being sent.
+        memory_bytes = max(memory_bytes, file.bytes_count - saved_bytes)
         part = Part(
             file=name,
             # In a cluster, keys are counted later, per slot.

@@ -186,7 +186,7 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
 
 
 def fits_entirely(data: DataSet, state: TargetState) -> bool:
-    """Return whether the complete data set may fit in the target. The arguments are as for `check_capacity`."""
+    """Return whether the complete data set may fit in the target."""
     return not _describe_memory_shortage(data, state, 1.0)
 
 
