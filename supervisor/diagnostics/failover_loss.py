@@ -31,7 +31,9 @@ def lossy_failovers(
         )
 
     return [
-        each for each in failovers if is_promoted_out_of_sync(each) and gaps_of(each) and lacked_lost_node(each)
+        each
+        for each in failovers
+        if is_promoted_out_of_sync(each) and gaps_of(each) and lacked_lost_node(each)
     ]
 
 

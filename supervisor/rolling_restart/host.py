@@ -46,7 +46,9 @@ def rolling_restart_host(
     def restart_node(node: NodeReport) -> None:
         # The supervisor would wait too, but cannot show the progress.
         wait_for_backfills(directory, lambda each: each.awaited_by == node.node_id, report_note)
-        control.request(directory.control_socket, {"t": "Restart", "node": node.node_id, "needs_quorum": True})
+        control.request(
+            directory.control_socket, {"t": "Restart", "node": node.node_id, "needs_quorum": True}
+        )
 
     with rolling_restart_lock(directory) as lock:
         check_upgrade(directory, config)

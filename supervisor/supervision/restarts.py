@@ -111,7 +111,9 @@ class NodeRestarter:
             if await has_quorum(self._directory, timeout_s=QUORUM_TIMEOUT_S):
                 return
         except OSError as exc:
-            raise StartError(f"{node.name} was not restarted, because the lease is unreadable: {exc}") from exc
+            raise StartError(
+                f"{node.name} was not restarted, because the lease is unreadable: {exc}"
+            ) from exc
         raise StartError(
             f"{node.name} was not restarted, because the cluster has lost its quorum; start the "
             "unreachable hosts that `status` shows, and repeat the command"

@@ -136,7 +136,11 @@ def test_supervisor_does_not_restart_the_bus_from_an_outdated_state_file(
     up: Up, command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=0)
-    directory, config, state = command_line.directory, command_line.config, command_line.path / STATE_FILE_NAME
+    directory, config, state = (
+        command_line.directory,
+        command_line.config,
+        command_line.path / STATE_FILE_NAME,
+    )
     outdated = state.read_bytes()
     command_line.succeed("cli", "SET", "{b}", "value")
     command_line.succeed("move-slots", str(key_slot(b"b")), "--to", str(port + 1))
