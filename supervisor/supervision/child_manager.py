@@ -181,9 +181,7 @@ class ChildManager:
         child.exit_status = await self._forker.exit_status(identity.pid)
         is_expected = self.is_stopping or child.restart_requested or child.removed.is_set()
         level = logging.INFO if is_expected else logging.WARNING
-        log.log(
-            level, "%s exited (%s), pid %d", child.name, describe_exit_status(child.exit_status), identity.pid
-        )
+        log.log(level, "%s %s, pid %d", child.name, child.exit_description, identity.pid)
         child.exited.set()
         if child.removed.is_set():
             return

@@ -10,6 +10,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.processes.backoff import Backoff
+from pycluster.supervisor.processes.process import describe_exit_status
 from pycluster.supervisor.report.report import Usage
 from pycluster.supervisor.state.node_info import NodeInfo
 
@@ -56,6 +57,13 @@ class Child:
     exited: trio.Event = attrs.field(factory=trio.Event)
     removed: trio.Event = attrs.field(factory=trio.Event)
     serving: trio.Event = attrs.field(factory=trio.Event)
+
+    @property
+    def exit_description(self) -> str:
+        """Describe the last exit. The status is unknown for a process that another supervisor started."""
+        if self.restart_requested and self.exit_status is None:
+            return "exited for its restart"
+        return f"exited ({describe_exit_status(self.exit_status)})"
 
     @property
     def serving_duration_ms(self) -> int:

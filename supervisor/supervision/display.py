@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.runtime import clock
-from pycluster.supervisor.processes.process import describe_exit_status
 from pycluster.supervisor.report.capacity import describe_memory
 from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
@@ -233,7 +232,7 @@ def describe_event(child: "Child", event: "ChildEvent") -> str:
         case "LEFT":
             text = "has left the cluster"
         case "EXITED":
-            text = f"exited ({describe_exit_status(child.exit_status)})"
+            text = child.exit_description
         case _:
             text = "could not be started"
     return f"{child.name} {text}"

@@ -14,7 +14,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.report.report import ClusterReport, ProcessReport
 from pycluster.supervisor.supervision.children import Child, ChildEvent
-from pycluster.supervisor.supervision.display import DisplayOptions, PlainDisplay
+from pycluster.supervisor.supervision.display import DisplayOptions, PlainDisplay, describe_event
 
 DISPLAY_OPTIONS = DisplayOptions(started_ms=0, status_command="look", stop_command="stop", is_foreground=True)
 REPORT = ClusterReport(
@@ -43,6 +43,14 @@ def test_events_that_keep_a_node_from_serving_are_printed(
     child = Child(name="7000", plan=NodePlan(node_id="n", port=7000))
     PlainDisplay(DISPLAY_OPTIONS).show_event(child, event, lambda: REPORT)
     assert capsys.readouterr().out == line
+
+
+@pytest.mark.parametrize(
+    ("status", "text"), [(None, "exited for its restart"), (1, "exited (exit status 1)")]
+)
+def test_planned_exit_shows_its_status_only_if_it_is_known(status: int | None, text: str) -> None:
+    child = Child(name="bus", plan=None, restart_requested=True, exit_status=status)
+    assert describe_event(child, ChildEvent.EXITED) == f"bus {text}"
 
 
 @pytest.mark.parametrize(("maxclients", "is_reported"), [(896, True), (10_000, False)])
