@@ -15,7 +15,7 @@ from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.diagnostics.checks import run_checks
-from pycluster.supervisor.diagnostics.findings import Finding, persistent_findings
+from pycluster.supervisor.diagnostics.findings import STOPPED_KIND, Finding, persistent_findings
 from pycluster.supervisor.diagnostics.history_gaps import collect_gaps
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.directory import adoption
@@ -48,8 +48,10 @@ CHANGE_TIMEOUT_S = 10.0
 def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
     """Diagnose problems and suggest a fix for each.
 
-    Cross-checks the state of all hosts, nodes and files. If the cluster is down, only its files are checked.
-    Nothing is modified without --fix.
+    Cross-checks the state of all hosts, nodes and files. Nothing is modified without --fix.
+
+    If this host is not running, only its files are checked. This is reported, but does not count as a
+    problem, so use `status` as a health check.
 
     A setting overridden on one node with CONFIG SET is reported, but does not count as a problem.
 
@@ -75,8 +77,8 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
         lists = {"findings": _to_json(findings), "fixed": repairs, "notes": _to_json([*notes, *exposure])}
         click.echo(json.dumps(lists, indent=2))
     else:
-        is_up = adoption.is_up(directory, config) or adoption.processes_in_other_namespace(directory, config)
-        ok_message = "no problems found" if is_up else "the cluster is down; no problems found in its files"
+        is_stopped = any(each.kind == STOPPED_KIND for each in notes)
+        ok_message = "this host is not running; its files are intact" if is_stopped else "no problems found"
         problems = [*repairs, *map(str, findings)] or [ok_message]
         heading = ["notes, which do not affect the exit status:"] if notes else []
         for line in [*problems, *heading, *map(str, notes)]:
@@ -126,8 +128,8 @@ def _diagnose(directory: ClusterDirectory, config: ClusterConfig) -> list[Findin
     """Run the checks and return the findings that persist in a second run."""
     format_cmd = partial(_format_command, directory.path)
     findings = run_checks(directory, config, format_cmd)
-    if not findings:
-        return []
+    if all(each.kind == STOPPED_KIND for each in findings):
+        return findings
     time.sleep(RECHECK_DELAY_S)
     return persistent_findings(findings, run_checks(directory, config, format_cmd))
 

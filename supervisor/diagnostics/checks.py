@@ -25,7 +25,7 @@ from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.compression_checks import check_compression, check_stopped_compression
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
-from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files
+from pycluster.supervisor.diagnostics.findings import STOPPED_KIND, ClusterFiles, Finding, check_files
 from pycluster.supervisor.diagnostics.follower_checks import check_followers
 from pycluster.supervisor.diagnostics.hosts import (
     REMOVED_PROBLEM,
@@ -36,7 +36,7 @@ from pycluster.supervisor.diagnostics.hosts import (
 )
 from pycluster.supervisor.diagnostics.index_checks import check_indexes
 from pycluster.supervisor.diagnostics.inspection import inspect_cluster
-from pycluster.supervisor.diagnostics.outage import find_outage
+from pycluster.supervisor.diagnostics.outage import BUS_DOWN, find_outage
 from pycluster.supervisor.diagnostics.process_checks import (
     SUPERVISOR_NAME,
     check_processes,
@@ -81,7 +81,7 @@ from pycluster.supervisor.wording import join_truncated
 def run_checks(
     directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
 ) -> list[Finding]:
-    """Run all checks once. If the cluster is down, only its files are checked. Blocks."""
+    """Run all checks once. If this host is not running, only its files are checked. Blocks."""
     if old := outdated_processes(directory, config):
         # Skip the other checks, because they would misreport the old bus's reply as a separate problem.
         problem = (
@@ -103,6 +103,8 @@ def run_checks(
         return [second_cluster]
     files = read_cluster_files(host)
     findings = [*check_files(files, format_cmd), *_check_host(directory, config, format_cmd)]
+    if not files.is_up:
+        findings.append(_unchecked_processes_finding(directory, config, format_cmd))
     if files.newest_view is None:
         return findings
     processes = check_processes(host, format_cmd) if files.is_up else []
@@ -128,6 +130,29 @@ def run_checks(
         else each
         for each in findings
     ]
+
+
+def _unchecked_processes_finding(
+    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
+) -> Finding:
+    """Report that no process was checked. A stopped host is only a note, so that a check can precede `up`."""
+    if adoption.processes_in_other_namespace(directory, config):
+        return Finding(
+            kind="namespace",
+            where="this host",
+            problem="runs in another PID namespace, so only its files were checked",
+            remedy=Remedy(f"run `{program_name()} doctor` in its container"),
+        )
+    action = "follow any other advice, and then start it"
+    return Finding(
+        kind=STOPPED_KIND,
+        where="this host",
+        problem="not running, so only its files were checked",
+        remedy=start_cluster_remedy(format_cmd, action)
+        if config.nodes
+        else Remedy(f"{action} with `{format_cmd('witness')}`"),
+        is_note=True,
+    )
 
 
 def _supervisor_remedy(
@@ -171,8 +196,12 @@ def _check_running_cluster(
     """Query the bus and the nodes, and check their replies."""
     # Without a quorum, no host can be fenced, so the cluster map does not show which hosts are missing.
     if outage := find_outage(host.directory):
-        remedy = Remedy("start the missing hosts, or repair the network between their bus ports")
         outage = outage.with_recover_command(host, cluster.format_cmd)
+        remedy = Remedy(
+            "follow the advice for the bus"
+            if outage is BUS_DOWN
+            else "start the missing hosts, or repair the network between their bus ports"
+        )
         yield Finding(kind="quorum", where="this host", problem=outage.reason, remedy=remedy)
     for name in fenced_hosts(host):
         assert host.saved is not None, "the fenced hosts come from the saved map"
@@ -284,7 +313,8 @@ def read_cluster_files(host: HostState) -> ClusterFiles:
             files, state_problem=f"cannot be accessed: {exc.strerror}", is_state_accessible=False
         )
     if problem or (state := host.saved) is None:
-        return attrs.evolve(files, state_problem=problem)
+        # Only a new host with nodes may lack the file. A witness writes it when it joins.
+        return attrs.evolve(files, state_problem=problem or ("" if config.nodes else "is missing"))
     cluster_map = state.committed_map
     return attrs.evolve(
         files,

@@ -17,6 +17,7 @@ from pycluster.supervisor.diagnostics.remedies import (
     start_cluster_remedy,
 )
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
+from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.wording import join_truncated
 
 MAP_VERSION_FIELD = "cluster_current_epoch"
@@ -190,10 +191,9 @@ def _check_node(cluster: CheckContext, node: NodeRecord, newest: int) -> Iterato
         )
         return
     version = reply.number(MAP_VERSION_FIELD)
-    if 0 < version < newest:
-        yield Finding(
-            kind="old-version", where=name, problem=_outdated_message(version, newest), remedy=restart
-        )
+    if 0 < version < newest and (remedy := _outdated_node_remedy(cluster, node, version)):
+        problem = _outdated_message(version, newest)
+        yield Finding(kind="old-version", where=name, problem=problem, remedy=remedy)
     # A node on another cluster map version may legitimately report different slots.
     if version == view.current_epoch:
         slots = {each.node_id: to_bitset(starmap(SlotRange, each.slots)) for each in reply.roles.values()}
@@ -216,6 +216,19 @@ def _check_node(cluster: CheckContext, node: NodeRecord, newest: int) -> Iterato
         is_unassigned = bool(stray.difference(*(span for each in view.nodes for span in each.slots)))
         remedy = cluster.fix_slots_remedy if is_unassigned else restart
         yield Finding(kind="stray-keys", where=name, problem=problem, remedy=remedy)
+
+
+def _outdated_node_remedy(cluster: CheckContext, node: NodeRecord, version: int) -> Remedy | None:
+    """Return the remedy for a node with an outdated cluster map; None if the local bus is the cause.
+
+    A restart helps only if the node's own bus has a newer map.
+    """
+    if node.node_id not in cluster.names:
+        return Remedy(
+            f"its bus may be stopped or cut off, so follow the advice of `{program_name()} doctor` on "
+            f"{node.bus_host}"
+        )
+    return cluster.restart_remedy(node) if cluster.bus and version < cluster.bus.current_epoch else None
 
 
 def _outdated_message(version: int, newest: int) -> str:

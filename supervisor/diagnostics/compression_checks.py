@@ -101,8 +101,8 @@ def _check_allowances(cluster: CheckContext, nodes: Sequence[NodeRecord]) -> Ite
                 problem=f"the compressed data may exceed maxmemory ({limit_bytes / 2**20:.1f} MiB) by "
                 f"{reply.allowance_bytes / 2**20:.1f} MiB, because the node keeps keys that fitted before",
                 remedy=Remedy(
-                    "raise maxmemory, or lower it to evict the excess now, with "
-                    f"`{cluster.format_cmd('config set maxmemory SIZE')}`"
+                    f"lower maxmemory slightly with `{cluster.format_cmd('config set maxmemory SIZE')}`, "
+                    "which evicts the excess; to keep the keys, first raise it by more than the excess"
                 ),
             )
 

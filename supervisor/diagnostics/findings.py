@@ -19,6 +19,11 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.wording import join_truncated
 
+STOPPED_KIND = "stopped"
+"""The kind of the note that this host is not running."""
+CONCLUSIVE_KINDS = ("quorum", "removed", "namespace", STOPPED_KIND)
+"""The kinds of findings that need no confirmation by a second run."""
+
 
 @attrs.frozen(kw_only=True)
 class Finding:
@@ -52,10 +57,10 @@ class Finding:
 def persistent_findings(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:
     """Return each finding of the second run if the first run had a finding of the same kind and location.
 
-    A lost quorum and a removal need no confirmation.
+    Findings of the `CONCLUSIVE_KINDS` are always returned.
     """
     known = {(finding.kind, finding.where) for finding in before}
-    return [each for each in after if each.kind in ("quorum", "removed") or (each.kind, each.where) in known]
+    return [each for each in after if each.kind in CONCLUSIVE_KINDS or (each.kind, each.where) in known]
 
 
 @attrs.frozen(kw_only=True)

@@ -15,6 +15,7 @@ from pycluster.supervisor.diagnostics.hosts import (
     recover_subcommand,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.records import is_locked
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.report.report import CUT_OFF, REMOVED, SERVING, UNKNOWN, ClusterReport, NodeReport
 
@@ -35,10 +36,15 @@ class Outage:
     node_state: str = CUT_OFF
 
     def with_recover_command(self, host: "HostState", format_cmd: Callable[[str], str]) -> "Outage":
-        """Name the unreachable hosts in the advice, once they account for the loss of the quorum. Blocks."""
+        """Name the unreachable hosts in the advice, once they account for the loss of the quorum. Blocks.
+
+        A bus that is down cannot reach any host, so its last message would blame healthy hosts.
+        """
         from pycluster.bus.runner.shared_lease import RECOVERY_ADVICE_START
 
         cause, advice, _command = self.reason.partition(RECOVERY_ADVICE_START)
+        if advice and _is_bus_down(host):
+            return BUS_DOWN
         if not advice or host.saved is None or host.versions is None:
             return self
         cluster_map, disconnected = host.saved.committed_map, host.versions.problems
@@ -64,6 +70,7 @@ class Outage:
 
 
 REMOVAL = Outage(REMOVED_MESSAGE, REMOVED)
+BUS_DOWN = Outage("this host has no write lease, because its bus is stopped or suspended")
 
 
 def find_outage(directory: ClusterDirectory, *, waits_for_renewal: bool = True) -> Outage | None:
@@ -90,6 +97,11 @@ def wait_for_discovery(directory: ClusterDirectory) -> None:
 def without_serving_state(nodes: tuple[NodeReport, ...], state: str) -> tuple[NodeReport, ...]:
     """Return the nodes with `state` in place of `serving`."""
     return tuple(attrs.evolve(node, state=state) if node.state == SERVING else node for node in nodes)
+
+
+def _is_bus_down(host: "HostState") -> bool:
+    # A bus in another PID namespace is invisible, but holds its lock.
+    return host.bus.is_suspended() if host.bus else not is_locked(host.directory.bus_pid_file)
 
 
 def _remaining_grace_s(directory: ClusterDirectory) -> float:

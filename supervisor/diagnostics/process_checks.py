@@ -153,13 +153,15 @@ def _replace_supervisor_remedy(supervisor: ProcessIdentity | None, format_cmd: C
 
 def _startup_failure_remedy(name: str, format_cmd: CommandFormatter) -> Remedy:
     return Remedy(
-        f"fix the error that `{format_cmd(f'logs {name}')}` shows; the supervisor keeps restarting {name}"
+        f"fix the error that `{format_cmd(f'logs {name}')}` or `{format_cmd('logs supervisor')}` shows; the "
+        f"supervisor keeps restarting {name}"
     )
 
 
 def _node_error_remedy(node: NodeReport, format_cmd: CommandFormatter) -> Remedy:
     if node.trouble.startswith(FAILED_COMMANDS_PREFIX):
-        install = Remedy("install the primary's release on this host")
+        logs = format_cmd(f"logs {node.name}")
+        install = Remedy(f"check `{logs}`, install the primary's release on this host if it is newer")
         # A rolling restart would wait for this replica to be in sync.
         if node.role == "replica" and node.link != "up":
             return restart_cluster_remedy(format_cmd).preceded_by(install)

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import pytest
 import redis
-from support.advice import wait_until_resolved
+from support.advice import advised_commands, wait_until_resolved
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.processes import running
@@ -281,14 +281,17 @@ def test_doctor_estimates_the_saving_and_restart_protects_a_temporary_setting(
     assert_intact(port)
 
     command_line.succeed("down")
-    [note] = json.loads(command_line.succeed("doctor", "--json"))["notes"]
+    _stopped, note = json.loads(command_line.succeed("doctor", "--json"))["notes"]
     assert (note["kind"], f"--{SETTING} yes" in note["command"]) == ("compression-override", True)
     command_line.shell(note["command"])
     assert_intact(port)
     wait_until_resolved(command_line, SETTING)
 
 
-def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(command_line: CommandLine) -> None:
+@pytest.mark.parametrize("is_raised_first", [False, pytest.param(True, marks=pytest.mark.extended)])
+def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(
+    command_line: CommandLine, is_raised_first: bool
+) -> None:
     options = ("--maxmemory-policy", "allkeys-lru", f"--{SETTING}", "yes", "--save", "900 1")
     port, rng = start(command_line, *options), random.Random(1)
     with redis.Redis(port=port) as client:
@@ -300,9 +303,15 @@ def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(command
     percent = re.search(r"([0-9]+) % of 4 MiB", command_line.succeed("status"))
     assert percent is not None
     assert 150 < int(percent[1]) < 200
-    assert "may exceed maxmemory (4.0 MiB)" in command_line.run("doctor").stdout
-    refused = command_line.run("config", "set", "maxmemory", "4095kb")
-    assert re.search(r"up to [23]\.[0-9] MiB .* will be evicted", refused.stderr), refused.stderr
+    [set_limit] = advised_commands(command_line, "may exceed maxmemory (4.0 MiB)")
+    if is_raised_first:
+        for size in ("9mb", "8mb"):
+            command_line.shell(set_limit.replace("SIZE", size))
+        with redis.Redis(port=port) as client:
+            assert client.dbsize() == KEYS
+    else:
+        output = command_line.shell(set_limit.replace("SIZE", "4095kb"))
+        assert re.search(r"up to [23]\.[0-9] MiB .* will be evicted", output), output
     wait_until_resolved(command_line, "may exceed maxmemory")
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import redis
+from support.advice import follow_advice
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
@@ -56,6 +57,18 @@ def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(
 def test_doctor_on_a_directory_without_a_cluster_is_a_usage_error(command_line: CommandLine) -> None:
     refused = command_line.run("doctor")
     assert (refused.returncode, refused.stdout, refused.stderr.count("\n")) == (2, "", 1)
+
+
+def test_doctor_reports_that_the_host_is_not_running(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    up(nodes=1)
+    command_line.succeed("down")
+    assert command_line.succeed("doctor").startswith("this host is not running")
+    [note] = json.loads(command_line.succeed("doctor", "--json"))["notes"]
+    assert note["kind"] == "stopped"
+    follow_advice(command_line, "only its files were checked")
+    assert command_line.succeed("doctor") == "no problems found\n"
 
 
 def findings(cli: CommandLine) -> list[Finding]:

@@ -112,6 +112,8 @@ def test_down_stops_a_cluster_in_another_pid_namespace(up: Up, command_line: Com
     assert orphaned.returncode == 1
     assert f"cannot stop bus, {port}: run by a process in another PID namespace" in orphaned.stderr
     command_line.succeed("up", "--detach")
+    doctor = CommandLine(command_line.path, tuple(unshare)).run("doctor")
+    assert (doctor.returncode, "runs in another PID namespace" in doctor.stdout) == (1, True)
     assert subprocess.run(args, capture_output=True, text=True, check=True).stdout == "stopped\n"
 
 

@@ -138,6 +138,13 @@ def test_unresponsive_outdated_or_disagreeing_process_is_reported(
     assert kinds(list(check_replies(cluster))) == [expected]
 
 
+@pytest.mark.parametrize(("bus", "kind"), [(None, "silent"), (bus_with(1), "old-version")])
+def test_restart_is_not_suggested_for_a_node_that_is_outdated_because_of_its_bus(
+    bus: BusStatus | None, kind: str
+) -> None:
+    assert kinds(list(check_replies(cluster_with(2, reply_with(1), bus=bus)))) == [(kind, "bus")]
+
+
 def test_blocked_shard_missing_from_the_view_is_reported() -> None:
     cluster = cluster_with(bus=bus_with(waits=(ShardWait(slots=(SlotRange(0, 9),), waits_for="7002"),)))
     assert kinds(list(check_replication(cluster))) == [("waits", "slots 0-9")]

@@ -13,6 +13,7 @@ from pycluster.supervisor.diagnostics.checks import read_cluster_files, run_chec
 from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files, persistent_findings
 from pycluster.supervisor.diagnostics.remedies import Remedy, redis_cli_command
 from pycluster.supervisor.directory.bus_state import write_initial_state
+from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.state.host import HostState
@@ -35,19 +36,27 @@ def directory(tmp_path: Path) -> ClusterDirectory:
     return directory
 
 
+def check_stopped_host(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
+    """Run the checks, assert that they report the host as stopped, and return the other findings."""
+    findings = run_checks(directory, config, format_command)
+    [stopped] = [each for each in findings if each.kind == "stopped"]
+    assert stopped.is_note
+    return [each for each in findings if each is not stopped]
+
+
 def finding_locations(files: ClusterFiles) -> list[tuple[str, str]]:
     """Return the kind and location of each finding."""
     return [(finding.kind, finding.where) for finding in check_files(files, format_command)]
 
 
 def test_intact_files_pass_all_checks(directory: ClusterDirectory) -> None:
-    assert run_checks(directory, CONFIG, format_command) == []
+    assert check_stopped_host(directory, CONFIG) == []
 
 
 def test_never_started_cluster_needs_no_state_file(directory: ClusterDirectory) -> None:
     directory.bus_log.unlink()
     (directory.path / STATE_FILE_NAME).unlink()
-    assert run_checks(directory, CONFIG, format_command) == []
+    assert check_stopped_host(directory, CONFIG) == []
 
 
 @pytest.mark.parametrize(("content", "problem"), [(None, "is missing"), (b"bytes", "is corrupt")])
@@ -58,7 +67,7 @@ def test_missing_or_corrupt_state_suggests_rebuild_state(
     path.unlink()
     if content is not None:
         path.write_bytes(content)
-    [finding] = run_checks(directory, CONFIG, format_command)
+    [finding] = check_stopped_host(directory, CONFIG)
     assert (finding.kind, finding.command) == ("state", "pycluster up --detach --rebuild-state")
     assert finding.problem.startswith(problem)
 
@@ -69,17 +78,22 @@ def test_missing_state_is_not_rebuilt_if_other_hosts_may_be_running(
     config = attrs.evolve(CONFIG, bus_port=17000, bus_secret="secret")
     directory.write_config(config)
     (directory.path / STATE_FILE_NAME).unlink()
-    [finding] = run_checks(directory, config, format_command)
+    [finding] = check_stopped_host(directory, config)
     assert (finding.command, "--join HOST" in finding.remedy.action) == ("", True)
     assert repair(directory, config, [finding]) == []
     assert "not rebuilt" in capsys.readouterr().err
     assert not (directory.path / STATE_FILE_NAME).exists()
 
 
+def test_missing_state_of_a_witness_is_reported(tmp_path: Path) -> None:
+    config = attrs.evolve(CONFIG, nodes=(), bus_port=17000, bus_secret="secret")
+    assert read_cluster_files(HostState(ClusterDirectory(tmp_path), config)).state_problem == "is missing"
+
+
 def test_unreadable_state_is_reported(directory: ClusterDirectory) -> None:
     (directory.path / STATE_FILE_NAME).unlink()
     (directory.path / STATE_FILE_NAME).mkdir()
-    [finding] = run_checks(directory, CONFIG, format_command)
+    [finding] = check_stopped_host(directory, CONFIG)
     assert finding.problem == "cannot be accessed: Is a directory"
 
 
@@ -136,7 +150,7 @@ def test_remedy_starts_a_stopped_cluster_first(directory: ClusterDirectory) -> N
     unreplicated = CONFIG.without_nodes([CONFIG.nodes[3].node_id])
     (directory.path / STATE_FILE_NAME).unlink()
     write_initial_state(directory, unreplicated)
-    [finding] = run_checks(directory, unreplicated, format_command)
+    [finding] = check_stopped_host(directory, unreplicated)
     assert finding.command.startswith("pycluster up --detach && pycluster add-node ")
 
 

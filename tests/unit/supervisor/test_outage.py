@@ -20,7 +20,7 @@ from pycluster.runtime import clock, polling
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.supervisor.console.problems import describe_problems
 from pycluster.supervisor.diagnostics import hosts
-from pycluster.supervisor.diagnostics.outage import REMOVAL, RENEWAL_GRACE_MS, Outage, find_outage
+from pycluster.supervisor.diagnostics.outage import BUS_DOWN, REMOVAL, RENEWAL_GRACE_MS, Outage, find_outage
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.provisioning.host_options import HostOptions
@@ -105,11 +105,18 @@ def test_advice_names_the_hosts_once_they_explain_the_loss_of_the_quorum() -> No
     cluster_map = zoned_map("abc", nodes=3, in_sync=(1, 2))
     outage = Outage(lease_expired_message(cluster_map, "0" * 40, None))
     host = Mock(config=CONFIG, saved=Mock(committed_map=cluster_map))
+    host.bus.is_suspended.return_value = False
     host.versions.problems = {"1" * 40: "unreachable"}
     assert outage.with_recover_command(host, str) == outage
     host.versions.problems["2" * 40] = "unreachable"
     assert outage.with_recover_command(host, str).reason.endswith("`recover --lost 11111111 --lost 22222222`")
     assert REMOVAL.with_recover_command(host, str) == REMOVAL
+
+
+@pytest.mark.parametrize("bus", [None, Mock(is_suspended=lambda: True)], ids=["stopped", "suspended"])
+def test_other_hosts_are_not_blamed_if_the_local_bus_is_down(tmp_path: Path, bus: Mock | None) -> None:
+    outage = Outage(lease_expired_message(zoned_map("abc", nodes=3, in_sync=(1, 2)), "0" * 40, None))
+    assert outage.with_recover_command(Mock(bus=bus, directory=ClusterDirectory(tmp_path)), str) == BUS_DOWN
 
 
 def test_expired_lease_without_a_message_is_an_outage(tmp_path: Path, expired_lease: LeasePage) -> None:
