@@ -293,18 +293,21 @@ def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandL
     primary, replica = sorted(
         command_line.complete_status()["nodes"], key=lambda node: node["role"] != "primary"
     )
-    os.kill(replica["pid"], signal.SIGSTOP)
-    try:
-        command_line.succeed("config", "set", "maxclients", "500")
-        resource.prlimit(replica["pid"], resource.RLIMIT_NOFILE, (200, 200))
-    finally:
-        os.kill(replica["pid"], signal.SIGCONT)
     problem = f"{replica['name']} rejected the new value of maxclients"
+
+    def raise_beyond_the_file_limit() -> None:
+        os.kill(replica["pid"], signal.SIGSTOP)
+        try:
+            command_line.succeed("config", "set", "maxclients", "500")
+            resource.prlimit(replica["pid"], resource.RLIMIT_NOFILE, (200, 200))
+        finally:
+            os.kill(replica["pid"], signal.SIGCONT)
 
     def is_reported() -> bool:
         done = command_line.run("status")
         return done.returncode == 1 and problem in done.stdout
 
+    raise_beyond_the_file_limit()
     wait_until(is_reported, "the retry")
     command_line.kill_supervisor()
     command_line.succeed("up", "--detach")
@@ -316,6 +319,9 @@ def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandL
     command_line.succeed("config", "set", "maxclients", "60")
     assert _value(replica["port"], "maxclients") == "60"
     assert not any(node["settings_problem"] for node in command_line.status()["nodes"])
+    raise_beyond_the_file_limit()
+    assert f"restart {replica['name']}" in follow_advice(command_line, "rejected the new value of maxclients")
+    assert _value(replica["port"], "maxclients") == "500"
 
 
 def test_cli_and_doctor_follow_changes_at_a_proxy_port(command_line: CommandLine) -> None:

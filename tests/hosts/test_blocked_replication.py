@@ -3,6 +3,7 @@
 from contextlib import ExitStack
 
 from hosts.machines import PORT, Host, blocked_replication, connect, wait_for_replicas, wait_for_voters
+from support.advice import advised_commands, wait_for_report
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -70,4 +71,7 @@ def test_doctor_reports_blocked_replication_in_eventual_mode(hosts: tuple[Host, 
         assert first.set("key", "unreplicated") == ""
         wait_until(lambda: bool(second.cli.status()["replication_stalls"]), "the stall")
         allow = f"remedy: allow connections from {second.machine.address} to {first.machine.address}:{PORT}"
-        wait_until(lambda: allow in first.cli.run("doctor").stdout, "doctor to report the blocked link")
+        [restart] = advised_commands(first.cli, allow)
+    second.cli.shell(f"{restart} --dir {second.cli.path}")
+    wait_for_report(first.cli, "doctor", lambda output: output.startswith("no problems found"))
+    assert second.get("key") == "unreplicated"

@@ -13,9 +13,10 @@ import psutil
 import psycopg
 import pytest
 import redis
-from support.advice import follow_advice
-from support.command_line import CommandLine
+from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
+from support.command_line import CommandLine, pycluster
 from support.forked_commands import run_command
+from support.processes import running
 from support.waiting import wait_until
 
 from pycluster.chaos.postgres import PostgresServer
@@ -194,6 +195,38 @@ def test_follower_log_is_reopened_after_rotation(host: Host, dsn: str) -> None:
     wait_until(lambda: ": following" in log.read_text(), "a record in the new file")
     assert host.wait_until_following()["pid"] == pid
     assert Path(f"/proc/{pid}/fd/2").samefile(log)
+
+
+@pytest.mark.extended("the log of a follower with a configuration error")
+def test_advised_log_shows_why_the_follower_is_down(host: Host, postgres: PostgresServer, dsn: str) -> None:
+    assert host.up("--follow", dsn, "--follow-table", "orders").returncode == 0
+    name = host.wait_until_following()["database"]
+    execute(postgres.dsn(), f"ALTER DATABASE {name} ALLOW_CONNECTIONS false")
+    execute(
+        postgres.dsn(), f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{name}'"
+    )
+    logs = advised_commands(host.cli, "fix the error in the follower's log")[-1]
+    wait_until(lambda: "not currently accepting connections" in host.cli.shell(logs), "the error in the log")
+    execute(postgres.dsn(), f"ALTER DATABASE {name} ALLOW_CONNECTIONS true")
+    wait_until_resolved(host.cli, f"database {name}")
+
+
+@pytest.mark.extended("the same advice for the sharded keyspace")
+@pytest.mark.parametrize("remedy", ["follow", "forget"])
+def test_stopped_follower_of_a_redis_port_is_started_or_forgotten(host: Host, dsn: str, remedy: str) -> None:
+    port = find_free_port_range(3)
+    host.cli.succeed(*f"up --detach --nodes 1 --replicas 0 --port {port + 1} --redis-port {port}".split())
+    url = f"redis://127.0.0.1:{port}"
+    options = [dsn, "--table", "orders", "--url", url]
+    with running([*pycluster(), "follow", *options]):
+        wait_for_report(host.cli, "status", lambda output: "1 follower" in output)
+    *_state, follow, forget = advised_commands(host.cli, "--forget", URL=url)
+    if remedy == "forget":
+        host.cli.shell(forget)
+        wait_until_resolved(host.cli, f"at port {port}")
+    else:
+        with running([*pycluster(), *follow.split()[1:], *options]):
+            wait_until_resolved(host.cli, f"at port {port}")
 
 
 def test_lag_of_an_unsupervised_follower_is_shown_only_once_it_has_reported(host: Host) -> None:
