@@ -168,5 +168,6 @@ def _node_error_remedy(node: NodeReport, format_cmd: CommandFormatter) -> Remedy
         return Remedy("restart its processes", format_cmd("restart --rolling")).preceded_by(install)
     return Remedy(
         f"fix the error that `{format_cmd(f'logs {node.name}')}` shows, or after an out-of-memory kill lower "
-        "--maxmemory or --cache; this finding clears once the node has run for ten minutes"
+        "--maxmemory or --cache; this finding clears once the node has run for ten minutes, or after "
+        f"`{format_cmd(f'restart {node.name}')}`"
     )

@@ -1,12 +1,13 @@
 """The restarts that `doctor` advises for rare faults resolve them and keep the data."""
 
+import os
 import signal
 import socket
 from pathlib import Path
 
 import pytest
 import redis
-from support.advice import advised_commands, follow_advice
+from support.advice import advised_commands, follow_advice, wait_until_resolved
 from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.programs import require_program
@@ -39,6 +40,21 @@ def test_hung_node_is_restarted(command_line: CommandLine) -> None:
     with socket.create_connection(("127.0.0.1", port)) as connection:
         connection.sendall(b"MULTI\r\nDEBUG SLEEP 600\r\nEXEC\r\n")
         assert f"restart {port}" in follow_advice(command_line, f"{port}: not responding")
+    _check(command_line)
+
+
+def test_crash_loop_ends_once_the_logged_error_is_fixed(command_line: CommandLine) -> None:
+    port = _start(command_line)
+    command_line.succeed("cli", "--port", str(port), "SAVE")
+    snapshot = command_line.directory.node_directory(command_line.config.nodes[0]) / "dump.rdb"
+    intact = snapshot.read_bytes()
+    snapshot.write_text("damaged")
+    os.kill(command_line.pids()[str(port)], signal.SIGKILL)
+    logs, restart = advised_commands(command_line, "crashing repeatedly")[-2:]
+    assert "dump.rdb" in command_line.shell(logs)
+    snapshot.write_bytes(intact)
+    wait_until_resolved(command_line, "not responding")
+    command_line.shell(restart)
     _check(command_line)
 
 

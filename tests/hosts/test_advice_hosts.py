@@ -45,7 +45,8 @@ def _check(*hosts: Host) -> None:
         wait_for_report(host.cli, "doctor", lambda output: output.startswith("no problems found"))
 
 
-@sampled
+@pytest.mark.extended("the same advice on a host with nodes")
+@pytest.mark.timeout(900)
 def test_suspended_or_dead_witness_votes_again(runbook: Runbook) -> None:
     first, _second, witness = _start(runbook)
     _bus(witness).send_signal(signal.SIGSTOP)
@@ -66,6 +67,7 @@ def test_suspended_or_dead_witness_votes_again(runbook: Runbook) -> None:
 @sampled
 def test_witness_without_its_state_joins_again(runbook: Runbook) -> None:
     first, _second, witness = _start(runbook)
+    witness.machine.kill_all()
     (witness.cli.path / STATE_FILE_NAME).unlink()
     down, recover, join, *_sole_host = advised_commands(witness.cli, "bus.state: ", **JOIN)
     runbook.run(witness, down)
