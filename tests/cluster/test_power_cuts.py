@@ -217,3 +217,24 @@ def test_restore_fails_if_a_replica_cannot_save(command_line: CommandLine, tmp_p
     dump_of(command_line, port + 1).rmdir()
     command_line.succeed("restore", str(tmp_path / "backup"), "--missing")
     assert dump_of(command_line, port + 1).is_file()
+
+
+def test_keys_of_migrated_slots_in_an_old_snapshot_cause_no_eviction(
+    command_line: CommandLine, recovered: CommandLine
+) -> None:
+    port = find_free_port_range(2)
+    options = ("--nodes", "2", "--replicas", "0", "--maxmemory-policy", "allkeys-lru")
+    command_line.succeed("up", "--detach", "--port", str(port), *options)
+    source, value = node(port), "v" * 100_000
+    assert max(key_slot(b"b"), key_slot(b"c")) < 8192
+    for tag in "bc":
+        source.mset({f"{{{tag}}}{number}": value for number in range(KEYS)})
+    source.save()
+    command_line.succeed("move-slots", str(key_slot(b"c")), "--to", str(port + 1))
+    with suspended_cluster(command_line.path):
+        copy(command_line.path, recovered.path)
+    command_line.succeed("down")
+    # The limit is enough for the keys of one slot, but not for the snapshot.
+    recovered.succeed("up", "--detach", "--maxmemory", "16mb")
+    wait_until(lambda: node(port).info("memory")["used_memory"] < 16 << 20, "the deletion of the moved keys")
+    assert [node(each).dbsize() for each in (port, port + 1)] == [KEYS, KEYS]

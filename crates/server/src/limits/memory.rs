@@ -289,7 +289,8 @@ fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
         + server.persistence.aof.stats().queued_bytes
 }
 
-/// Frees lazily deleted data, then evicts keys, until usage is within the limit or the time budget runs out.
+/// Frees lazily deleted data and the keys of foreign slots, then evicts keys, until usage is within the limit
+/// or the time budget runs out.
 ///
 /// # Errors
 /// [`NoCandidate`] if usage exceeds the limit and the policy allows no existing key to be evicted.
@@ -346,6 +347,9 @@ pub fn enforce_limit(
         // Free already deleted data before evicting anything.
         if keyspace.has_lazy_free_pending() {
             keyspace.free_step(LAZY_FREES_PER_STEP);
+        } else if server.ownership.imports.has_slots_to_purge() {
+            // Slots that have just migrated away, or that a snapshot from before their migration contained.
+            server.purge_foreign_batch(keyspace);
         } else if evictor.evict_one(keyspace, &mut server.rng).is_err() && !evict_by_search(keyspace, policy)
         {
             break if over_bytes == 0 { Ok(EvictionOutcome::WithinLimit) } else { Err(NoCandidate) };
