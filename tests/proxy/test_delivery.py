@@ -1,15 +1,17 @@
-"""Disconnected workers consume no job, and planned steps lose no message."""
+"""Disconnected workers consume no job, and planned steps lose no message unnoticed."""
 
 import os
 import socket
 from collections.abc import Iterator
+from contextlib import ExitStack
 from functools import partial
 
 import pytest
-from differential.wire import Wire, encode
+from differential.wire import CLOSED, Wire, encode
 from proxy.clusters import ProxiedCluster, connect, proxied_cluster, suspended
 from proxy.load import Workload, running_workloads
 from proxy.messages import message_workloads
+from proxy.redis_port import call, send
 from support.waiting import wait_until
 
 SETTINGS = {"notify-keyspace-events": "E$x"}
@@ -102,14 +104,77 @@ def test_migrations_lose_no_message(cluster: ProxiedCluster, ports: dict[str, in
             wait_for_progress()
 
 
-def test_hung_proxy_delays_writes_for_a_limited_time(cluster: ProxiedCluster) -> None:
-    primary = cluster.primary_of("b")
-    replica = cluster.wait_for_replica(primary)
-    with Wire(cluster.port) as subscriber, connect(replica.port) as client:
-        subscriber.call(b"SUBSCRIBE", b"news")
+@pytest.mark.parametrize("switchovers", [1, 2])
+def test_hung_proxy_delays_writes_for_a_limited_time_and_disconnects_its_subscribers(
+    cluster: ProxiedCluster, ports: dict[str, int], switchovers: int
+) -> None:
+    """After two switchovers, the original node is the primary again."""
+    lines = ("SUBSCRIBE news", "SSUBSCRIBE b", "SUBSCRIBE __keyevent@0__:del")
+    with ExitStack() as stack:
+        subscribers = [stack.enter_context(Wire(ports["cache"])) for _ in lines]
+        for subscriber, line in zip(subscribers, lines, strict=True):
+            call(subscriber, line)
         with suspended(cluster.proxy_process().pid):
-            cluster.switch_over(primary)
-            assert client.set("b", 1)
+            for _ in range(switchovers):
+                cluster.switch_over(cluster.primary_of("b"))
+                with connect(cluster.primary_of("b").port) as client:
+                    assert client.set("b", 1)
+        assert [subscriber.frames(1) for subscriber in subscribers] == [[CLOSED]] * len(lines)
+
+
+def test_hung_proxy_disconnects_only_the_subscribers_of_a_redis_port(
+    cluster: ProxiedCluster, ports: dict[str, int]
+) -> None:
+    nodes = cluster.local.status().nodes
+    primary = next(node for node in nodes if (node.role, node.plain_port) == ("primary", ports["redis"]))
+    replica = cluster.wait_for_replica(primary)
+    with Wire(ports["redis"]) as subscriber, Wire(ports["redis"]) as other:
+        call(subscriber, "SUBSCRIBE news")
+        call(other, "PING")
+        with suspended(cluster.proxy_process().pid):
+            cluster.restart(primary)
+            with connect(replica.port) as client:
+                assert client.publish("news", "missed") == 0
+        assert subscriber.frames(1) == [CLOSED]
+        assert call(other, "PING") == b"+PONG\r\n"
+
+
+def test_subscribers_that_miss_the_cutover_of_slot_zero_are_disconnected(
+    cluster: ProxiedCluster, ports: dict[str, int]
+) -> None:
+    home, other = sorted(cluster.primaries(), key=lambda node: node.slots)
+    with Wire(ports["cache"]) as pattern, Wire(ports["cache"]) as late, connect(other.port) as new_home:
+        # This pattern is subscribed on both shards, but the proxy passes on only the home shard's messages.
+        call(pattern, "PSUBSCRIBE *news")
+        call(late, "PING")
+        with suspended(cluster.proxy_process().pid), connect(home.port) as old_home:
+            old_home.config_resetstat()
+            send(late, "SUBSCRIBE late")
+            cluster.move_slots("0", other)
+            new_home.publish("news", "missed")
+        assert CLOSED in pattern.frames(2)
+        late.frames(1)
+        # The proxy usually reads the request before the new routes.
+        with connect(home.port) as old_home:
+            is_misplaced = "cmdstat_subscribe" in old_home.info("commandstats")
+        if is_misplaced:
+            assert late.frames(1) == [CLOSED]
+        else:
+            assert new_home.publish("late", "received") == 1
+    cluster.move_slots("0", home)
+
+
+def test_restart_of_the_only_node_with_slot_zero_disconnects_channel_subscribers() -> None:
+    with proxied_cluster(nodes=2) as cluster:
+        port, home = cluster.open_port("--cache-port"), cluster.primary_of("b")
+        with Wire(port) as channel, Wire(port) as pattern, Wire(port) as sharded, connect(port) as client:
+            call(channel, "SUBSCRIBE news")
+            call(pattern, "PSUBSCRIBE n*")
+            call(sharded, "SSUBSCRIBE b")
+            cluster.local.restart(home.node_id)
+            assert channel.frames(1) == pattern.frames(1) == [CLOSED]
+            assert client.spublish("b", "kept") == 1
+            assert sharded.frames(1)[0].items[-1].text == b"kept"
 
 
 def test_restart_without_a_replica_loses_no_message_and_disconnects_event_subscribers() -> None:

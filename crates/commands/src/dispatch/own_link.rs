@@ -2,8 +2,9 @@
 //! protocol crate defines their requests.
 
 use pycluster_protocol::proxy_link::{
-    CACHING_COMMAND, CLIENT_COMMAND, DISCONNECTED_REPLY, OWN_LINK_PREFIX, PUSH_PREFIX, READY_COMMAND,
-    REJECT_COMMAND, REPLACE_COMMAND, RETRIED_COMMAND, SCRIPT_COMMAND, TRACKING_COMMAND, is_transient,
+    CACHING_COMMAND, CLIENT_COMMAND, CONTINUE_BEGIN_HOME, CONTINUE_COMMAND, CONTINUE_END, DISCONNECTED_REPLY,
+    OWN_LINK_PREFIX, PUSH_PREFIX, READY_COMMAND, REJECT_COMMAND, REPLACE_COMMAND, RETRIED_COMMAND,
+    SCRIPT_COMMAND, TRACKING_COMMAND, is_transient,
 };
 use pycluster_protocol::{CommandError, Entry, Flags, Group};
 use pycluster_resp::{Args, Reply, parse_i64};
@@ -49,6 +50,7 @@ pub(super) fn run(core: &mut Core, session: &mut Session, reply: &mut Reply, arg
             core.server.defer_subscribe_reply(session, reply.queue.len());
             reply.ok();
         }
+        (CONTINUE_COMMAND, 2) => continue_subscriptions(core, session, reply, args.get(1)),
         (REJECT_COMMAND, 2) => reject(core, session, reply, "", None, CommandError::new(args.get(1))),
         (SCRIPT_COMMAND, 3) => load_script(core, session, reply, args),
         _ => halt(session, reply, &CommandError::SYNTAX),
@@ -179,6 +181,24 @@ fn dedicate(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Arg
         server.transactions.get_or_create(session).has_lost_watches = true;
     }
     reply.integer(session.id as i64);
+}
+
+/// Begins or ends the check that restored subscriptions have missed no message.
+fn continue_subscriptions(core: &Core, session: &mut Session, reply: &mut Reply, phase: &[u8]) {
+    if core.server.persistence.loading.is_active() && !core.server.imports_for(session) {
+        // The snapshot may list the subscriptions.
+        return halt(session, reply, &CommandError::from_static("TRYAGAIN the node is loading its data"));
+    }
+    if session.flags.contains(SessionFlags::HAS_MESSAGE_GAP) {
+        return halt(
+            session,
+            reply,
+            &CommandError::from_static("ERR the subscriber may have missed messages"),
+        );
+    }
+    session.flags.set(SessionFlags::CONTINUING, phase != CONTINUE_END);
+    session.flags.set(SessionFlags::BECOMES_HOME, phase == CONTINUE_BEGIN_HOME);
+    reply.ok();
 }
 
 fn end_restore(core: &mut Core, session: &mut Session, reply: &mut Reply) {

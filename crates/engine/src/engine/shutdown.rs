@@ -28,6 +28,7 @@ impl Engine {
             server.lifecycle.shutdown_deadline_us = Some(Now::read().monotonic_us + remaining_ms * 1_000);
         }
         server.replication.acknowledgement_wanted = true;
+        server.announce_departure();
         if reason == WritePause::SWITCHOVER {
             server.send_subscriptions();
             // Append the acknowledgement request now, so that it is the last entry in the stream.
@@ -106,11 +107,13 @@ impl Engine {
         cancel_snapshot(keyspace, server, Purpose::Save);
         cancel_snapshot(keyspace, server, Purpose::Rewrite);
         let name = name.map_or_else(|| server.config.dbfilename.clone(), ToOwned::to_owned);
+        // The header lists the proxies' subscriptions only during this pause.
+        server.waiting.pauses.pause_writes(WritePause::FINAL_SAVE, keyspace);
         if let Err(error) = begin_save_as(keyspace, server, &name, PageCachePolicy::Keep) {
             self.resume_writes(WritePause::SHUTDOWN | WritePause::FINAL_SAVE)?;
             return Err(EngineError::Invalid(error.to_string()));
         }
-        server.waiting.pauses.pause_writes(WritePause::FINAL_SAVE, keyspace);
+        server.announce_departure();
         // End the stream, so that the file covers everything that replicas were ever sent.
         server.replication.is_stream_ended = true;
         self.reactor.waker().wake();

@@ -76,6 +76,8 @@ impl Backend {
                 is_paused: false,
                 retirement: None,
                 is_being_replaced: false,
+                is_confirmed: false,
+                is_departing: false,
                 scripts: Default::default(),
                 has_published_notice: record.has_published_notice,
                 blocked_until_us: record.blocked_until_us,

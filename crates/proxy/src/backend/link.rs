@@ -90,6 +90,10 @@ pub(crate) struct Link {
     pub(crate) retirement: Option<Retirement>,
     /// The node has been notified that the successor will replace the link.
     pub(crate) is_being_replaced: bool,
+    /// The node has accepted a subscription command on this subscription link.
+    pub(crate) is_confirmed: bool,
+    /// The node has announced a planned step that moves the link's subscriptions.
+    pub(crate) is_departing: bool,
     /// The latest push was the notice that marks the next message as published by a client.
     pub(crate) has_published_notice: bool,
     /// The scripts that have been loaded through this link.
@@ -116,7 +120,9 @@ impl Link {
         let options = match (self.lane, purpose) {
             (Lane::Shared, Purpose::Redis) => format!("{version} shared hidden"),
             (Lane::Shared, _) => format!("{version} shared"),
-            (Lane::Subscription, _) => format!("{version} private {SUBSCRIBER_OPTION}{subscriber_id}"),
+            (Lane::Subscription | Lane::Dedicated, _) => {
+                format!("{version} private {SUBSCRIBER_OPTION}{subscriber_id}")
+            }
             _ => format!("{version} private"),
         };
         let database = profile.database.to_string();

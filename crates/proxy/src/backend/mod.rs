@@ -215,6 +215,8 @@ impl Backend {
                 is_paused: false,
                 retirement: None,
                 is_being_replaced: false,
+                is_confirmed: false,
+                is_departing: false,
                 scripts: Default::default(),
                 has_published_notice: false,
                 blocked_until_us: 0,

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use indexmap::IndexSet;
+use pycluster_protocol::proxy_link::{CONTINUE_BEGIN, CONTINUE_COMMAND, CONTINUE_END};
 use pycluster_protocol::{DEFAULT_USER, Registry, SubscriptionKind};
 use pycluster_resp::frames::{elements, is_null};
 use pycluster_resp::{parse_i64, truncate_at_nul};
@@ -164,12 +165,19 @@ impl SessionState {
     }
 
     /// Passes to `write` the commands that restore what the handshake does not carry.
-    pub(crate) fn write_commands(&self, mut write: impl FnMut(&[Vec<u8>])) {
+    pub(crate) fn write_commands(&self, tolerates_gap: bool, mut write: impl FnMut(&[Vec<u8>])) {
         self.modes.values().for_each(|command| write(command));
         self.tracking.iter().for_each(|options| write(&options.command(options.redirect)));
+        let is_checked = !tolerates_gap && self.has_subscriptions();
+        if is_checked {
+            write(&[CONTINUE_COMMAND.to_vec(), CONTINUE_BEGIN.to_vec()]);
+        }
         for (kind, names) in KINDS.iter().zip(&self.subscriptions).filter(|(_, names)| !names.is_empty()) {
             let name = kind.confirmation_types().0.as_bytes().to_vec();
             write(&std::iter::once(name).chain(names.iter().cloned()).collect::<Command>());
+        }
+        if is_checked {
+            write(&[CONTINUE_COMMAND.to_vec(), CONTINUE_END.to_vec()]);
         }
         self.caching.iter().for_each(|command| write(command));
         if let Some(transaction) = &self.transaction {

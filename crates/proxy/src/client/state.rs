@@ -20,6 +20,8 @@ pub(crate) struct ClientState {
     pub transaction: Option<Box<Transaction>>,
     pub watch: Option<Watch>,
     pub subscriptions: Option<Box<Subscriptions>>,
+    /// A node failure has interrupted the subscriptions, so they are restored without a check (`worker/continuity.rs`).
+    pub(crate) tolerates_gap: bool,
     pub tracking: Option<Box<Tracking>>,
     pub(crate) invalidations: HeldInvalidations,
     pub(crate) blocking_tokens: TokenSource,
@@ -65,8 +67,9 @@ impl Client {
         // Subscriptions depend only on the user.
         let changes_user = profile.credentials != self.pool.profile.credentials;
         self.close_links(backend, |lane| lane == Lane::Private || changes_user);
-        if let Some(subscriptions) = self.subscriptions_mut() {
-            subscriptions.needs_restore |= changes_user;
+        if let Some(subscriptions) = self.subscriptions_mut().filter(|_| changes_user) {
+            subscriptions.needs_restore = true;
+            self.state_mut().tolerates_gap = true;
         }
         self.pool = backend.pool(profile);
     }

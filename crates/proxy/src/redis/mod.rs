@@ -18,7 +18,9 @@ pub(crate) use client_list::describe;
 pub(crate) use forward::{Forecast, write_adjusted_reply};
 pub(crate) use merge::Merge;
 pub(crate) use pubsub::{Subscriptions, deliver_message, is_subscribing};
-pub(crate) use resubscribe::{fail_restore, is_restoring, restore_subscriptions, retry_restore};
+pub(crate) use resubscribe::{
+    confirm_restore, fail_restore, is_restoring, restore_subscriptions, retry_restore,
+};
 pub(crate) use session::push_login;
 pub(crate) use session::{Credentials, log_in};
 pub(crate) use transaction::{Transaction, Watch};

@@ -32,6 +32,8 @@ pub(crate) struct Subscriptions {
     pub(crate) needs_restore: bool,
     /// The latest restore has failed, and is repeated at the next tick.
     pub(crate) has_failed_restore: bool,
+    /// The ID of the shard on which the channels and patterns are subscribed. It is unknown after a handoff.
+    pub(super) home_shard_id: Option<u64>,
     /// While a subscription awaits its confirmation, the messages that must follow it.
     early: Option<EarlyMessages>,
 }
@@ -70,6 +72,7 @@ pub(super) fn push(
     backend.add_subscriber(client.key);
     // Created now, so that a link that fails before the confirmation is noticed.
     let subscriptions = client.state_mut().subscriptions.get_or_insert_default();
+    subscriptions.home_shard_id = subscriptions.home_shard_id.or_else(|| home_shard_id(backend));
     subscriptions.early = subscribes.then(EarlyMessages::default);
     let names = if args.len() > 1 {
         args.skip(1).to_vec()
@@ -219,6 +222,10 @@ fn write_message(client: &mut Client, kind: SubscriptionKind, name: &[u8], frame
     }
 }
 
+pub(super) fn home_shard_id(backend: &Backend) -> Option<u64> {
+    backend.routes.home(backend.now_us()).map(|index| backend.routes.nodes[index].shard_id)
+}
+
 /// Groups names by the routes on which they are subscribed.
 pub(super) fn place<'a>(
     backend: &Backend,
@@ -287,6 +294,7 @@ fn close_if_unsubscribed(client: &mut Client, backend: &mut Backend) {
         .take_if(|subscriptions| subscriptions.names.iter().all(IndexSet::is_empty))
         .is_some()
     {
+        state.tolerates_gap = false;
         client.close_links(backend, |lane| lane == Lane::Subscription);
     }
 }

@@ -4,13 +4,15 @@
 //! other requests.
 
 use pycluster_protocol::error_code;
-use pycluster_protocol::proxy_link::is_transient;
+use pycluster_protocol::proxy_link::{
+    CONTINUE_BEGIN, CONTINUE_BEGIN_HOME, CONTINUE_COMMAND, CONTINUE_END, is_transient,
+};
 
 use super::Completion;
-use super::pubsub::{KINDS, place};
-use crate::backend::{Backend, Lane};
+use super::pubsub::{KINDS, home_shard_id, place};
+use crate::backend::{Backend, Lane, Pending};
 use crate::client::{self, Client};
-use crate::routes::Destination;
+use crate::routes::{Destination, Route};
 
 /// Repeats a client's subscriptions if necessary, and closes the links that no longer carry any.
 #[inline]
@@ -31,6 +33,16 @@ pub(crate) fn is_restoring(client: &Client, backend: &Backend) -> bool {
     let mut links = state.links.iter().filter_map(|key| backend.links.get(*key));
     subscriptions.has_failed_restore
         || links.any(|link| link.lane == Lane::Subscription && !link.pending.is_empty())
+}
+
+/// Handles a node's confirmation of a restore. A gap is tolerated until the subscriptions are back on all their shards.
+pub(crate) fn confirm_restore(client: &mut Client, backend: &Backend) {
+    if client.subscriptions_mut().is_some_and(|subscriptions| !subscriptions.needs_restore)
+        && !is_restoring(client, backend)
+        && backend.routes.primaries().iter().all(|node| node.route.is_available)
+    {
+        client.state_mut().tolerates_gap = false;
+    }
 }
 
 /// Repeats a restore at the next tick.
@@ -67,9 +79,17 @@ fn restore(client: &mut Client, backend: &mut Backend) {
         backend.add_subscriber(client.key);
     }
     let (latest_link, now_us) = (client.state_mut().latest_link, backend.now_us());
+    let is_checked = !client.state_mut().tolerates_gap;
+    let home = home_shard_id(backend);
+    let has_new_home =
+        std::mem::replace(&mut subscriptions.home_shard_id, home).is_some_and(|id| Some(id) != home);
     let (mut used_links, mut has_failed) = (Vec::new(), false);
     for kind in KINDS {
         for (route, names) in place(backend, kind, subscriptions.names(kind)) {
+            // `Route::Home` has these names too, and the node awaits each of them only once.
+            if home.is_some_and(|id| route == Route::Shard(id)) {
+                continue;
+            }
             // A shard that is down is subscribed to when the routes change again.
             let Destination::Node(node) = backend.resolve(route) else { continue };
             let key = client.own_link(backend, None, node, Lane::Subscription).ok();
@@ -77,11 +97,20 @@ fn restore(client: &mut Client, backend: &mut Backend) {
                 has_failed = true;
                 continue;
             };
+            if is_checked {
+                let is_new_home = has_new_home && route == Route::Home;
+                link.output.array(2);
+                link.output.bulk(CONTINUE_COMMAND);
+                link.output.bulk(if is_new_home { CONTINUE_BEGIN_HOME } else { CONTINUE_BEGIN });
+            }
             link.output.array(1 + names.len());
             link.output.bulk(kind.confirmation_types().0.as_bytes());
             names.iter().for_each(|name| link.output.bulk(name));
-            // A subscription command has no reply, so ONCE marks its end.
-            link.write_unanswered(&[b"ONCE"], now_us);
+            // A subscription command has no reply, so the next command marks its end.
+            let end: &[&[u8]] = if is_checked { &[CONTINUE_COMMAND, CONTINUE_END] } else { &[b"ONCE"] };
+            link.output.array(end.len());
+            end.iter().for_each(|arg| link.output.bulk(arg));
+            link.push_pending(Pending { leading_replies: is_checked.into(), ..Pending::default() }, now_us);
             if !used_links.contains(&link.key) {
                 used_links.push(link.key);
             }

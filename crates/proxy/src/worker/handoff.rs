@@ -88,7 +88,9 @@ impl Worker {
         let keys = client.state.iter().flat_map(|state| &state.links);
         let (mut staying, mut movable_count) = (Vec::new(), 0);
         for (position, link) in keys.filter_map(|key| self.backend.links.get(*key)).enumerate() {
-            let is_passed = link.connection.transport.is_plaintext() && position + 1 < SOCKETS_MAX;
+            // The record has no field for the notice of a planned step.
+            let is_passed =
+                link.connection.transport.is_plaintext() && !link.is_departing && position + 1 < SOCKETS_MAX;
             let pending = link.pending.iter().filter(|pending| pending.client == key);
             let operations = pending.map(|pending| &client.batch.operations[pending.operation as usize]);
             movable_count +=

@@ -4,7 +4,9 @@
 use std::os::fd::AsFd;
 use std::rc::Rc;
 
-use pycluster_protocol::proxy_link::{LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX};
+use pycluster_protocol::proxy_link::{
+    DEPARTURE_NOTICE, LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX, is_transient,
+};
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::HALT_BYTE;
 use pycluster_resp::frames::{elements, error_text, string};
@@ -151,6 +153,10 @@ impl Worker {
         if link.awaits_handshake {
             return self.handle_handshake_reply(key, frame).map(|()| None);
         }
+        if frame[0] == HALT_BYTE && frame == DEPARTURE_NOTICE {
+            link.is_departing = true;
+            return Ok(None);
+        }
         if (link.lane == Lane::Dedicated || link.is_tracking) && self.handle_own_frame(key, frame)? {
             return Ok(None);
         }
@@ -175,6 +181,11 @@ impl Worker {
             if let Some(client) = self.clients.get_mut(pending.client) {
                 client.receive_rejection(&mut self.backend, pending.operation as usize, error);
                 enqueue(&mut self.queued, client);
+            } else if link.lane == Lane::Subscription
+                && !is_transient(error_code(error))
+                && let Some(client) = self.clients.get_mut(link.owner)
+            {
+                redis::fail_restore(client, &mut self.backend, error);
             }
             return Err(LinkFailure::Halted(String::from_utf8_lossy(error).into_owned()));
         }
@@ -201,6 +212,7 @@ impl Worker {
     fn deliver(&mut self, key: Key, pending: Pending, frame: &[u8]) {
         let link = self.backend.links.get_mut(key);
         let replacement = link.and_then(|link| {
+            link.is_confirmed |= link.lane == Lane::Subscription && link.leading_error.is_none();
             let error = link.leading_error.take()?;
             match error_text(&error) {
                 _ if link.lane == Lane::Subscription => Some(error),
@@ -218,11 +230,13 @@ impl Worker {
                 replacement.as_deref().unwrap_or(frame),
             );
             enqueue(&mut self.queued, client);
-        } else if let Some(error) = replacement.as_deref().and_then(error_text)
-            && let Some(link) = self.backend.links.get(key).filter(|link| link.lane == Lane::Subscription)
+        } else if let Some(link) = self.backend.links.get(key).filter(|link| link.lane == Lane::Subscription)
             && let Some(client) = self.clients.get_mut(link.owner)
         {
-            redis::fail_restore(client, &mut self.backend, error);
+            match replacement.as_deref().and_then(error_text) {
+                Some(error) => redis::fail_restore(client, &mut self.backend, error),
+                None => redis::confirm_restore(client, &self.backend),
+            }
             enqueue(&mut self.queued, client);
         }
     }
@@ -305,6 +319,7 @@ impl Worker {
             }
             enqueue(&mut self.queued, client);
         }
+        self.check_continuity(&link, failure);
         let Some(client) = self.clients.get_mut(link.owner) else { return };
         client.may_connect |= link.retirement.is_some();
         // A rejection has already removed its request from the link.

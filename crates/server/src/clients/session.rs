@@ -113,6 +113,14 @@ bitflags! {
         const PROXY_SCRIPT = 1 << 50;
         /// ONCE REROUTED: the next token may have been executed on another shard.
         const REROUTED_TOKEN = 1 << 51;
+        /// LINKCONTINUE: the proxy restores subscriptions that must not have missed a message.
+        const CONTINUING = 1 << 52;
+        /// LINKCONTINUE HOME: a subscription that the link has only for keyspace events is not continuous.
+        const BECOMES_HOME = 1 << 53;
+        /// A subscription since LINKCONTINUE may have missed a message.
+        const HAS_MESSAGE_GAP = 1 << 54;
+        /// The link has been notified that a planned step moves its subscriptions to another node.
+        const DEPARTING = 1 << 55;
         /// ONCE RETRIED: the next token may have been executed, so its script publishes nothing.
         const RETRIED_TOKEN = 1 << 58;
 
@@ -259,7 +267,7 @@ pub struct Session {
     /// The queued commands and watched keys.
     pub transaction: Option<Box<Transaction>>,
     pub subscriptions: Option<Box<Subscriptions>>,
-    /// The client whose subscriptions a proxy's link carries, unless the link is dedicated.
+    /// The client whose subscriptions a proxy's link carries. A dedicated link uses its own ID instead.
     pub subscriber_id: Option<NonZeroU64>,
     /// The CLIENT TRACKING options.
     pub tracking: Option<Box<ClientTracking>>,

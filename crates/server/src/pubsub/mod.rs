@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use indexmap::IndexSet;
 use pycluster_protocol::SubscriptionKind;
+use pycluster_protocol::proxy_link::receives_events;
 use pycluster_resp::{Push, Reply, glob};
 use pycluster_store::keyspace::KeyHasher;
 use pycluster_store::segmented::{Hashed, SegmentedTable};
@@ -133,6 +134,9 @@ impl PubSub {
 
     /// Subscribes a client. Returns false if it was already subscribed.
     pub fn subscribe(&mut self, session: &mut Session, topic: SubscriptionKind, name: &[u8]) -> bool {
+        if session.flags.contains(SessionFlags::CONTINUING) && !self.is_continuous(session, topic, name) {
+            session.flags.insert(SessionFlags::HAS_MESSAGE_GAP);
+        }
         self.moves.settle(session, topic, name, true);
         let hash = self.hasher.hash(name);
         let subscriptions = session.subscriptions.get_or_insert_default();
@@ -168,6 +172,14 @@ impl PubSub {
         }
         added_counts.for_each(|count| self.announcements.record_count(topic, name, count, true));
         true
+    }
+
+    /// Returns whether a subscription that a proxy restores on this link has missed no message.
+    fn is_continuous(&self, session: &Session, topic: SubscriptionKind, name: &[u8]) -> bool {
+        let was_filtered = session.flags.contains(SessionFlags::BECOMES_HOME) && receives_events(topic, name);
+        let is_subscribed =
+            self.subscribers(topic, name).is_some_and(|clients| clients.contains(&session.key));
+        (is_subscribed && !was_filtered) || self.moves.awaits(session, topic, name)
     }
 
     /// Unsubscribes a client. Returns false if it was not subscribed.

@@ -58,6 +58,16 @@ pub(crate) struct Moves {
 }
 
 impl Moves {
+    /// Returns whether this node has held back its messages for a subscription since that left its previous link.
+    pub(super) fn awaits(&self, session: &Session, kind: SubscriptionKind, name: &[u8]) -> bool {
+        fingerprint(session, kind, name).is_some_and(|fingerprint| {
+            self.incoming.iter().any(|each| {
+                each.missing.contains(&fingerprint)
+                    || each.early.iter().any(|(early, _)| *early == fingerprint)
+            })
+        })
+    }
+
     /// Stops waiting for a subscription, because its client has restored or cancelled it.
     pub(super) fn settle(
         &mut self,

@@ -3,7 +3,8 @@
 //! A node that pauses writes for a planned step lists these subscriptions in a record: an ECHO for its replicas or for
 //! the target of a migration, or an auxiliary field of its final snapshot. The node that takes over produces no
 //! message until the proxies have restored them all. The home shard, which owns slot 0, also receives the messages
-//! of the other nodes, so it pauses their publishers with a marker.
+//! of the other nodes, so it pauses their publishers with a marker. A proxy disconnects a subscriber for which the
+//! node is not waiting, or no longer.
 //!
 //! A record consists of the field's name, the first migrating slot or `all`, and a hexadecimal fingerprint for each
 //! subscription, separated by spaces.
@@ -12,7 +13,7 @@ use std::collections::HashSet;
 use std::fmt::Write;
 
 use pycluster_config::EventClass;
-use pycluster_protocol::proxy_link::receives_events;
+use pycluster_protocol::proxy_link::{DEPARTURE_NOTICE, receives_events};
 use pycluster_protocol::{Flags, SubscriptionKind};
 use pycluster_resp::slot::{SlotIndex, SlotSet, key_slot};
 use pycluster_store::keyspace::Keyspace;
@@ -45,6 +46,34 @@ impl Server {
         }
     }
 
+    /// Notifies the proxies that a planned step has paused this node, so that they do not mistake its exit for a crash.
+    pub fn announce_departure(&mut self) {
+        let mut keys = Vec::new();
+        for client in self.clients.others_mut().filter(|client| client.session.subscriber_id.is_some()) {
+            let flags = &mut client.session.flags;
+            let has_subscriber =
+                flags.contains(SessionFlags::SUBSCRIBED) || !flags.contains(SessionFlags::DEDICATED_LINK);
+            if has_subscriber && !flags.intersects(CLOSING) {
+                flags.insert(SessionFlags::DEPARTING);
+                client.reply.raw(DEPARTURE_NOTICE);
+                keys.push(client.key);
+            }
+        }
+        keys.into_iter().for_each(|key| self.clients.schedule_processing(key));
+    }
+
+    /// Closes the links that remain from this node's previous term as a primary. Their proxy has missed a switchover.
+    pub(crate) fn close_departed_links(&mut self) {
+        let mut keys = Vec::new();
+        for client in self.clients.others_mut() {
+            if client.session.flags.contains(SessionFlags::DEPARTING) {
+                client.session.flags.insert(SessionFlags::INTERRUPTED);
+                keys.push(client.key);
+            }
+        }
+        keys.into_iter().for_each(|key| self.clients.kill(key));
+    }
+
     /// Sends the record to the target of the export if a pause begins, or withdraws it if the pause ends.
     pub(crate) fn export_subscriptions(&mut self, is_paused: bool) {
         let is_change = is_paused != self.waiting.pauses.are_slots_paused();
@@ -59,8 +88,12 @@ impl Server {
     /// Returns the record of the subscriptions that follow `slots` or the entire shard, if there are any.
     pub(crate) fn encode_subscriptions(&self, slots: Option<&SlotSet>) -> Option<String> {
         let moves_home = slots.is_some_and(includes_home);
+        // The other shards continue to publish while the home shard's only node restarts.
+        let misses_peers = self.waiting.pauses.writes.contains(WritePause::FINAL_SAVE)
+            && self.is_home_shard()
+            && !self.ownership.topology.shard_slots().is_full();
         let is_moved = |kind, name: &[u8]| match slots {
-            None => true,
+            None => !misses_peers || kind == SubscriptionKind::Shard,
             Some(slots) if kind == SubscriptionKind::Shard => slots.contains(key_slot(name)),
             Some(_) => moves_home || receives_events(kind, name),
         };
@@ -104,6 +137,12 @@ impl Server {
         if let Some(record) = snapshot.aux_value(SUBSCRIPTIONS_AUX_FIELD.as_bytes()) {
             self.apply_subscriptions_record(record);
         }
+    }
+
+    /// Drops the record of a switchover that has promoted another replica. It proves nothing in a later switchover.
+    pub(crate) fn drop_promotion_record(&mut self) {
+        self.pubsub.moves.incoming.retain(|each| each.cause != Cause::Promotion);
+        self.update_marker();
     }
 
     /// Sets whether this replica is a candidate in a switchover. On the home shard, that pauses all publishers.
@@ -177,7 +216,7 @@ impl Server {
             // The record has been written, so the change must be made on the node that takes over.
             let is_exported =
                 |slot| self.ownership.export.as_ref().is_some_and(|export| export.includes(slot));
-            return pauses.intersects(WritePause::SWITCHOVER | WritePause::FINAL_SAVE)
+            return pauses.intersects(WritePause::SWITCHOVER | WritePause::SHUTDOWN | WritePause::FINAL_SAVE)
                 || (pauses.contains(WritePause::SLOT_MIGRATION) && slot.is_some_and(is_exported));
         }
         pauses.contains(WritePause::MESSAGES)
@@ -241,7 +280,7 @@ impl Server {
             Phase::Waiting if now_us >= each.deadline_us => {
                 log_lines::add(&format!(
                     "resuming without {} subscriptions that no proxy has restored; their clients have disconnected, \
-                     or may miss messages",
+                     or will be disconnected",
                     each.missing.len()
                 ));
                 false

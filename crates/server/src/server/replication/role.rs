@@ -94,6 +94,7 @@ impl Core {
                 self.keyspace.dialect = self.keyspace.dialect.after_takeover();
             }
             if is_new_id {
+                server.drop_promotion_record();
                 server.replication.history.shift_replication_id(replication_id, server.stream.log.end());
                 server.replication.close_replicas(&mut server.clients);
             }
@@ -168,6 +169,7 @@ impl Server {
         self.replication.close_upstream(&mut self.clients);
         self.replication.upstream = None;
         self.replication.was_promoted = true;
+        self.close_departed_links();
         let (id, end) = (new_replication_id(&mut self.rng), self.stream.log.end());
         self.replication.history.shift_replication_id(id, end);
         self.replication.version = DataVersion::new(self.replication.version.version_at(end));
