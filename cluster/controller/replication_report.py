@@ -82,7 +82,7 @@ def _describe_cause(
     if down := [_address(each, cluster_map) for each in replicas if each not in online]:
         return f"too few replicas of {primary} are running; start {', '.join(down)}"
     if not cluster_map.placement.is_auto:
-        remedy = "join another host, or run `add-node --replica-of`"
+        remedy = f"join another host, or run `add-node --replica-of {primary}`"
     elif is_placement_pending(cluster_map):
         remedy = "let the placement finish, which `status` shows"
     else:
