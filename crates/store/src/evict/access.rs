@@ -232,6 +232,13 @@ impl AccessClock {
         }
     }
 
+    /// Accounts for a read that found no key.
+    #[inline]
+    pub(crate) fn record_miss(&mut self, hash: u64) {
+        // Under other policies, S3-FIFO's ghost queue is empty and samples no hash.
+        self.s3fifo.record_miss(hash);
+    }
+
     /// Returns the access bits after one more access.
     #[inline]
     pub fn touch(&mut self, bits: u32) -> u32 {

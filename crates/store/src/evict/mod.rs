@@ -15,6 +15,7 @@ mod s3fifo;
 mod s3fifo_evictor;
 mod sampled;
 mod shadow;
+mod small_share;
 pub mod sweep;
 mod tinylfu;
 mod tinylfu_evictor;

@@ -1,32 +1,37 @@
 //! S3-FIFO state and access bits.
 //!
-//! A new key enters a small probationary queue. If it is not accessed twice there, it is evicted and recorded
-//! in the ghost queue. Otherwise it is promoted to the main queue. A key that is inserted again while it has
-//! a ghost entry also enters the main queue. A key is evicted from the main queue when it reaches the tail
-//! with no accesses left.
+//! A new key enters a small probationary queue. If it is accessed there, it is promoted to the main queue.
+//! Otherwise it is evicted. A key is evicted from the main queue when it reaches the tail with no accesses
+//! left. Evicted keys are recorded in the ghost queue, and enter the main queue if they are inserted again.
+//!
+//! Unlike in the paper, one access is enough for promotion, and the size of the small queue
+//! [adapts](super::small_share). Both changes keep sessions, which are read rarely or late.
 //!
 //! Entries are not linked into lists. The 24 access bits of an entry hold its queue, its access count (up to
 //! 3) and an insertion stamp. The stamp gives the entry's rank, because keys leave a queue only at the tail.
 //! The tail of the main queue is found by sampling. The tail of the small queue is found in
-//! [`admission_queue`](super::admission_queue).
+//! [`admission_queue`](super::admission_queue), or by sampling while the small queue is extended.
 //!
 //! Source: Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need for cache eviction", SOSP 2023.
 //!
 //! Ghosts and the admission queue take about 3 bytes per cached key, and count towards `maxmemory`.
 
-use super::ghosts::GhostQueue;
+use super::ghosts::{FlaggedGhost, GhostQueue};
 use super::queue_budget::QueueBudget;
+use super::small_share::{Miss, SHARE_MIN, SmallShare};
 
 const FREQUENCY_MASK: u32 = 0b011;
 const MAIN_QUEUE_BIT: u32 = 0b100;
 const STAMP_SHIFT: u32 = 3;
 const STAMP_MASK: u64 = (1 << 21) - 1;
 
-/// Accesses that a key needs in the small queue to be promoted to the main queue.
-const PROMOTION_THRESHOLD: u32 = 2;
-/// The small queue gets `1 / SMALL_QUEUE_DIVISOR` of the bytes. With the paper's 1/10, bursty workloads have
-/// a much lower hit rate than under LRU, and other workloads gain very little.
-const SMALL_QUEUE_DIVISOR: u64 = 7;
+/// A ghost entry has two flags. Its other bits are the tag, because false positives distort the adaptation.
+const GHOST_TAG_BITS: u32 = 14;
+/// Ghost flag: the key was evicted from the main queue.
+const GHOST_OF_MAIN: u8 = 0b01;
+/// Ghost flag: a read has missed the key. Further misses do not count, because a client may poll the key.
+const GHOST_MISSED: u8 = 0b10;
+
 /// Maximum number of distinct stamps across a queue. The stamp range is several times larger, which makes
 /// wraparound safe.
 const DISTINCT_STAMPS_MAX: u64 = 1 << 19;
@@ -60,7 +65,8 @@ pub(super) struct S3Fifo {
     small_start: u64,
     /// The small queue's stamp at the last eviction.
     last_evicted: u64,
-    pub(super) ghosts: GhostQueue,
+    small_share: SmallShare,
+    pub(super) ghosts: GhostQueue<GHOST_TAG_BITS>,
 }
 
 impl Default for S3Fifo {
@@ -72,30 +78,51 @@ impl Default for S3Fifo {
             small_length: 1,
             small_start: 0,
             last_evicted: 0,
+            small_share: SmallShare::default(),
             ghosts: GhostQueue::default(),
         }
     }
 }
 
 impl S3Fifo {
-    /// Prepares to evict from a cache of `keys` keys in `capacity_bytes`. Returns the small queue's target
-    /// length in keys.
+    /// Prepares to evict from a cache of `keys` keys in `capacity_bytes`. Returns the admission queue's
+    /// target length in keys. That is 0 while the small queue is extended, because a longer admission queue
+    /// would need more memory per key.
     pub(crate) fn prepare_eviction(
         &mut self,
         keys: u64,
         capacity_bytes: u64,
         queue_budget: &mut QueueBudget,
     ) -> u64 {
-        let small_keys = queue_budget.length(1.0 / SMALL_QUEUE_DIVISOR as f64, keys, capacity_bytes);
+        let small_keys = queue_budget.length(self.small_share.get(), keys, capacity_bytes);
         self.step = (TICKS_PER_STAMP * DISTINCT_STAMPS_MAX / keys.max(1)).clamp(1, TICKS_PER_STAMP);
         self.small_length = (small_keys * self.step / TICKS_PER_STAMP).max(1);
-        self.ghosts.resize(keys - keys / SMALL_QUEUE_DIVISOR);
+        self.ghosts.resize(keys - (keys as f64 * SHARE_MIN) as u64);
         let now = self.small_clock / TICKS_PER_STAMP;
         if now - self.last_evicted > RESET_AFTER_QUEUE_LENGTHS * self.small_length {
             self.small_start = now.saturating_sub(self.small_length);
         }
         self.last_evicted = now;
-        small_keys
+        if self.small_share.is_extended() { 0 } else { small_keys }
+    }
+
+    /// Adapts the small queue's share to a read that found no key. Insertions cannot serve as this signal: a
+    /// client replaces a lost session under a new name.
+    #[inline]
+    pub(crate) fn record_miss(&mut self, hash: u64) {
+        if let Some(ghosts) = self.ghosts.sample_len(hash) {
+            self.record_sampled_miss(hash, ghosts);
+        }
+    }
+
+    #[inline(never)]
+    fn record_sampled_miss(&mut self, hash: u64, ghosts: usize) {
+        let miss = match self.ghosts.flag(hash, GHOST_MISSED) {
+            Some(FlaggedGhost { flags: 0, rarity }) => Miss::SmallVictim { rarity },
+            Some(FlaggedGhost { flags: GHOST_OF_MAIN, rarity }) => Miss::MainVictim { rarity },
+            _ => Miss::Unrelated,
+        };
+        self.small_share.record(miss, ghosts);
     }
 
     /// Returns the access bits for a new key. An unevictable key does not take up a position in the queue.
@@ -166,15 +193,13 @@ impl S3Fifo {
         if self.position(bits).is_main {
             (accesses > 0).then(|| self.enqueue_main(accesses - 1))
         } else {
-            (accesses >= PROMOTION_THRESHOLD).then(|| self.enqueue_main(0))
+            (accesses > 0).then(|| self.enqueue_main(0))
         }
     }
 
-    /// Records an evicted key in the ghost queue if it came from the small queue.
+    /// Records an evicted key in the ghost queue.
     pub(crate) fn record_eviction(&mut self, position: QueuePosition, hash: u64) {
-        if !position.is_main {
-            self.ghosts.insert(hash, 0, 0);
-        }
+        self.ghosts.insert(hash, if position.is_main { GHOST_OF_MAIN } else { 0 }, 0);
     }
 
     fn enqueue_main(&mut self, accesses: u32) -> u32 {
@@ -195,11 +220,11 @@ mod tests {
     #[test]
     fn reused_key_is_promoted_and_unused_key_enters_the_ghost_queue() {
         let mut queues = S3Fifo::default();
-        queues.prepare_eviction(5 * SMALL_QUEUE_DIVISOR, 0, &mut QueueBudget::default());
+        queues.prepare_eviction(35, 0, &mut QueueBudget::default());
         let (mut used, unused) = (queues.admit(1, true), queues.admit(2, true));
         let _: Vec<u32> = (0..5).map(|hash| queues.admit(100 + hash, true)).collect();
         assert!(queues.is_at_small_queue_tail(queues.position(unused)));
-        used = S3Fifo::touch(S3Fifo::touch(used));
+        used = S3Fifo::touch(used);
         let moved = queues.try_reinsert(used).unwrap();
         assert!(queues.position(moved).is_main);
         assert_eq!((S3Fifo::frequency(moved), queues.try_reinsert(moved)), (4, None));

@@ -75,6 +75,9 @@ impl ShadowCache {
         name[HASH_TAG.len()..].copy_from_slice(&access.hash.to_le_bytes());
         let key = self.keyspace.hash_key(&name);
         let found = self.keyspace.database(0).find(&key).map(|entry| entry.access_bits());
+        if found.is_none() && matches!(access.kind, AccessKind::Hit | AccessKind::Miss) {
+            self.keyspace.access_clock.record_miss(key.hash);
+        }
         match (access.kind, found) {
             (AccessKind::Removed, _) => {
                 self.keyspace.database_mut(0).remove(&key);

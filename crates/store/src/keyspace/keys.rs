@@ -191,6 +191,7 @@ impl<'a> Keys<'a> {
         let Some((pointer, _)) = found else {
             if matches!(lookup_kind, LookupKind::Read | LookupKind::Fetch) {
                 self.keyspace.stats.misses += 1;
+                self.keyspace.access_clock.record_miss(key.hash);
                 self.keyspace.effects.access_log.log(key.hash, AccessKind::Miss, false);
                 self.keyspace.effects.record_miss(self.db, key.bytes);
             }

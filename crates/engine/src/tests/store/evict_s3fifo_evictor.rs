@@ -19,7 +19,7 @@ fn unaccessed_keys_are_evicted_in_insertion_order() {
         indexes.filter(|index| node.run(&format!("EXISTS {index}")) == ":1\r\n").count()
     };
     assert_eq!(survivors(4_900..5_000), 100);
-    // About 1 in 130 new keys is a false positive in the ghost queue.
+    // About 1 in 500 new keys is a false positive in the ghost queue.
     assert!(survivors(4_800..4_899) < 10);
 }
 
@@ -40,4 +40,89 @@ fn new_keys_survive_probation_even_if_all_other_keys_are_hot() {
     }
     let survivors = (0..100).filter(|index| node.run(&format!("EXISTS new:{index}")) == ":1\r\n").count();
     assert_eq!(survivors, 100);
+}
+
+const CAPACITY_KEYS: usize = 1_000;
+
+/// Returns a node whose [`CAPACITY_KEYS`] keys were never read.
+fn full_cache() -> Node {
+    let mut node = Node::standalone();
+    node.run("CONFIG SET maxmemory-policy allkeys-s3fifo");
+    let core = &mut node.core;
+    core.evictor.configure(core.server.config.maxmemory_policy, 5);
+    (0..2 * CAPACITY_KEYS).for_each(|index| store(&mut node, &format!("old:{index}")));
+    node
+}
+
+/// Writes a key and evicts down to [`CAPACITY_KEYS`].
+fn store(node: &mut Node, key: &str) {
+    node.run(&format!("SET {key} v"));
+    let core = &mut node.core;
+    while core.keyspace.total_len() > CAPACITY_KEYS as u64 {
+        core.evictor.evict_one(&mut core.keyspace, &mut core.server.rng).unwrap();
+    }
+}
+
+fn is_hit(node: &mut Node, key: &str) -> bool {
+    node.run(&format!("GET {key}")) == "$1\r\nv\r\n"
+}
+
+/// Writes nine pages per session, and reads each session once, after 60% of the cache was rewritten. A lost
+/// session is not stored again. Returns the hits among the last 200 sessions.
+fn late_session_hits(node: &mut Node) -> usize {
+    let mut hits = 0;
+    for index in 0..800 {
+        store(node, &format!("session:{index}"));
+        (0..9).for_each(|page| store(node, &format!("page:{index}:{page}")));
+        hits += usize::from(is_hit(node, &format!("session:{}", index - 60)) && index >= 600);
+    }
+    hits
+}
+
+#[test]
+fn sessions_that_were_read_once_outlive_unread_keys() {
+    let mut node = full_cache();
+    for key in (0..200).map(|index| format!("session:{index}")) {
+        store(&mut node, &key);
+        assert!(is_hit(&mut node, &key));
+    }
+    (0..2 * CAPACITY_KEYS).for_each(|index| store(&mut node, &format!("page:{index}")));
+    assert_eq!((0..200).filter(|index| is_hit(&mut node, &format!("session:{index}"))).count(), 200);
+}
+
+#[test]
+fn small_queue_grows_until_it_keeps_sessions_that_are_read_late() {
+    assert_eq!(late_session_hits(&mut full_cache()), 200);
+}
+
+#[test]
+fn small_queue_shrinks_when_it_displaces_keys_that_are_read_again() {
+    let mut node = full_cache();
+    late_session_hits(&mut node);
+    // 600 hot keys fit only if the small queue returns most of its share.
+    let mut hits = 0;
+    for round in 0..20 {
+        hits = 0;
+        for index in 0..600 {
+            let key = format!("hot:{index}");
+            if is_hit(&mut node, &key) {
+                hits += 1;
+            } else {
+                store(&mut node, &key);
+            }
+            store(&mut node, &format!("once:{round}:{index}"));
+        }
+    }
+    assert!(hits >= 590, "{hits}");
+}
+
+#[test]
+fn polling_an_evicted_key_does_not_grow_the_small_queue() {
+    let mut node = full_cache();
+    for index in 0..5 {
+        (0..200).for_each(|_| drop(node.run(&format!("GET old:{}", 1_700 + index))));
+    }
+    (0..CAPACITY_KEYS).for_each(|index| store(&mut node, &format!("page:{index}")));
+    let pages = (0..CAPACITY_KEYS).filter(|index| is_hit(&mut node, &format!("page:{index}"))).count();
+    assert!(pages < CAPACITY_KEYS / 4, "{pages}");
 }
