@@ -11,11 +11,12 @@ from rich.console import Console
 
 from pycluster.bench.entry_point import check_output_path, run_command
 from pycluster.bench.errors import BenchError
+from pycluster.bench.hitrate.failover import column_names, measure_failover
 from pycluster.bench.hitrate.recorded import read_recording
 from pycluster.bench.hitrate.replay import ServerCache
 from pycluster.bench.hitrate.results import ReplayResult, build_table, save_plot
 from pycluster.bench.hitrate.simulators import LIBCACHESIM_POLICIES, Caffeine, SimulatedCache
-from pycluster.bench.hitrate.traces import Trace, fixed_traces, mixed_traces
+from pycluster.bench.hitrate.traces import Trace, fixed_traces, mixed_traces, session_traces
 from pycluster.bench.results import wide_console
 
 _OUTPUT_WIDTH = 200
@@ -48,6 +49,9 @@ CACHES: tuple[Cache, ...] = (
 )
 @click.option("--quick", is_flag=True, help="Use a tenth of the requests and keys.")
 @click.option(
+    "--failover", is_flag=True, help="Compare each server with its promoted replica, halfway through a trace."
+)
+@click.option(
     "--picture",
     type=click.Path(path_type=Path, dir_okay=False),
     callback=check_output_path,
@@ -58,6 +62,7 @@ def main(
     entries: tuple[int, ...],
     only: tuple[str, ...],
     quick: bool,
+    failover: bool,
     picture: Path | None,
     names: tuple[str, ...] = (),
 ) -> None:
@@ -70,6 +75,7 @@ def main(
     Examples:
       scripts/bench hitrate --quick
       scripts/bench hitrate monitor.log --entries 10000
+      scripts/bench hitrate --only s3fifo --failover
       scripts/bench hitrate --only s3fifo --picture hitrate.svg
     """
     if picture is not None and picture.suffix not in (".svg", ".png"):
@@ -77,19 +83,24 @@ def main(
     if picture is not None and find_spec("matplotlib") is None:
         raise click.UsageError("--picture requires matplotlib: pip install matplotlib")
     console = wide_console(_OUTPUT_WIDTH)
+    available = [cache for cache in CACHES if not failover or isinstance(cache, ServerCache)]
     caches = _installed_caches(
-        [cache for cache in CACHES if not only or any(_name_matches(cache.name, part) for part in only)],
+        [cache for cache in available if not only or any(_name_matches(cache.name, part) for part in only)],
         console,
     )
     if not caches:
         raise click.UsageError(
-            f"--only matches no installed cache; choose from {', '.join(cache.name for cache in CACHES)}"
+            f"--only matches no installed cache; choose from {', '.join(cache.name for cache in available)}"
         )
     try:
-        rows = _replay(
-            _select_traces(_load_traces(files, quick=quick, console=console), names), entries, caches
-        )
-        console.print(build_table(rows, [cache.name for cache in caches]))
+        traces = _select_traces(_load_traces(files, quick=quick, console=console), names)
+        if failover:
+            servers = [cache for cache in caches if isinstance(cache, ServerCache)]
+            rows = _replay_failovers(traces, entries, servers)
+            columns = [name for cache in servers for name in column_names(cache)]
+        else:
+            rows, columns = _replay(traces, entries, caches), [cache.name for cache in caches]
+        console.print(build_table(rows, columns))
         if picture is not None:
             save_plot(rows, picture)
     except (BenchError, OSError) as exc:
@@ -121,7 +132,7 @@ def _load_traces(files: Iterable[Path], *, quick: bool, console: Console) -> lis
             console.print(f"{path}: {lines}")
         traces.append(recording.trace)
     scale = _QUICK_SCALE if quick else 1.0
-    return traces or [*fixed_traces(scale), *mixed_traces(scale)]
+    return traces or [*fixed_traces(scale), *session_traces(scale), *mixed_traces(scale)]
 
 
 def _select_traces(traces: list[Trace], names: tuple[str, ...]) -> list[Trace]:
@@ -145,6 +156,20 @@ def _replay(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) 
             rates = {name: 100 * count / len(trace.keys) for name, count in hits.items() if count is not None}
             rows.append(ReplayResult(trace.name, size, rates))
         return rows
+
+
+def _replay_failovers(
+    traces: list[Trace], entries: tuple[int, ...], caches: list[ServerCache]
+) -> list[ReplayResult]:
+    # One at a time, because a replica that lags makes its primary buffer the replication stream.
+    rows = []
+    for trace in traces:
+        for size in dict.fromkeys(entries or trace.entries):
+            rates: dict[str, float] = {}
+            for cache in caches:
+                rates |= measure_failover(cache, trace, size)
+            rows.append(ReplayResult(trace.name, size, rates))
+    return rows
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from pycluster.bench.hitrate.traces import Trace
 from pycluster.bench.servers import info, running_server, server_kind
 from pycluster.bench.wire import Connection, encode
 
-_SERVER_OPTIONS = ("--bind", "127.0.0.1")
+SERVER_OPTIONS = ("--bind", "127.0.0.1")
 # Requests per script call. Eviction runs before each script, not during it.
 _KEYS_PER_SCRIPT_CALL = 10
 # Script calls per pipeline. Kept small because client buffers count against `maxmemory`.
@@ -21,13 +21,15 @@ _PACED_POLICIES = ("lru", "lfu", "lrm")
 # `allow-oom`: after eviction the server is at most a few bytes over the limit, which must not reject the
 # script.
 _GET_OR_SET_SCRIPT = """#!lua flags=allow-oom
-local hits = 0
+local hits, values = 0, {}
 for index, key in ipairs(KEYS) do
     -- STRLEN counts as an access, like GET, but does not copy the value.
     local found = redis.call('STRLEN', key) > 0 and 1 or 0
     hits = hits + found
     if found == 0 or ARGV[2 * index] == '1' then
-        redis.call('SET', key, string.rep('v', ARGV[2 * index - 1]), 'EX', 86400)
+        local size = ARGV[2 * index - 1]
+        values[size] = values[size] or string.rep('v', size)
+        redis.call('SET', key, values[size], 'EX', '86400')
     end
 end
 return hits"""
@@ -48,6 +50,11 @@ class ServerCache:
         """The name shown in tables."""
         return f"{self.server} {self.policy}"
 
+    @property
+    def duration_s(self) -> float:
+        """The time that a complete trace must take under this policy, or 0 if any speed is valid."""
+        return _PACED_REPLAY_DURATION_S if self.policy.endswith(_PACED_POLICIES) else 0.0
+
     def missing_dependency(self) -> str:
         """Return an empty string: both servers are installed with the test dependencies."""
         return ""
@@ -58,13 +65,16 @@ class ServerCache:
         Raises:
             BenchError: The server failed to start or rejected a request.
         """
-        with running_server(server_kind("pycluster"), core=None, options=_SERVER_OPTIONS) as server:
-            capacity_bytes = measure_capacity(connect(server.port), server.port, trace, entries)
-        with running_server(server_kind(self.server), core=None, options=_SERVER_OPTIONS) as server:
+        capacity_bytes = self.capacity_bytes(trace, entries)
+        with running_server(server_kind(self.server), core=None, options=SERVER_OPTIONS) as server:
             connection = connect(server.port)
             set_memory_limit(connection, server.port, capacity_bytes, self.policy)
-            duration_s = _PACED_REPLAY_DURATION_S if self.policy.endswith(_PACED_POLICIES) else 0.0
-            return replay(connection, trace, duration_s=duration_s)
+            return replay(connection, trace, duration_s=self.duration_s)
+
+    def capacity_bytes(self, trace: Trace, entries: int) -> int:
+        """Return the memory that pycluster needs for ``entries`` keys of ``trace``."""
+        with running_server(server_kind("pycluster"), core=None, options=SERVER_OPTIONS) as server:
+            return measure_capacity(connect(server.port), server.port, trace, entries)
 
 
 def connect(port: int) -> Connection:
@@ -103,27 +113,29 @@ def set_memory_limit(connection: Connection, port: int, capacity_bytes: int, pol
     connection.run([("CONFIG", "SET", *settings)])
 
 
-def replay(connection: Connection, trace: Trace, *, duration_s: float = 0.0) -> int:
+def replay(
+    connection: Connection, trace: Trace, *, positions: range | None = None, duration_s: float = 0.0
+) -> int:
     """Request every key of the trace, store the keys that miss, and return the number of hits.
 
     Args:
         connection: See :func:`connect`.
         trace: The requests to replay.
-        duration_s: Pace the replay to take this long. 0 replays at full speed.
+        positions: Replay only this part of the trace.
+        duration_s: The pace, as the time that the complete trace would take. 0 replays at full speed.
     """
     hits, requests = 0, len(trace.keys)
+    first, stop = (0, requests) if positions is None else (positions.start, positions.stop)
     start_s = time.monotonic()
-    for start in range(0, requests, _KEYS_PER_SCRIPT_CALL * _PIPELINE_DEPTH):
+    for start in range(first, stop, _KEYS_PER_SCRIPT_CALL * _PIPELINE_DEPTH):
         batches = range(
-            start, min(start + _KEYS_PER_SCRIPT_CALL * _PIPELINE_DEPTH, requests), _KEYS_PER_SCRIPT_CALL
+            start, min(start + _KEYS_PER_SCRIPT_CALL * _PIPELINE_DEPTH, stop), _KEYS_PER_SCRIPT_CALL
         )
         connection.send(
-            b"".join(
-                _script_call(trace, range(at, min(at + _KEYS_PER_SCRIPT_CALL, requests))) for at in batches
-            )
+            b"".join(_script_call(trace, range(at, min(at + _KEYS_PER_SCRIPT_CALL, stop))) for at in batches)
         )
         hits += connection.sum_replies(len(batches))
-        ahead_s = duration_s * start / requests - (time.monotonic() - start_s)
+        ahead_s = duration_s * (start - first) / requests - (time.monotonic() - start_s)
         if ahead_s > 0:
             time.sleep(ahead_s)
     return hits

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from array import array
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import cached_property, partial
 from itertools import accumulate, count, islice, repeat
@@ -72,6 +73,16 @@ def fixed_traces(scale: float = 1.0) -> Iterator[Trace]:
     yield Trace("bursts", "each key requested five times in a short burst", _in_bursts(requests), sizes)
 
 
+def session_traces(scale: float = 1.0) -> Iterator[Trace]:
+    """Yield traces of sessions among pages that are never read. A session returns within the larger cache."""
+    requests, entries = round(REQUESTS * scale), round(KEYS * scale) // 10
+    for name, title, reads_at_once in (
+        ("sessions-read", "sessions that are read at once and again later, among unread pages", 1),
+        ("sessions-late", "sessions that are read only later, among unread pages", 0),
+    ):
+        yield Trace(name, title, _with_sessions(entries, requests, reads_at_once), (entries,))
+
+
 def mixed_traces(scale: float = 1.0) -> Iterator[Trace]:
     """Yield traces with variable value sizes, or with a mix of reads and writes."""
     requests, keys = round(REQUESTS * scale), round(KEYS * scale)
@@ -137,6 +148,19 @@ def _in_bursts(requests: int) -> array[int]:
             times.append((at, key))
             at += rng.uniform(0.001, 0.005) * requests
     return array("I", (key for _, key in sorted(times)))
+
+
+def _with_sessions(entries: int, requests: int, reads_at_once: int) -> array[int]:
+    """Request new keys. Every tenth is a session that returns after 25 to 75 % of ``entries`` new keys."""
+    rng, due, new = Random(_SEED), defaultdict[int, list[int]](list), count()
+    trace = array("I")
+    while len(trace) < requests:
+        trace.append(key := next(new))
+        if key % 10 == 0:
+            trace.extend(repeat(key, reads_at_once))
+            due[key + rng.randint(entries // 4, entries * 3 // 4)].append(key)
+        trace.extend(due.pop(key, ()))
+    return trace[:requests]
 
 
 def _small_batches(keys: int, requests: int) -> array[int]:

@@ -8,8 +8,16 @@ import redis
 from differential.server import Server
 from support.tiers import RUN_ALL
 
-from pycluster.bench.hitrate.replay import connect, measure_capacity, replay, reset_server, set_memory_limit
-from pycluster.bench.hitrate.traces import Trace, fixed_traces
+from pycluster.bench.hitrate.failover import measure_failover
+from pycluster.bench.hitrate.replay import (
+    ServerCache,
+    connect,
+    measure_capacity,
+    replay,
+    reset_server,
+    set_memory_limit,
+)
+from pycluster.bench.hitrate.traces import Trace, fixed_traces, session_traces
 from pycluster.bench.wire import Connection
 
 ENTRIES = 1_000
@@ -69,6 +77,24 @@ def test_s3fifo_hit_rate_matches_libcachesim(
     by_trace = {trace.name: rates for trace, *rates in zip(traces, ours, theirs, strict=True)}
     assert mean(ours) > mean(theirs) - 1, by_trace
     assert all(one > other - 6 for one, other in zip(ours, theirs, strict=True)), by_trace
+
+
+def test_s3fifo_keeps_sessions_that_exact_lru_keeps(
+    subject: Server, cache: Connection, capacity_bytes: int
+) -> None:
+    traces = list(session_traces(SCALE))
+    ours = _rates(cache, subject.port, traces, capacity_bytes, "allkeys-s3fifo")
+    # Every session returns before the cache is rewritten, so exact LRU misses only first requests.
+    exact_lru = [100 * (1 - len(set(trace.keys)) / len(trace.keys)) for trace in traces]
+    assert ours == pytest.approx(exact_lru, abs=1)
+
+
+def test_promoted_replica_keeps_most_of_the_hit_rate(traces: list[Trace]) -> None:
+    (trace,) = (trace for trace in traces if trace.name == "zipf-1.0")
+    old, new = measure_failover(ServerCache("pycluster", "allkeys-s3fifo"), trace, ENTRIES).values()
+    assert old > 68
+    # The usual loss is about 3 points. It varies with the hash seed.
+    assert new > old - 7
 
 
 @pytest.mark.parametrize("policy", ["allkeys-s3fifo", "allkeys-wtinylfu"])
