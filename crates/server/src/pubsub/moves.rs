@@ -55,6 +55,8 @@ pub(crate) struct Moves {
     pub peer_deadline_us: Option<u64>,
     /// Until this time, a demoted node rejects the subscriptions of proxies that have outdated routes.
     pub departing_until_us: u64,
+    /// Until this time, a node whose shard has given up slot 0 rejects the PUBLISH commands of proxies.
+    pub former_home_until_us: u64,
 }
 
 impl Moves {

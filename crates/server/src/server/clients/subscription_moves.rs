@@ -156,6 +156,15 @@ impl Server {
         self.update_marker();
     }
 
+    /// Records whether the shard, which owned `old_slots` until now, has stopped being the home shard.
+    pub(crate) fn record_home_change(&mut self, old_slots: &SlotSet) {
+        if self.is_home_shard() {
+            self.pubsub.moves.former_home_until_us = 0;
+        } else if self.identity.cluster && includes_home(old_slots) {
+            self.pubsub.moves.former_home_until_us = monotonic_us() + RECORD_TTL_US;
+        }
+    }
+
     /// Returns whether this node expects subscriptions.
     #[inline]
     pub fn is_moving_subscriptions(&self) -> bool {

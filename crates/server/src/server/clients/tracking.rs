@@ -116,6 +116,7 @@ impl Server {
     /// clients could miss later changes.
     pub fn set_topology(&mut self, topology: Topology) {
         let old = std::mem::replace(&mut self.ownership.topology, topology);
+        self.record_home_change(old.shard_slots());
         let new = &self.ownership.topology;
         if old.shard_slots() != new.shard_slots() || !old.open_slots().eq(new.open_slots()) {
             self.ownership.slots_version = self.ownership.slots_version.wrapping_add(1);

@@ -54,6 +54,9 @@ impl Server {
         if needs_replication_check(self) {
             replication::check_replication_state(self, session, flags)?;
         }
+        if self.now.monotonic_us < self.pubsub.moves.former_home_until_us {
+            check_publisher_on_former_home(session, spec)?;
+        }
         if SPECIAL
             && session.flags.contains(SessionFlags::SUBSCRIBED)
             && protocol == Protocol::Resp2
@@ -93,6 +96,18 @@ impl Server {
             }
         }
     }
+}
+
+/// Rejects a proxy's PUBLISH, so that the proxy retries it on the new home shard. If this node forwarded the
+/// message, the client's next message could overtake it.
+#[cold]
+fn check_publisher_on_former_home(session: &Session, spec: &CommandSpec) -> Result<(), CommandError> {
+    let is_nested =
+        session.is_script || session.flags.intersects(SessionFlags::MULTI | SessionFlags::IN_EXEC);
+    if spec.name == "publish" && session.flags.contains(SessionFlags::PROXY_LINK) && !is_nested {
+        return Err(CommandError::from_static("TRYAGAIN slot 0 has moved to another shard"));
+    }
+    Ok(())
 }
 
 /// As in Redis, PING is rejected along with writes, so that monitoring notices the problem.
