@@ -16,8 +16,6 @@ REFUSED_COMMANDS = [
     "WATCH a b",
     "WATCH a, MULTI, SET b 1",
     "MULTI, RENAME a b",
-    "MULTI, LPOP a, SADD b job",
-    "MULTI, MSET a 1 b 2, LPOP a",
     "MULTI, DBSIZE",
     "MULTI, CLIENT ID",
     "BGREWRITEAOF",

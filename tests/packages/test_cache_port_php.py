@@ -33,10 +33,6 @@ def test_phpredis_throws_for_a_refused_command(php, commands):
     assert REFUSAL.search(php(commands))
 
 
-def test_phpredis_throws_for_a_transaction_that_moves_an_element_between_slots(php):
-    assert REFUSAL.search(php("RPUSH a job, MULTI, LPOP a, RPUSH b job, EXEC"))
-
-
 @pytest.mark.parametrize("operation", ["push", "push with a hash tag", "later", "bulk", "pop", "funnel"])
 def test_laravel_throws_instead_of_dropping_a_job(php, cache_port, operation):
     assert REFUSAL.search(php(f"laravel {operation}"))

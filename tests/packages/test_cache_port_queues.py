@@ -183,7 +183,7 @@ def test_default_pipeline_may_use_lists_streams_and_similar_key_names(client):
     pipeline.zadd("asgi-limit", {"a": 1}).zcount("asgi-limit", 0, 2)
     assert pipeline.execute() == [1, True] * 3 + [b"1-1", 1, True, 1, 1]
     assert client.pipeline().lpop("feed:0").lpop("feed:1").delete("log").execute()[-1] == 1
-    assert client.pipeline().lpop("a").rpush("a", 1).lpop("b").rpush("b", 1).execute() == [None, 1] * 2
+    assert client.pipeline().rpush("a", 1).lpop("a").rpush("b", 1).lpop("b").execute() == [1, b"1"] * 2
 
 
 @pytest.mark.usefixtures("client")

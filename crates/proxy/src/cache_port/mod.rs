@@ -5,7 +5,7 @@ mod queues;
 mod refusals;
 mod splits;
 
-pub(crate) use queues::{TransactionSlots, check_command, check_script};
+pub(crate) use queues::{check_command, check_script, check_split_transaction};
 pub use refusals::RefusedClient;
 pub(crate) use refusals::{Refusals, refuse, with_refusal_code};
 pub(crate) use splits::{push_set_operation, push_tag_flush};

@@ -3,8 +3,6 @@
 //!
 //! Lists and blocking pops alone prove nothing, because caches and rate limiters use them too.
 
-use std::collections::BTreeSet;
-
 use memchr::memmem;
 use pycluster_protocol::{CommandError, CommandSpec, Flags, Group, for_each_key};
 use pycluster_resp::Args;
@@ -59,33 +57,23 @@ pub(crate) fn check_script(source: &[u8]) -> Result<(), CommandError> {
     memmem::find(source, DRAMATIQ_SCRIPT_PART).map_or(Ok(()), |_| Err(queue_error("Dramatiq")))
 }
 
-/// The slots in which a transaction consumes elements or writes.
-#[derive(Default)]
-pub(crate) struct TransactionSlots {
-    consuming: BTreeSet<u16>,
-    /// The slots that have a write, and are not in `consuming`.
-    only_writing: BTreeSet<u16>,
-}
-
-impl TransactionSlots {
-    /// Records that a command uses `slot`.
-    pub(crate) fn add(&mut self, spec: &CommandSpec, slot: u16) {
+/// Refuses to split a transaction that consumes an element in one slot and writes in another, because a partial
+/// failure would lose or duplicate the element. Each command comes with its slots.
+pub(crate) fn check_split_transaction<'a>(
+    commands: impl Iterator<Item = (&'a CommandSpec, &'a [u16])>,
+) -> Result<(), CommandError> {
+    let (mut consuming_slots, mut writing_slots) = (Vec::<u16>::new(), Vec::<u16>::new());
+    for (spec, slots) in commands {
         if is_consuming(spec) {
-            self.consuming.insert(slot);
-            self.only_writing.remove(&slot);
-        } else if spec.flags.contains(Flags::WRITE)
-            && spec.group != Group::Generic
-            && !self.consuming.contains(&slot)
-        {
-            self.only_writing.insert(slot);
+            consuming_slots.extend(slots);
+        } else if spec.flags.contains(Flags::WRITE) && spec.group != Group::Generic {
+            writing_slots.extend(slots);
         }
     }
-
-    /// Refuses a transaction that consumes an element in one slot and writes in another, because a partial failure
-    /// would lose or duplicate the element.
-    pub(crate) fn check(&self) -> Result<(), CommandError> {
-        if self.consuming.is_empty() || self.only_writing.is_empty() { Ok(()) } else { Err(MOVE_ERROR) }
-    }
+    consuming_slots.sort_unstable();
+    let is_move = !consuming_slots.is_empty()
+        && writing_slots.iter().any(|slot| consuming_slots.binary_search(slot).is_err());
+    if is_move { Err(MOVE_ERROR) } else { Ok(()) }
 }
 
 fn is_consuming(spec: &CommandSpec) -> bool {

@@ -18,7 +18,7 @@ use super::merge::Merge;
 use super::search::is_search_command;
 use super::{Completion, unsupported};
 use crate::backend::{Backend, Lane};
-use crate::cache_port::{self, TransactionSlots, can_use_undeclared_keys, node_refusal, refuse};
+use crate::cache_port::{self, can_use_undeclared_keys, check_split_transaction, node_refusal, refuse};
 use crate::client::{Batch, Client, Kind, Operation, QueuedCommands, Scope};
 use crate::shared::Purpose;
 use crate::table::Key;
@@ -32,28 +32,10 @@ const CROSS_SLOT_TRANSACTION_ERROR: &str = "CROSSSLOT Keys in the transaction do
 pub(crate) struct Transaction {
     store: ArgStore,
     commands: Vec<(&'static CommandSpec, StoredArgs, Placement)>,
-    /// Used only at a cache port.
-    slots: TransactionSlots,
     pub is_aborted: bool,
 }
 
 impl Transaction {
-    fn push(&mut self, backend: &Backend, spec: &'static CommandSpec, args: Args<'_>, placement: Placement) {
-        self.commands.push((spec, self.store.push(args), placement));
-        if backend.options.purpose != Purpose::Cache {
-            return;
-        }
-        match placement {
-            Placement::NoKeys => {}
-            Placement::Slot(slot) => self.slots.add(spec, slot.get()),
-            Placement::Several => {
-                if let Some(Ok(split)) = Split::of(spec, args) {
-                    split.parts.keys().for_each(|slot| self.slots.add(spec, *slot));
-                }
-            }
-        }
-    }
-
     pub(crate) fn len_bytes(&self) -> usize {
         self.store.len_bytes() + size_of_val(self.commands.as_slice())
     }
@@ -72,7 +54,9 @@ impl Transaction {
             let owned: Vec<_> = command.into_iter().map(Arg::from).collect();
             let args = Args::from_owned(&owned);
             match registry.resolve_and_check_arity(registry.find(args.get(0)), args) {
-                Ok(Entry { spec, .. }) => transaction.push(backend, spec, args, Placement::of(spec, args)),
+                Ok(Entry { spec, .. }) => {
+                    transaction.commands.push((spec, transaction.store.push(args), Placement::of(spec, args)))
+                }
                 Err(_) => transaction.is_aborted = true,
             }
         }
@@ -170,10 +154,7 @@ pub(super) fn queue(
     if let Some(transaction) =
         client.state_mut().transaction.as_mut().filter(|transaction| !transaction.is_aborted)
     {
-        transaction.push(backend, spec, args, placement);
-        if let Err(error) = transaction.slots.check() {
-            return Err(refuse(client, backend, spec.name, error));
-        }
+        transaction.commands.push((spec, transaction.store.push(args), placement));
     }
     client.respond(|reply| reply.simple("QUEUED"));
     Ok(())
@@ -328,8 +309,10 @@ fn push_split(batch: &mut Batch, backend: &Backend, transaction: &Transaction) -
             .for_each(|(part, slot)| by_slot.entry(*slot).or_default().push((index, part)));
         splits.push((slots, split));
     }
-    // An earlier release may have queued the commands without this check.
-    transaction.slots.check()?;
+    if backend.options.purpose == Purpose::Cache {
+        let commands = transaction.commands.iter().zip(&splits);
+        check_split_transaction(commands.map(|((spec, ..), (slots, _))| (*spec, slots.as_slice())))?;
+    }
     let first = batch.operations.len();
     for (slot, parts) in &by_slot {
         let mut builder =
