@@ -6,6 +6,8 @@ use super::extended_commands::ExtendedCommands;
 
 /// The size of a block, unless a single append is larger.
 const BLOCK_BYTES: usize = 64 << 10;
+/// A completed block with more unused capacity than this is shrunk.
+const UNUSED_BYTES_MAX: usize = BLOCK_BYTES / 8;
 /// Buffers of at least this size are moved into the log instead of being copied.
 pub const ZERO_COPY_BYTES_MIN: usize = 1 << 20;
 /// If the needed tail of a block is this many times shorter than the rest of the block, the tail is copied
@@ -15,7 +17,7 @@ const TAIL_COPY_RATIO: u64 = 16;
 /// The tail of an unbounded byte stream, addressed by offset from the start of the stream.
 ///
 /// Readers track their own offsets, and the log does not know about them. [`Log::trim_before`] drops old data
-/// in whole blocks, so appending never moves existing bytes.
+/// in whole blocks, so appending moves at most the last block.
 #[derive(Debug, Default)]
 pub struct Log {
     blocks: VecDeque<Block>,
@@ -103,7 +105,7 @@ impl Log {
         bytes.shrink_to_fit();
         let start = self.end;
         self.end += bytes.len() as u64;
-        self.blocks.push_back(Block { start, bytes });
+        self.push_block(Block { start, bytes });
         // Start a new block, so that nothing is appended to the adopted buffer.
         self.begin_block(0);
     }
@@ -139,7 +141,18 @@ impl Log {
         let mut block = std::mem::take(&mut self.spare);
         block.clear();
         block.reserve_exact(bytes.max(BLOCK_BYTES));
-        self.blocks.push_back(Block { start: self.end, bytes: block });
+        self.push_block(Block { start: self.end, bytes: block });
+    }
+
+    /// Completes the last block and appends `block`. Unused capacity counts towards `maxmemory`, and would double
+    /// the log's memory if small and large commands alternate.
+    fn push_block(&mut self, block: Block) {
+        if let Some(last) = self.blocks.back_mut()
+            && last.bytes.capacity() - last.bytes.len() > UNUSED_BYTES_MAX
+        {
+            last.bytes.shrink_to_fit();
+        }
+        self.blocks.push_back(block);
     }
 
     /// Iterates over the retained bytes from `offset`, in chunks. Yields nothing if `offset` is out of range.
@@ -213,6 +226,16 @@ mod tests {
         let mut log = Log::starting_at(0);
         (0..100).for_each(|_| log.append(&[1; 40_000]));
         assert!(log.memory_bytes() < 4_000_000 + BLOCK_BYTES, "{}", log.memory_bytes());
+    }
+
+    #[test]
+    fn small_commands_between_large_ones_do_not_waste_block_capacity() {
+        let mut log = Log::starting_at(0);
+        for _ in 0..100 {
+            log.append(&[1; 70_000]);
+            log.append(&[2; 100]);
+        }
+        assert!(log.memory_bytes() < 7_010_000 + BLOCK_BYTES, "{}", log.memory_bytes());
     }
 
     #[test]
