@@ -265,6 +265,8 @@ class RestoreRun:
         check_databases(data, endpoint)
         if state.keys and not (plan.replace or plan.missing):
             where = f" on port {data.plain_port}" if data.plain_port and plan.path is not None else ""
+            if not data.plain_port and len(plan.targets) > 1:
+                where = " in its hash slots"
             reason = f"the target already has data{where} (keys: {state.keys})"
             if not plan.dry_run:
                 raise InputError(
