@@ -64,7 +64,8 @@ def _raise_memory_limit_remedy(
     config: ClusterConfig, plan: NodePlan, reply: NodeInfo, format_cmd: CommandFormatter
 ) -> Remedy:
     """Raise the limit through the setting that determines it, as other settings would have no effect."""
-    action = "delete keys, choose an evicting maxmemory-policy, or"
+    # A port with its own shard may hold a job queue, which an eviction policy would silently delete.
+    action = "delete keys or" if plan.plain_port else "delete keys, choose an evicting maxmemory-policy, or"
     configured = maxmemory_bytes(config, plan.plain_port)
     usage = max(reply.number("used_memory"), reply.number("maxmemory"))
     suggested = _MIB * math.ceil(max(MEMORY_GROWTH_FACTOR * usage, SHARE_BYTES_MIN) / _MIB)
