@@ -69,7 +69,8 @@ class RestoreChecks:
 
     def check_targets(self, targets: Sequence[RestoreTarget]) -> None:
         """Check that every target accepts writes and has capacity. Raises TargetError or ClusterError."""
-        plan, failures, shortages, evictions = self._plan, [], [], []
+        plan = self._plan
+        failures, shortages, evictions = list[str](), list[str](), list[str]()
         # The memory of a part of the backup is extrapolated from its size on disk, so it can be far off.
         is_estimate_rough = bool(plan.patterns or plan.replace) and not plan.lost
         for target in targets:
