@@ -63,7 +63,8 @@ class Switchover:
 
     Attributes:
         old_primary: The incarnation that is primary when the switchover starts.
-        target: The node to promote, or None for the first replica that catches up.
+        target: The node to promote, or None for the first replica that catches up, preferably on
+            another host.
         is_forced: If the primary is down, promote the best available replica even if that loses data.
         needs_indexes: Unless forced, fail instead of promoting a replica that lacks a search index of the
             primary, or the compression that the data needs. Otherwise such a replica is only the last
@@ -144,11 +145,13 @@ class Switchover:
             return Decision(directives=(directive,), wake_ms=self.deadline_ms, waits_for=PAUSE_WAIT)
         offset = primary_report.data.offset
         caught_up = [
-            report for report in replicas if _has_reached_offset(report, shard.entry_version, offset)
+            report.incarnation
+            for report in replicas
+            if _has_reached_offset(report, shard.entry_version, offset)
         ]
-        if caught_up:
-            best = caught_up[0].incarnation
-            in_sync = (primary, *(report.incarnation for report in caught_up[1:]))
+        preferred = _remote_or_all(replicas, shard, members)
+        if (best := next((each for each in caught_up if each in preferred), None)) is not None:
+            in_sync = (primary, *(each for each in caught_up if each != best))
             offsets = {report.incarnation.node_id: report.data.offset for report in replicas if report.data}
             return Decision(change=_promote(shard, best, in_sync), offsets=offsets)
         directives = tuple(
@@ -201,6 +204,17 @@ class Switchover:
         if self.target is not None:
             return self.target == replica.incarnation.node_id
         return replica.data is None or not replica.data.no_failover
+
+
+def _remote_or_all(
+    replicas: Sequence[IncarnationReport], shard: ShardRecord, members: Sequence[MemberRecord]
+) -> set[Incarnation]:
+    """Return the replicas on other hosts than the primary, or else all. The primary's entire host may be
+    stopping, and a replica on that host would usually catch up first.
+    """
+    hosts = {member.node_id: member.host_id for member in members}
+    every = {report.incarnation for report in replicas}
+    return {each for each in every if hosts[each.node_id] != hosts[shard.primary_id]} or every
 
 
 def _unprepared_outcome(

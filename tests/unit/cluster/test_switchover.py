@@ -63,3 +63,29 @@ def test_switchover_fails_immediately_if_the_replica_is_known_to_be_down(cause):
         report = HostReport(seq=1, incarnations=(), exited=(REPLICA,))
         coordinator.incarnations.handle_report(REMOTE_HOST, report)
     assert coordinator.decide(0) == (SwitchoverOutcome.NO_REPLICA, ())
+
+
+def test_switchover_prefers_a_remote_replica_to_one_that_has_caught_up_on_the_same_host():
+    cluster_map = planned_cluster_map(3, 2)
+    primary, local, remote = cluster_map.members
+    members = (primary, local, attrs.evolve(remote, host_id=REMOTE_HOST))
+    replicas = (REPLICA, incarnation_of(2))
+    shard = attrs.evolve(cluster_map.shards[0], primary_run_id=run_id(0), in_sync_set=replicas, is_new=False)
+    version, incarnations = shard.entry_version, IncarnationTable()
+    switchover = Switchover(old_primary=PRIMARY, target=None, deadline_ms=SWITCHOVER_TIMEOUT_MS)
+
+    def report(host_id, seq, states):
+        reports = tuple(
+            IncarnationReport(incarnation=each, is_connected=True, data=data) for each, data in states.items()
+        )
+        incarnations.handle_report(host_id, HostReport(seq=seq, incarnations=reports, exited=()))
+
+    following = ReplicationState(upstream_run_id=run_id(0))
+    caught_up = attrs.evolve(following, fence_version=version)
+    report(HOST_ID, 1, {PRIMARY: ReplicationState(pause_version=version), REPLICA: caught_up})
+    report(REMOTE_HOST, 1, {replicas[1]: following})
+    assert switchover.decide(shard, members, incarnations, now_ms=0).change is None
+    report(REMOTE_HOST, 2, {replicas[1]: caught_up})
+    change = switchover.decide(shard, members, incarnations, now_ms=1).change
+    assert change is not None
+    assert (change.incarnation, change.in_sync_set) == (replicas[1], (PRIMARY, REPLICA))
