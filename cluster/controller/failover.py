@@ -6,7 +6,8 @@ the old primary to restart and load its files, and then promotes the node with t
 
 The node timeout for that wait starts again when the bus of one of the shard's hosts restarts. A host that has
 not reported is awaited until a quorum declares it unreachable. If the primary's whole host is lost, its last
-report decides which replicas were up to date; a new coordinator knows that report from gossip.
+report decides which replicas were up to date; a new coordinator knows that report from gossip. If the
+remaining nodes have only their files, that host is awaited until it returns or an operator gives it up.
 """
 
 from collections.abc import Container, Iterator, Mapping, Sequence
@@ -210,6 +211,7 @@ class Failover:
             ) or (end is not None and end.is_persisted and node_id == end.incarnation.node_id)
             if (
                 has_required_files
+                or _may_have_newest_files(shard, member, candidates, incarnations)
                 or incarnations.awaits_first_report(member.host_id)
                 or (rules.ack_replicas and _may_hold_unique_writes(member, in_map, candidates, incarnations))
             ):
@@ -250,6 +252,24 @@ def _primary_saved_more(shard: ShardRecord, candidates: Candidates, incarnations
         return False
     best = candidates.reported[candidates.best(shard)]
     return best.replication_id == end.replication_id and best.offset < end.offset
+
+
+def _may_have_newest_files(
+    shard: ShardRecord, member: MemberRecord, candidates: Candidates, incarnations: IncarnationTable
+) -> bool:
+    """Whether `member` is the old primary on an unreachable host, and the candidates have only their files.
+
+    Those files can be of any age, and a full sync from their node would overwrite the primary's files.
+    """
+    if not (member.node_id == shard.primary_id and shard.holds_data):
+        return False
+    states = candidates.reported.values()
+    return (
+        incarnations.is_host_down(member.host_id)
+        # Only the incarnations that replicated from the old primary are fenced.
+        and not any(data.fence_version == shard.entry_version for data in states)
+        and any(data.written_unix_ms is not None for data in states)
+    )
 
 
 def _has_running_replicas(

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.shared_state.history import FailoverRecord
-from pycluster.shared_state.history_loss import is_promoted_out_of_sync
+from pycluster.shared_state.history_loss import is_promoted_empty, is_promoted_out_of_sync
 from pycluster.supervisor.diagnostics.history import LOSS_REPORT_WINDOW_MS
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.slot_ranges import parse_slots
@@ -33,7 +33,11 @@ def lossy_failovers(
     return [
         each
         for each in failovers
-        if is_promoted_out_of_sync(each) and gaps_of(each) and lacked_lost_node(each)
+        if is_promoted_out_of_sync(each)
+        # A primary that has restarted from its own files would not have gained data from the lost host.
+        and (each.before_id != each.after_id or is_promoted_empty(each))
+        and gaps_of(each)
+        and lacked_lost_node(each)
     ]
 
 

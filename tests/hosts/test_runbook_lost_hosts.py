@@ -218,3 +218,32 @@ def test_host_without_sharded_nodes_recreates_shards_that_acknowledge_writes(run
     with second.machine.in_namespace():
         for port in (REDIS_PORT, CACHE_PORT):
             assert connect(second.machine.address, port).get("key") == str(port)
+
+
+@pytest.mark.parametrize("is_lost", [False, pytest.param(True, marks=pytest.mark.extended)])
+def test_replica_with_only_its_files_waits_for_the_host_of_its_primary(
+    runbook: Runbook, *, is_lost: bool
+) -> None:
+    first, second, witness, _fourth = runbook.hosts
+    first.up("--nodes", "1", "--replicas", "0")
+    first.set_once_writable("key", "older")
+    second.join(first)
+    with running_witness(witness, first):
+        wait_for_voters(second, 3)
+        wait_for_replicas(second, 1)
+        runbook.run(second, "pycluster down")
+        first.set_once_writable("key", "newer")
+        first.node().save()
+        first.machine.kill_all()
+        second.cli.run("up", "--detach")
+        recover = advised_commands(second.cli, UNREACHABLE)[-1]
+        wait_until(lambda: any(each.is_fenced for each in second.cluster_map.hosts), "the fence")
+        assert second.set("other", "value") != ""
+        if is_lost:
+            assert "part of the data may be lost" in runbook.run(second, recover, stdin="y\ny\n")
+            second.set_once_writable("other", "value")
+            assert second.get("key") == "older"
+        else:
+            runbook.run(first, "pycluster up --detach")
+            first.set_once_writable("other", "value")
+            assert first.get("key") == "newer"

@@ -25,8 +25,10 @@ from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 LATER_MS = 60_000
 
 
-def fail_over(*, has_restarted: bool, keys_count: int) -> tuple[FailoverRecord, ClusterMap]:
-    """Lose the host of the first shard's primary. Return the failover's record and the resulting map."""
+def lose_primary(
+    *, has_restarted: bool, **state: object
+) -> tuple[Controller, ClusterMap, list[PromotePrimary]]:
+    """Lose the host of the first shard's primary. Return the controller, the map and its promotions."""
     cluster_map, _rejected = apply_changes(
         two_host_cluster_map(), [SetHostFenced(host_id=LOST, is_fenced=True)]
     )
@@ -36,15 +38,20 @@ def fail_over(*, has_restarted: bool, keys_count: int) -> tuple[FailoverRecord, 
     controller = Controller(FailoverRules(ack_replicas=0, node_timeout_ms=2_000))
     controller.handle_cluster_map(cluster_map)
     controller.handle_host_verdict(unreachable=frozenset({LOST}), lease_expired=frozenset({LOST}))
-    data = ReplicationState(fence_version=shard.entry_version, keys_count=keys_count)
+    data = ReplicationState(fence_version=0 if has_restarted else shard.entry_version, **state)  # type: ignore[arg-type]
     report = IncarnationReport(incarnation=replica, is_connected=True, data=data)
     host_id = cluster_map.members_by_id[replica.node_id].host_id
     controller.handle_report(host_id, HostReport(seq=1, incarnations=(report,), exited=()))
     controller.reconcile(now_ms=0)
     changes, _directives = controller.reconcile(now_ms=LATER_MS)
-    cluster_map, _rejected = apply_changes(
-        cluster_map, [each for each in changes if isinstance(each, PromotePrimary)]
-    )
+    promotions = [each for each in changes if isinstance(each, PromotePrimary)]
+    return controller, cluster_map, promotions
+
+
+def fail_over(*, has_restarted: bool, keys_count: int) -> tuple[FailoverRecord, ClusterMap]:
+    """Return the record of the failover after `lose_primary`, and the resulting map."""
+    controller, cluster_map, promotions = lose_primary(has_restarted=has_restarted, keys_count=keys_count)
+    cluster_map, _rejected = apply_changes(cluster_map, promotions)
     controller.handle_cluster_map(cluster_map)
     [change] = controller.primary_changes
     record = failover_record(
@@ -86,3 +93,15 @@ def test_loss_of_a_port_is_restored_by_its_number() -> None:
     record, _cluster_map = fail_over(has_restarted=True, keys_count=0)
     gaps = gaps_of(attrs.evolve(record, slots="port 6379")) | gaps_of(attrs.evolve(record, slots="0-5 9"))
     assert gaps.restore_command == "restore BACKUP --lost-slots 0-5,9 --lost-port 6379"
+
+
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_replica_with_only_its_files_is_not_promoted_without_its_primary(*, has_restarted: bool) -> None:
+    *_, promotions = lose_primary(has_restarted=has_restarted, keys_count=5, written_unix_ms=1)
+    assert bool(promotions) is not has_restarted
+
+
+def test_recover_omits_a_primary_that_restarted_from_its_own_files() -> None:
+    record, cluster_map = fail_over(has_restarted=True, keys_count=5)
+    record = attrs.evolve(record, before_id=record.after_id)
+    assert not lossy_failovers([record], cluster_map, {LOST}, unix_ms=record.unix_ms)
