@@ -156,6 +156,13 @@ def test_port_replica_that_a_full_host_refuses_is_started_after_the_advice(
     empty = runbook.hosts[3]
     empty.join(kept)
     wait_for_placement(kept, full, empty)
+    assert any(plan.plain_port for host in (full, empty) for plan in host.cli.config.nodes)
+    # The port's replica reduces its host's shares, which can then be too small for a full shard's replica.
+    if "raise the memory limits and run `rebalance`" in kept.cli.run("doctor").stdout:
+        for host in (kept, full, empty):
+            runbook.run(host, "pycluster up --cache 128mb")
+        runbook.run(kept, "pycluster rebalance")
+        wait_for_placement(kept, full, empty)
     runbook.save(kept, full, empty)
     runbook.finish(kept, full, empty)
 
