@@ -104,8 +104,12 @@ class Failover:
         rules: FailoverRules,
         *,
         now_ms: int,
+        has_primary_disk: bool,
     ) -> Decision:
-        """Advance the failover by one step. The old primary must already be unable to accept writes."""
+        """Advance the failover by one step. The old primary must already be unable to accept writes.
+
+        `has_primary_disk` is false if the old primary's files are known to be lost.
+        """
         if not self._is_vacant:
             self._is_vacant, self._vacant_since_ms = True, now_ms
             if self._primary is not None and now_ms - self._promoted_ms < EARLY_CRASH_WINDOW_MS:
@@ -170,6 +174,8 @@ class Failover:
             )
             if each.until_ms is None or now_ms < each.until_ms
         ]
+        if has_primary_disk and _may_have_newest_files(shard, members, candidates, incarnations):
+            awaited.append(_AwaitedNode(shard.primary_id))
         # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
         # old primary's files.
         if not awaited and _has_in_sync_candidate(shard, candidates):
@@ -211,7 +217,6 @@ class Failover:
             ) or (end is not None and end.is_persisted and node_id == end.incarnation.node_id)
             if (
                 has_required_files
-                or _may_have_newest_files(shard, member, candidates, incarnations)
                 or incarnations.awaits_first_report(member.host_id)
                 or (rules.ack_replicas and _may_hold_unique_writes(member, in_map, candidates, incarnations))
             ):
@@ -255,17 +260,21 @@ def _primary_saved_more(shard: ShardRecord, candidates: Candidates, incarnations
 
 
 def _may_have_newest_files(
-    shard: ShardRecord, member: MemberRecord, candidates: Candidates, incarnations: IncarnationTable
+    shard: ShardRecord,
+    members: Sequence[MemberRecord],
+    candidates: Candidates,
+    incarnations: IncarnationTable,
 ) -> bool:
-    """Whether `member` is the old primary on an unreachable host, and the candidates have only their files.
+    """Whether the old primary's host is unreachable, and the candidates have only their files.
 
     Those files can be of any age, and a full sync from their node would overwrite the primary's files.
     """
-    if not (member.node_id == shard.primary_id and shard.holds_data):
-        return False
     states = candidates.reported.values()
     return (
-        incarnations.is_host_down(member.host_id)
+        shard.holds_data
+        and any(
+            each.node_id == shard.primary_id and incarnations.is_host_down(each.host_id) for each in members
+        )
         # Only the incarnations that replicated from the old primary are fenced.
         and not any(data.fence_version == shard.entry_version for data in states)
         and any(data.written_unix_ms is not None for data in states)

@@ -16,6 +16,7 @@ from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS, Switc
 from pycluster.cluster.controller.write_errors import WriteErrorMonitor
 from pycluster.cluster.map.changes import Change, PromotePrimary
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
+from pycluster.cluster.map.replacement import is_primary_replaced
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId, ShardId
@@ -243,7 +244,14 @@ class ShardController:
             for member in cluster_map.members_by_shard[shard.shard_id]
             if member.node_id in needed or member.host_id not in cluster_map.lost_hosts
         ]
-        decision = self.failover.decide(shard, members, incarnations, rules, now_ms=now_ms)
+        decision = self.failover.decide(
+            shard,
+            members,
+            incarnations,
+            rules,
+            now_ms=now_ms,
+            has_primary_disk=not is_primary_replaced(cluster_map, shard),
+        )
         self.waits_for = (
             deferred_kill_wait_reason(shard, members, incarnations) or decision.waits_for or "a new primary"
         )

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, ShardRecord
 from pycluster.cluster.map.placement_changes import is_placement_pending
 
 FAULT_TOLERANT_VOTERS_MIN = 3
@@ -17,6 +17,19 @@ def replaced_hosts(cluster_map: ClusterMap, host_id: HostId) -> list[HostRecord]
     return [
         each for each in cluster_map.hosts if each is not own and (each.bus_host, each.bus_port) == address
     ]
+
+
+def is_primary_replaced(cluster_map: ClusterMap, shard: ShardRecord) -> bool:
+    """Return whether the primary's host has rejoined with an empty disk, so that its files are gone.
+
+    An older host, or one with an in-sync replica, that has the same address has only been renumbered.
+    """
+    members = cluster_map.members_by_id
+    old = cluster_map.hosts_by_id[members[shard.primary_id].host_id]
+    in_sync_hosts = {members[each.node_id].host_id for each in shard.in_sync_set}
+    newer = cluster_map.hosts[cluster_map.hosts.index(old) + 1 :]
+    same_address = replaced_hosts(cluster_map, old.host_id)
+    return any(each in newer and each.host_id not in in_sync_hosts for each in same_address)
 
 
 def shards_without_failover(cluster_map: ClusterMap, host_id: HostId) -> list[str]:

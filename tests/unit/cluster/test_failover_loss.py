@@ -7,6 +7,7 @@ from unit.cluster.test_recovery import LOST, two_host_cluster_map
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.map.changes import PromotePrimary, SetHostFenced, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.replacement import is_primary_replaced
 from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules
@@ -105,3 +106,17 @@ def test_recover_omits_a_primary_that_restarted_from_its_own_files() -> None:
     record, cluster_map = fail_over(has_restarted=True, keys_count=5)
     record = attrs.evolve(record, before_id=record.after_id)
     assert not lossy_failovers([record], cluster_map, {LOST}, unix_ms=record.unix_ms)
+
+
+def test_only_a_new_host_at_the_address_of_the_primary_replaces_its_disk() -> None:
+    cluster_map = two_host_cluster_map()
+    shard, lost = cluster_map.shards[0], attrs.evolve(cluster_map.hosts_by_id[LOST], bus_port=17_000)
+    [other] = (each for each in cluster_map.hosts if each.host_id != LOST)
+    new, renumbered = (attrs.evolve(lost, host_id=each) for each in ("9" * 40, other.host_id))
+    for hosts, expected in (
+        ((lost, other), False),
+        ((lost, other, new), True),
+        ((new, lost, other), False),
+        ((lost, renumbered), False),
+    ):
+        assert is_primary_replaced(attrs.evolve(cluster_map, hosts=hosts), shard) is expected
