@@ -24,7 +24,7 @@ const MAIN_WEIGHT: f64 = 2.0;
 /// alone do not extend the small queue.
 const UNRELATED_WEIGHT: f64 = 0.002;
 
-/// What the ghost queue recorded about a key that a read has missed.
+/// The result of looking up a missed key in the ghost queue.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Miss {
     /// The key was not evicted recently, or its miss has already been counted.
