@@ -22,8 +22,8 @@ ensure_venv() {
     local extra="${1:-}" state previous
     case "${PYCLUSTER_BUILD:-}" in
         "") ;;
-        quick) export SETUPTOOLS_RUST_CARGO_PROFILE=quick ;;
-        *) fail "PYCLUSTER_BUILD must be 'quick' or unset, not $PYCLUSTER_BUILD" ;;
+        quick | unoptimised) export SETUPTOOLS_RUST_CARGO_PROFILE="$PYCLUSTER_BUILD" ;;
+        *) fail "PYCLUSTER_BUILD must be 'quick', 'unoptimised' or unset, not $PYCLUSTER_BUILD" ;;
     esac
     state="$(build_state)"
     if is_current "$extra" "$state"; then

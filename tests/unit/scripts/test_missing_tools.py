@@ -76,7 +76,7 @@ def test_help_and_unknown_command_need_no_build(checkout: Path, run: Run) -> Non
 def test_unknown_build_profile_is_rejected(run: Run) -> None:
     result = run("pycluster", PYCLUSTER_BUILD="fast")
     assert result.returncode == 2
-    assert result.stderr == "pycluster: PYCLUSTER_BUILD must be 'quick' or unset, not fast\n"
+    assert result.stderr == "pycluster: PYCLUSTER_BUILD must be 'quick', 'unoptimised' or unset, not fast\n"
 
 
 @pytest.mark.parametrize(
