@@ -7,7 +7,7 @@
 #   ensure_any_engine     accept an outdated engine; for commands that do not run it
 #   ensure_tools EXTRA    install only the Python dependencies of the extra "test" or "dev"; compiles nothing
 #
-# Set PYCLUSTER_BUILD=quick for a faster development build of the engine: see docs/internals/contributing.md.
+# Set PYCLUSTER_BUILD=quick or unoptimised for a faster development build of the engine: see docs/internals/contributing.md.
 #
 # A stamp file in .venv records the name, size and mtime of every build input. While it matches, the only overhead at
 # startup is one `find`. New or changed Python files need no build, and changed Rust files need cargo but not pip.
