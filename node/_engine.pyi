@@ -331,7 +331,7 @@ class Engine:
 
     @property
     def is_loading(self) -> bool:
-        """Whether a file is being loaded."""
+        """Whether the data files are being loaded. That excludes the snapshot of a full sync."""
 
     def loading_progress(self) -> LoadingProgress:
         """Return the progress of the current or most recent load."""
@@ -503,6 +503,8 @@ class Engine:
 
         A replica also reports its primary's ``host`` and ``port``, ``link`` (``down``, ``loading`` or
         ``up``), and the full sync's ``transferred_bytes`` and ``transfer_bytes`` (None if unknown).
+        ``is_loading_snapshot`` is true while the snapshot of a full sync is loaded from its file. A promotion
+        or a final save then blocks until that load ends.
 
         ``counting`` lists the run ids of the in-sync replicas: those that have at least what this node had
         :data:`IN_SYNC_LAG_MAX_MS` ago. It may include a replica that has just disconnected.
@@ -518,6 +520,7 @@ class Engine:
         ``("link-down", reason)``: the link to the primary is lost and must be reconnected.
         ``("not-run", what)``: precedes ``link-down`` if the primary sent something that cannot be executed or
         loaded.
+        ``("snapshot-received",)``: a full sync's snapshot is complete in a file, which is now being loaded.
         ``("synced",)``: the primary's data is loaded and changes are being streamed.
         ``("counting-changed",)``: ``counting`` in :meth:`replication` has changed.
         ``("export-changed",)``: ``is_level`` or ``problem`` in :meth:`export_state` has changed.

@@ -100,7 +100,7 @@ class ReplicationState:
             `IN_SYNC_LAG_MAX_MS` ago. None if not reported, as in earlier releases.
         write_error: The reason why it would refuse writes as a primary, such as a full disk; empty if none.
         no_failover: As a replica, it may only be promoted manually.
-        is_syncing: It is receiving a full sync.
+        is_syncing: It is receiving a full sync, or loading its snapshot from disk.
         probe: The result of its latest probe round; None if it has not probed.
         backfill: Its incomplete search indexes; None if there are none.
         compresses: `value-compression` is on.

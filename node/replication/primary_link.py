@@ -123,6 +123,7 @@ class PrimaryLink:
         self._down_reason = ""
         self._linked_run_id: str | None = None
         self._is_synced = True
+        self._synced = trio.Event()
         self._errors = LinkErrorTracker(engine.set_link_error)
         self._apply_failures = ApplyFailures()
 
@@ -194,8 +195,10 @@ class PrimaryLink:
                 self.on_change()
             elif event == "not-run":
                 self._apply_failures.record(" ".join(details))
-            elif event in ("synced", "counting-changed", "export-changed"):
+            elif event in ("snapshot-received", "synced", "counting-changed", "export-changed"):
                 if event == "synced":
+                    self._synced.set()
+                    self._synced = trio.Event()
                     self._is_synced = True
                     self._apply_failures.record_synced()
                     warn_if_replica_exceeds_limit(self._engine)
@@ -235,6 +238,8 @@ class PrimaryLink:
             self._errors.record_error, f"cannot replicate from {primary}: {NO_LEASE_MESSAGE}", logging.INFO
         )
         while True:
+            while self._engine.replication().get("is_loading_snapshot"):
+                await self._synced.wait()
             started_ms = clock.monotonic_ms()
             try:
                 await wait_for_lease(may_replicate, report_no_lease)

@@ -120,7 +120,8 @@ class ShardState:
         if not self._is_loaded:
             return None
         state = self._engine.replication()
-        is_syncing, probe = state.get("link") == "loading", self.reachability.report
+        is_loading = bool(state.get("is_loading_snapshot"))
+        is_syncing, probe = is_loading or state.get("link") == "loading", self.reachability.report
         if self._origin.is_foreign:
             # The data is from another shard, so report no replication position.
             return ReplicationState(
@@ -136,7 +137,8 @@ class ShardState:
             replication_id=history,
             offset=offset,
             data_version=data_version,
-            keys_count=self._engine.dbsize(),
+            # The number of keys is unknown until the snapshot is loaded, but the node is not empty.
+            keys_count=1 if is_loading else self._engine.dbsize(),
             written_unix_ms=self._written_ms,
             fence_version=self._fence_version,
             pause_version=self._pause_version,

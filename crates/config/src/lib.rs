@@ -153,6 +153,8 @@ pub struct Config {
     /// A delay per key while a snapshot is written, in microseconds, to simulate a slow disk. A negative
     /// value -n means one microsecond per n keys.
     pub rdb_key_save_delay: i64,
+    /// The same delay for each key that is loaded from a file.
+    pub key_load_delay: i64,
     /// Whether dumps and payloads with an unknown RDB version are loaded on a best-effort basis.
     pub rdb_later_versions: bool,
     /// Whether a dump is fsynced while it is being written, not only at the end.
@@ -280,6 +282,7 @@ impl Default for Config {
             rdb_compression: true,
             rdb_checksum: true,
             rdb_key_save_delay: 0,
+            key_load_delay: 0,
             rdb_later_versions: false,
             rdb_save_incremental_fsync: true,
             stop_writes_on_bgsave_error: true,

@@ -1,11 +1,12 @@
-//! The operating system facilities that several crates use: clocks and randomness, sockets, descriptors and
-//! scheduling. It also holds the process's log and version.
+//! The operating system facilities that several crates use: clocks and randomness, sockets, descriptors, spare
+//! memory and scheduling. It also holds the process's log and version.
 
 pub mod clock;
 pub mod descriptors;
 pub mod log_lines;
 pub mod scheduling;
 pub mod sockets;
+pub mod spare_memory;
 pub mod tcp_liveness;
 pub mod text;
 pub mod version;

@@ -39,7 +39,7 @@ pub(super) const TABLE: &[Setting] = &[
     flag!("rdbcompression", rdb_compression),
     integer!("image-cpu-share", snapshot_cpu_share, 1, 100).with_unit("%"),
     integer!("rdb-key-save-delay", rdb_key_save_delay, i32::MIN as i64, INT_MAX).with_unit("µs").hidden(),
-    noop_setting("key-load-delay", "0", AllowedValues::Range(i32::MIN as i64, INT_MAX)).hidden(),
+    integer!("key-load-delay", key_load_delay, i32::MIN as i64, INT_MAX).with_unit("µs").hidden(),
     noop_setting("loading-process-events-interval-bytes", "2097152", AllowedValues::Range(1_024, INT_MAX))
         .hidden(),
     noop_setting("sanitize-dump-payload", "no", AllowedValues::Keywords(&["no", "yes", "clients"])).hidden(),

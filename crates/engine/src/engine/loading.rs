@@ -49,9 +49,9 @@ impl Engine {
         Ok(self.reactor.schedule_early_tick()?)
     }
 
-    /// Returns whether data is being loaded.
+    /// Returns whether the data files are being loaded. That excludes the snapshot of a full sync.
     pub fn is_loading(&self) -> bool {
-        self.core.server.persistence.loading.is_active()
+        self.core.server.persistence.loading.is_active() && !self.core.server.replication.is_loading_snapshot
     }
 
     /// Returns the progress of the current or most recent loading job.

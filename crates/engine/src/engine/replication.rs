@@ -35,6 +35,7 @@ impl Engine {
         if !self.core.server.replication.is_replica() {
             return Err(EngineError::Invalid("this node is not a replica".to_owned()));
         }
+        self.finish_snapshot_load()?;
         let (socket, tls) = (fd.try_clone_to_owned()?, self.take_pending_tls(fd));
         self.abort_script();
         let transport = tls.map_or(Transport::Plaintext, |stream| Transport::Tls(Box::new(stream)));
@@ -51,15 +52,25 @@ impl Engine {
         Ok(())
     }
 
-    /// Promotes this node to primary (`REPLICAOF NO ONE`).
+    /// Promotes this node to primary (`REPLICAOF NO ONE`). Blocks while the snapshot of a full sync is loaded.
     ///
     /// # Errors
     /// The engine is closed, or setting a timer failed.
     pub fn become_primary(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.abort_script();
+        self.finish_snapshot_load()?;
         self.core.become_primary();
         Ok(self.reactor.run_post_batch(&mut self.core)?)
+    }
+
+    /// Blocks until the keyspace has the data of the node's replication position.
+    pub(super) fn finish_snapshot_load(&mut self) -> Result<(), EngineError> {
+        if self.reactor.finish_snapshot_load(&mut self.core) {
+            return Ok(());
+        }
+        // The next iteration reports the cause and stops the node.
+        Err(EngineError::Invalid("the snapshot of a full sync cannot be loaded".to_owned()))
     }
 
     /// Returns whether replication events are pending for Python.

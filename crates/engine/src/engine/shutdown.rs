@@ -102,6 +102,7 @@ impl Engine {
     pub fn begin_final_save(&mut self, name: Option<&str>) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.abort_script();
+        self.finish_snapshot_load()?;
         let Core { keyspace, server, .. } = &mut self.core;
         server.now = Now::read();
         cancel_snapshot(keyspace, server, Purpose::Save);
@@ -128,6 +129,7 @@ impl Engine {
     pub fn begin_final_rewrite(&mut self) -> Result<(), EngineError> {
         self.ensure_open()?;
         self.abort_script();
+        self.finish_snapshot_load()?;
         let Core { keyspace, server, .. } = &mut self.core;
         server.now = Now::read();
         cancel_snapshot(keyspace, server, Purpose::Save);
@@ -138,7 +140,9 @@ impl Engine {
 
     /// Returns whether the AOF still lacks its first base file.
     pub fn is_aof_base_missing(&self) -> bool {
-        self.core.server.persistence.aof.awaits_first_rewrite()
+        let server = &self.core.server;
+        server.persistence.aof.awaits_first_rewrite()
+            || (server.config.aof.enabled && server.replication.is_loading_snapshot)
     }
 
     /// Returns whether an AOF rewrite is scheduled or running, and the AOF has no disk error.

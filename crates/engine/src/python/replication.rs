@@ -23,13 +23,14 @@ pub(super) fn replication_to_dict<'py>(py: Python<'py>, core: &Core) -> PyResult
     fields.set_item("offset", offset)?;
     fields.set_item("psync_offset", offset + 1)?;
     fields.set_item("place", position_to_tuple(server.replication_info(&core.keyspace)))?;
+    fields.set_item("is_loading_snapshot", replication.is_loading_snapshot)?;
     if let Some(upstream) = &replication.upstream {
         fields.set_item("host", &upstream.host)?;
         fields.set_item("port", upstream.port)?;
         fields.set_item("link", upstream.link.name())?;
         let sync = upstream.sync.as_ref();
         fields.set_item("transferred_bytes", sync.map_or(0, |sync| sync.received_bytes))?;
-        fields.set_item("transfer_bytes", sync.and_then(|sync| sync.total_bytes))?;
+        fields.set_item("transfer_bytes", sync.and_then(|sync| sync.total_bytes()))?;
     }
     let replicas = PyList::empty(py);
     for (client, link) in server.replication.replicas(&server.clients) {
@@ -53,6 +54,7 @@ pub(super) fn event(event: ReplicationEvent) -> Vec<String> {
     match event {
         ReplicationEvent::LinkDown(reason) => vec!["link-down".to_owned(), reason],
         ReplicationEvent::ApplyFailed(what) => vec!["not-run".to_owned(), what],
+        ReplicationEvent::SnapshotReceived => vec!["snapshot-received".to_owned()],
         ReplicationEvent::Synced => vec!["synced".to_owned()],
         ReplicationEvent::Promoted => vec!["promoted".to_owned()],
         ReplicationEvent::UpToDateSetChanged => vec!["counting-changed".to_owned()],

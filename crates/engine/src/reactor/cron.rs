@@ -70,10 +70,14 @@ impl Reactor {
         let _ = rustix::io::read(&self.ticker.timer, &mut [0u8; 8]);
         let regular_ms = regular_interval_ms(core.server.config.hz);
         let start_us = monotonic_us();
+        let was_loading_snapshot = core.server.replication.is_loading_snapshot;
         self.ticker.set_interval(match core.tick() {
             NextTick::Regular => regular_ms,
             NextTick::Busy => regular_ms.min(BUSY_INTERVAL_MS),
         })?;
+        if was_loading_snapshot {
+            self.resume_upstream(core);
+        }
         // There may be many clients, so check them at most `hz` times per second even when ticks are faster.
         let now_us = core.server.now.monotonic_us;
         if now_us.saturating_sub(self.ticker.clients_checked_us) >= regular_ms * 900 {
@@ -84,6 +88,7 @@ impl Reactor {
             core.server.tls.reload_if_changed(&core.server.config.tls, core.server.now.monotonic_us);
             core.server.enforce_output_limits();
             core.server.disconnect_stalled_clients();
+            core.server.limit_buffers();
             core.server.limit_tracked_keys();
         }
         if u128::from(now_us.saturating_sub(self.ticker.sockets_checked_us)) >= CHECK_INTERVAL.as_micros() {

@@ -56,13 +56,13 @@ impl Reactor {
         core: &mut Core,
         client: &mut Client,
     ) -> Result<(), ConnectionClosed> {
-        if core.server.scripting.scripts.is_busy() {
-            // A running script must not see the data change, so leave the input in the socket.
-            return Ok(());
-        }
         let mut buffer = std::mem::take(&mut self.read_buffer);
         let mut result = Ok(0);
         for _ in 0..READS_PER_EVENT_MAX {
+            // A running script must not see the data change, and the stream needs all of the snapshot's data.
+            if core.server.scripting.scripts.is_busy() || core.server.replication.is_loading_snapshot {
+                break;
+            }
             result = match receive_into(client, &mut buffer) {
                 Ok(0) => Err(ConnectionClosed),
                 Ok(count) => {
@@ -80,6 +80,32 @@ impl Reactor {
         }
         self.read_buffer = buffer;
         result.map(drop)
+    }
+
+    /// Blocks until the snapshot of a full sync has been loaded from its file. Returns false if that fails.
+    pub(crate) fn finish_snapshot_load(&mut self, core: &mut Core) -> bool {
+        if core.server.replication.is_loading_snapshot {
+            while core.run_load_slice() {
+                core.server.monitoring.heartbeat.end_turn(core.server.stream.log.end());
+            }
+            core.set_now(Now::read());
+            self.resume_upstream(core);
+        }
+        !core.server.replication.is_loading_snapshot
+    }
+
+    /// Acknowledges a snapshot that has just been loaded from its file, and applies the stream that came with it.
+    pub(super) fn resume_upstream(&mut self, core: &mut Core) {
+        let replication = &mut core.server.replication;
+        let Some(upstream) = replication.upstream.as_mut().filter(|_| !replication.is_loading_snapshot)
+        else {
+            return;
+        };
+        let bytes = std::mem::take(&mut upstream.unapplied_bytes);
+        if let Some(mut client) = upstream.client.and_then(|key| core.server.clients.take(key)) {
+            let result = self.process_upstream_bytes(core, &mut client, &bytes);
+            self.return_or_close_client(core, client, result);
+        }
     }
 
     /// Processes bytes from the primary: first the snapshot of a full sync, if any, then the replication
@@ -102,8 +128,14 @@ impl Reactor {
                 Ok(taken) => bytes = &bytes[taken..],
                 Err(error) => {
                     upstream.close_reason = Some(error.to_string());
-                    if let FullSyncError::Snapshot(error) = error {
-                        core.server.replication.queue_event(ReplicationEvent::ApplyFailed(error.to_string()));
+                    match error {
+                        FullSyncError::Snapshot(error) => {
+                            core.server
+                                .replication
+                                .queue_event(ReplicationEvent::ApplyFailed(error.to_string()));
+                        }
+                        FullSyncError::File(error) => upstream.sync_file_error = Some(error.to_string()),
+                        _ => {}
                     }
                     return Err(ConnectionClosed);
                 }
@@ -111,7 +143,7 @@ impl Reactor {
             if !sync.is_done() {
                 return Ok(());
             }
-            let (db, count) = (sync.stream_db, core.keyspace.database_count());
+            let (db, count) = (sync.stream_db(), core.keyspace.database_count());
             if let Some(db) = db.filter(|db| *db >= count) {
                 let what = format!(
                     "the primary's stream uses database {db}, but this node has only {count} databases"
@@ -122,6 +154,12 @@ impl Reactor {
             }
             if let Some(sync) = upstream.sync.take() {
                 core.complete_sync(&mut client.session, *sync);
+            }
+            let replication = &mut core.server.replication;
+            if let Some(upstream) = replication.upstream.as_mut().filter(|_| replication.is_loading_snapshot)
+            {
+                upstream.unapplied_bytes = bytes.to_vec();
+                return self.schedule_early_tick().map_err(|_| ConnectionClosed);
             }
         }
         self.apply_replication_stream(core, client, bytes)?;

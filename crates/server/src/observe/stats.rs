@@ -26,6 +26,8 @@ pub struct Stats {
     pub(crate) compression_slice_us_max: u64,
     /// Replicated commands that could not be executed.
     pub unapplied_commands: u64,
+    /// Full syncs whose snapshot this node has received into a file.
+    pub(crate) full_syncs_to_disk: u64,
     /// Number of system calls that received data.
     pub reads: u64,
     /// Number of system calls that sent data.

@@ -1,18 +1,27 @@
-//! The replica's side of a full sync: loads the primary's snapshot into a second keyspace while the old data
-//! stays in place.
+//! The replica's side of a full sync: receives the primary's snapshot while the old data stays in place.
+//!
+//! The snapshot goes into a second keyspace or, if both copies would not fit, into a file.
 
 use std::fmt;
+use std::fs::File;
+use std::io::Write;
+use std::thread::JoinHandle;
 
+use pycluster_resp::parse_i64;
 use pycluster_store::keyspace::Keyspace;
-use pycluster_store::rdb::read::{LoadOptions, Loader, RdbError};
+use pycluster_store::rdb::read::{LoadOptions, LoadTarget, LoadedKey, Loader, RdbError};
+use pycluster_system::spare_memory::SpareMemory;
 
 use super::history::ReplicationId;
-use super::resume::loaded_position;
-use super::snapshot_header::{HeaderError, SnapshotHeader, read_snapshot_header};
+use super::snapshot_framing::Framing;
+use super::snapshot_header::HeaderError;
+use super::sync_capacity::SyncCapacity;
 use crate::scripts::Libraries;
 
-/// The length of the EOF marker that ends a snapshot of unknown size.
-pub(crate) const EOF_MARKER_BYTES: usize = 40;
+/// This much of a snapshot includes its position and the primary's memory usage.
+const PREFIX_BYTES: usize = 4 << 10;
+/// While a second keyspace grows, the spare memory is measured after every so many bytes.
+const MEMORY_CHECK_BYTES: u64 = 8 << 20;
 
 /// An error while receiving a snapshot.
 #[derive(Debug)]
@@ -22,6 +31,10 @@ pub enum FullSyncError {
     Snapshot(RdbError),
     /// The snapshot's length or EOF marker does not match its header.
     EndMismatch,
+    /// There is no space for the snapshot, as the message explains.
+    NoSpace(String),
+    /// The file for the snapshot could not be written.
+    File(std::io::Error),
 }
 
 impl From<HeaderError> for FullSyncError {
@@ -44,43 +57,42 @@ impl fmt::Display for FullSyncError {
             Self::EndMismatch => {
                 f.write_str("the primary's snapshot does not match its announced length or EOF marker")
             }
+            Self::NoSpace(message) => f.write_str(message),
+            Self::File(error) => write!(
+                f,
+                "cannot write the primary's snapshot to the data directory: {error}; the old data is kept, and the \
+                 full sync is retried"
+            ),
         }
     }
 }
 
+/// Where the snapshot goes.
 #[derive(Debug)]
-enum State {
-    Header(Vec<u8>),
-    /// The number of bytes remaining.
-    LengthPrefixed(u64),
-    /// The snapshot ends with `marker`, of which the prefix `received` has arrived.
-    EofMarked {
-        marker: [u8; EOF_MARKER_BYTES],
-        received: Vec<u8>,
-    },
-    Done,
+enum Destination {
+    /// The start of the snapshot, which a file would need too.
+    Undecided(Vec<u8>),
+    Memory,
+    File(File),
 }
 
 /// A full sync that is being received.
 pub struct FullSync {
-    state: State,
+    framing: Framing,
+    destination: Destination,
     loader: Loader,
     /// The data loaded so far.
     pub keyspace: Keyspace,
     /// The replication id of the snapshot. `offset` is its position in that stream.
     pub replication_id: ReplicationId,
     pub offset: u64,
-    /// The database selected in the stream at that offset, if the snapshot specifies it.
-    pub stream_db: Option<usize>,
-    /// The data version stored in the snapshot, or 0 if unknown.
-    pub version: u64,
-    /// The shard that `version` refers to.
-    pub shard: String,
     /// Whether the handshake has identified the primary as pycluster, which its snapshot does not.
     pub is_from_pycluster: bool,
-    /// Bytes received so far. `total_bytes` is the snapshot's size, if the header gave one.
+    /// Whether the primary is a node of the same cluster, whose snapshots this node can always load.
+    pub(crate) is_from_member: bool,
+    pub(crate) capacity: SyncCapacity,
+    /// Bytes of the snapshot received so far.
     pub received_bytes: u64,
-    pub total_bytes: Option<u64>,
 }
 
 // SAFETY: the loader's partially built value lives in `keyspace`, which is `Send` and moves with it. Nothing
@@ -91,23 +103,35 @@ impl FullSync {
     /// Starts a full sync into an empty keyspace.
     pub fn new(options: LoadOptions, keyspace: Keyspace, replication_id: ReplicationId, offset: u64) -> Self {
         Self {
-            state: State::Header(Vec::new()),
+            framing: Framing::Header(Vec::new()),
+            destination: Destination::Undecided(Vec::new()),
             loader: Loader::new(options),
             keyspace,
             replication_id,
             offset,
-            stream_db: None,
-            version: 0,
-            shard: String::new(),
             is_from_pycluster: false,
+            is_from_member: false,
+            capacity: SyncCapacity::default(),
             received_bytes: 0,
-            total_bytes: None,
         }
     }
 
     /// Returns whether the complete snapshot has been received.
     pub fn is_done(&self) -> bool {
-        matches!(self.state, State::Done)
+        matches!(self.framing, Framing::Done)
+    }
+
+    /// Returns the snapshot's size, if the header gave one.
+    pub fn total_bytes(&self) -> Option<u64> {
+        match self.framing {
+            Framing::LengthPrefixed { total_bytes, .. } => Some(total_bytes),
+            _ => None,
+        }
+    }
+
+    /// Returns the database selected in the stream at the snapshot's offset, if the snapshot specifies it.
+    pub fn stream_db(&self) -> Option<usize> {
+        self.aux_number(b"repl-stream-db").and_then(|db| usize::try_from(db).ok())
     }
 
     /// Consumes input and returns the number of bytes used, which is all of them unless the snapshot ends
@@ -118,67 +142,27 @@ impl FullSync {
     pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, FullSyncError> {
         let mut at = 0;
         while at < bytes.len() && !self.is_done() {
-            at += self.step(&bytes[at..])?;
+            let (consumed, payload) = self.framing.advance(&bytes[at..])?;
+            at += consumed;
+            self.receive(&payload)?;
         }
-        if self.is_done() {
-            self.loader.log_skipped_module_data("full sync");
-            let value = self.loader.aux_value(b"repl-stream-db");
-            let text = value.and_then(|value| std::str::from_utf8(value).ok());
-            self.stream_db = text.and_then(|text| text.parse().ok());
-            if let Some(position) = loaded_position(&self.loader) {
-                (self.version, self.shard) = (position.version, position.shard);
-            }
+        if self.is_done() && self.parses_input() && !self.loader.is_finished() {
+            return Err(FullSyncError::EndMismatch);
         }
         Ok(at)
     }
 
-    fn step(&mut self, bytes: &[u8]) -> Result<usize, FullSyncError> {
-        match &mut self.state {
-            State::Header(line) => {
-                let (consumed, header) = read_snapshot_header(line, bytes)?;
-                match header {
-                    None => {}
-                    Some(SnapshotHeader::LengthPrefixed(total)) => {
-                        self.total_bytes = Some(total);
-                        self.state = State::LengthPrefixed(total);
-                    }
-                    Some(SnapshotHeader::EofMarked(marker)) => {
-                        self.state = State::EofMarked { marker, received: Vec::new() };
-                    }
-                }
-                Ok(consumed)
-            }
-            State::LengthPrefixed(remaining) => {
-                let part = &bytes[..bytes.len().min(usize::try_from(*remaining).unwrap_or(usize::MAX))];
-                let consumed = self.loader.feed(part, &mut self.keyspace)?;
-                self.received_bytes += part.len() as u64;
-                *remaining -= part.len() as u64;
-                if consumed < part.len() || self.loader.is_finished() != (*remaining == 0) {
-                    return Err(FullSyncError::EndMismatch);
-                }
-                if *remaining == 0 {
-                    self.state = State::Done;
-                }
-                Ok(part.len())
-            }
-            State::EofMarked { .. } if !self.loader.is_finished() => {
-                let consumed = self.loader.feed(bytes, &mut self.keyspace)?;
-                self.received_bytes += consumed as u64;
-                Ok(consumed)
-            }
-            State::EofMarked { marker, received } => {
-                let consumed = bytes.len().min(EOF_MARKER_BYTES - received.len());
-                received.extend_from_slice(&bytes[..consumed]);
-                if !marker.starts_with(received) {
-                    return Err(FullSyncError::EndMismatch);
-                }
-                if received.len() == EOF_MARKER_BYTES {
-                    self.state = State::Done;
-                }
-                Ok(consumed)
-            }
-            State::Done => Ok(0),
+    /// Takes the file that has received the snapshot, if there is one. `keyspace` does not have the data then.
+    pub(crate) fn take_file(&mut self) -> Option<File> {
+        match std::mem::replace(&mut self.destination, Destination::Memory) {
+            Destination::File(file) => Some(file),
+            _ => None,
         }
+    }
+
+    /// Makes [`FullSync::feed`] expect exactly `total_bytes` of a snapshot, without a header.
+    pub(crate) fn skip_header(&mut self, total_bytes: u64) {
+        self.framing = Framing::LengthPrefixed { total_bytes, remaining_bytes: total_bytes };
     }
 
     /// Takes the function libraries that were received.
@@ -193,19 +177,85 @@ impl FullSync {
     /// Aborts the sync and frees the received data.
     pub fn abort(mut self) {
         self.loader.abandon(&mut self.keyspace);
-        free_in_background(self.keyspace);
+        free_in_background((self.keyspace, self.destination));
+    }
+
+    /// Returns whether the input is parsed. On its way to a file, another server's snapshot is parsed too, so that
+    /// the old data is never dropped for a snapshot that cannot be loaded.
+    fn parses_input(&self) -> bool {
+        !(self.is_from_member && matches!(self.destination, Destination::File(_)))
+    }
+
+    fn receive(&mut self, bytes: &[u8]) -> Result<(), FullSyncError> {
+        let previous_bytes = self.received_bytes;
+        self.received_bytes += bytes.len() as u64;
+        if !bytes.is_empty() && self.parses_input() {
+            let consumed = match self.destination {
+                Destination::File(_) => self.loader.feed(bytes, &mut Discard(&mut self.keyspace))?,
+                _ => self.loader.feed(bytes, &mut self.keyspace)?,
+            };
+            if consumed < bytes.len() {
+                return Err(FullSyncError::EndMismatch);
+            }
+        }
+        match &mut self.destination {
+            Destination::Undecided(prefix) => {
+                prefix.extend_from_slice(bytes);
+                if prefix.len() >= PREFIX_BYTES {
+                    let prefix = std::mem::take(prefix);
+                    self.destination = self.choose_destination(&prefix)?;
+                }
+            }
+            Destination::File(file) => file.write_all(bytes).map_err(FullSyncError::File)?,
+            Destination::Memory => {
+                let is_due = previous_bytes / MEMORY_CHECK_BYTES < self.received_bytes / MEMORY_CHECK_BYTES;
+                if is_due && self.capacity.has_old_data() && SpareMemory::read().spare_bytes() == 0 {
+                    let message = self.capacity.describe_shortage("memory ran short during the transfer");
+                    return Err(FullSyncError::NoSpace(message));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn choose_destination(&self, prefix: &[u8]) -> Result<Destination, FullSyncError> {
+        let new_bytes = self.aux_number(b"used-mem");
+        let Some(mut file) = self.capacity.choose_file(new_bytes).map_err(FullSyncError::NoSpace)? else {
+            return Ok(Destination::Memory);
+        };
+        file.write_all(prefix).map_err(FullSyncError::File)?;
+        Ok(Destination::File(file))
+    }
+
+    fn aux_number(&self, name: &[u8]) -> Option<u64> {
+        self.loader.aux_value(name).and_then(parse_i64).and_then(|number| u64::try_from(number).ok())
     }
 }
 
 impl fmt::Debug for FullSync {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FullSync {{ {:?}, {:?} }}", self.state, self.loader)
+        write!(f, "FullSync {{ {:?}, {:?} }}", self.framing, self.loader)
     }
 }
 
-/// Frees a keyspace on a background thread, because millions of keys take seconds.
-pub(crate) fn free_in_background(keyspace: Keyspace) {
+/// A load target that removes each key as soon as it is stored.
+struct Discard<'a>(&'a mut Keyspace);
+
+impl LoadTarget for Discard<'_> {
+    fn keyspace(&mut self) -> &mut Keyspace {
+        self.0
+    }
+
+    fn on_key_loaded(&mut self, key: &LoadedKey<'_>) {
+        let hashed = self.0.hash_key(key.key);
+        self.0.database_mut(key.db).remove(&hashed);
+        while self.0.free_step(usize::MAX) {}
+    }
+}
+
+/// Drops a keyspace or a large file on a background thread, because that can take seconds.
+pub(crate) fn free_in_background<T: Send + 'static>(value: T) -> Option<JoinHandle<()>> {
     let builder = std::thread::Builder::new().name("pycluster-free".to_owned());
-    // If the thread can't be spawned, the closure is dropped and frees the keyspace here.
-    let _ = builder.spawn(move || drop(keyspace));
+    // If the thread can't be spawned, the closure is dropped and frees the value here.
+    builder.spawn(move || drop(value)).ok()
 }

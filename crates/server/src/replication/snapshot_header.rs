@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::full_sync::EOF_MARKER_BYTES;
+use super::snapshot_framing::EOF_MARKER_BYTES;
 
 /// Longer lines are rejected.
 const LINE_BYTES_MAX: usize = 256;

@@ -30,6 +30,8 @@ pub struct Replication {
     pub(crate) was_promoted: bool,
     /// This node's primary, or `None` if this node is a primary itself.
     pub upstream: Option<Upstream>,
+    /// The old data has been dropped, and the snapshot of a full sync is being loaded from its file.
+    pub is_loading_snapshot: bool,
     /// The reason why replication from the primary keeps failing.
     pub(crate) link_error: Option<LinkError>,
     /// The replicated command that has just failed. The code that reads the primary's stream picks it up.
@@ -93,6 +95,7 @@ impl Replication {
             is_from_files: false,
             was_promoted: false,
             upstream: None,
+            is_loading_snapshot: false,
             link_error: None,
             unapplied_command: None,
             upstream_db: 0,

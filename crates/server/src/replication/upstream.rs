@@ -49,6 +49,10 @@ pub struct Upstream {
     pub executed_bytes: Vec<u8>,
     /// The full sync in progress.
     pub sync: Option<Box<FullSync>>,
+    /// The stream that arrived together with the end of a snapshot which is still being loaded.
+    pub unapplied_bytes: Vec<u8>,
+    /// Why the last full sync could not write its file.
+    pub sync_file_error: Option<String>,
     /// The reason for closing the link, if this node closes it.
     pub close_reason: Option<String>,
 }
@@ -67,6 +71,8 @@ impl Upstream {
             is_indexing: false,
             executed_bytes: Vec::new(),
             sync: None,
+            unapplied_bytes: Vec::new(),
+            sync_file_error: None,
             close_reason: None,
         }
     }
@@ -154,6 +160,8 @@ pub enum ReplicationEvent {
     LinkDown(String),
     /// A command or snapshot from the primary can't be applied on this node, so the link is closed.
     ApplyFailed(String),
+    /// The snapshot of a full sync is complete in a file, so the node has its replication position.
+    SnapshotReceived,
     /// A full sync has finished.
     Synced,
     /// This node becomes the primary, because the old primary has switched over to it.

@@ -77,7 +77,11 @@ impl Core {
         let is_idle = self.server.housekeeping.commands_seen == commands;
         self.server.housekeeping.commands_seen = commands;
         if self.server.persistence.loading.is_active() {
-            return if self.run_load_slice() { NextTick::Busy } else { NextTick::Regular };
+            return if self.is_load_delayed() || self.run_load_slice() {
+                NextTick::Busy
+            } else {
+                NextTick::Regular
+            };
         }
         self.run_hot_keys_slice(is_idle);
         self.update_slot_horizons();

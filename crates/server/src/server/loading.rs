@@ -112,6 +112,16 @@ impl Loading {
 }
 
 impl Core {
+    /// Returns whether `key-load-delay` holds back the next slice.
+    pub(super) fn is_load_delayed(&self) -> bool {
+        let (loading, delay) = (&self.server.persistence.loading, self.server.config.key_load_delay);
+        let (keys, delay_abs) = (loading.progress.keys_loaded + 1, delay.unsigned_abs());
+        let needed_us = if delay >= 0 { keys.saturating_mul(delay_abs) } else { keys / delay_abs };
+        loading
+            .started
+            .is_some_and(|at| self.server.now.monotonic_us.saturating_sub(at.monotonic_us) < needed_us)
+    }
+
     /// Continues loading for one time slice. Returns true if more remains.
     pub fn run_load_slice(&mut self) -> bool {
         let Some(mut job) = self.server.persistence.loading.job.take() else { return false };

@@ -25,7 +25,8 @@ impl Server {
             self.persistence.aof.stop_timestamps();
         }
         match (self.config.aof.enabled, self.persistence.aof.is_enabled()) {
-            (true, false) => self.enable_aof(keyspace),
+            // The end of a full sync enables the AOF.
+            (true, false) if !self.replication.is_loading_snapshot => self.enable_aof(keyspace),
             (false, true) => {
                 abort_rewrite(keyspace, self);
                 self.persistence.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));

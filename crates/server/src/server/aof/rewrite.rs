@@ -16,8 +16,9 @@ impl Core {
     /// that the snapshot and the new incremental file start at the same stream offset.
     #[inline]
     pub fn rewrite_if_scheduled(&mut self) {
-        let can_begin =
-            self.server.persistence.snapshots.running.is_none() && !self.server.scripting.scripts.is_busy();
+        let can_begin = self.server.persistence.snapshots.running.is_none()
+            && !self.server.scripting.scripts.is_busy()
+            && !self.server.replication.is_loading_snapshot;
         if self.server.persistence.aof.rewrites.scheduled && can_begin {
             self.server.resume_aof(&mut self.keyspace);
             if self.server.persistence.aof.rewrites.scheduled {

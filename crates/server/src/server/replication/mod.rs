@@ -6,5 +6,6 @@ mod position;
 mod primary;
 mod resume;
 mod role;
+mod sync_load;
 mod tick;
 mod unapplied_command;

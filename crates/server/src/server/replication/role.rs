@@ -7,12 +7,10 @@ use pycluster_store::keyspace::{ExpiryMode, Keyspace};
 use crate::acl::superuser;
 use crate::changes::UnblockReason;
 use crate::clients::{ClientKey, Session, SessionFlags, WaitReason};
-use crate::persistence::snapshot::Purpose;
 use crate::replication::{
-    DataVersion, FullSync, Handshake, History, INDEXING_OPTION, LinkState, Log, ReplicationEvent, Upstream,
-    free_in_background, new_replication_id, write_command,
+    DataVersion, FullSync, Handshake, History, INDEXING_OPTION, LinkState, SyncCapacity, Upstream,
+    new_replication_id, write_command,
 };
-use crate::server::snapshots::cancel_snapshot;
 use crate::server::{Core, Server};
 
 impl Server {
@@ -75,7 +73,19 @@ impl Core {
         let is_from_pycluster = version_since.is_some();
         let sync = full.then(|| {
             let mut sync = FullSync::new(options, self.keyspace.empty_like(), replication_id.clone(), offset);
+            let server = &mut self.server;
             sync.is_from_pycluster = is_from_pycluster;
+            sync.is_from_member = is_from_pycluster && server.ownership.is_member;
+            sync.capacity = SyncCapacity {
+                old_bytes: self.keyspace.used_bytes().saturating_sub(server.memory.startup_bytes),
+                limit_bytes: server.config.maxmemory,
+                directory: server.config.directory().to_path_buf(),
+                previous_file_error: server
+                    .replication
+                    .upstream
+                    .as_mut()
+                    .and_then(|it| it.sync_file_error.take()),
+            };
             sync
         });
         let server = &mut self.server;
@@ -113,50 +123,9 @@ impl Core {
             upstream.last_received_us = now_us;
             upstream.ack_requested = !full;
             upstream.executed_bytes.clear();
+            upstream.unapplied_bytes.clear();
             upstream.sync = sync.map(Box::new);
         }
-    }
-
-    /// Replaces the keyspace with the data received in a full sync.
-    pub fn complete_sync(&mut self, session: &mut Session, mut sync: FullSync) {
-        let had_data = self.has_data();
-        self.server.scripting.libraries = sync.take_libraries();
-        self.server.load_disconnects(sync.loader());
-        if !sync.is_from_pycluster && sync.keyspace.dialect == Dialect::Pycluster {
-            // Redis 7.2.4 records the same version as pycluster.
-            sync.keyspace.dialect = Dialect::Redis7;
-        }
-        let FullSync { keyspace, replication_id, offset, .. } = sync;
-        let (stream_db, version, shard) = (sync.stream_db, sync.version, sync.shard);
-        self.server.invalidate_history_offsets(offset);
-        self.server.pause_aof(&mut self.keyspace);
-        cancel_snapshot(&mut self.keyspace, &mut self.server, Purpose::Save);
-        let old = std::mem::replace(&mut self.keyspace, keyspace);
-        self.server.persistence.saves.is_sync_unsaved |= had_data || self.has_data();
-        free_in_background(old);
-        self.keyspace.expiry_mode = ExpiryMode::Hide;
-        let server = &mut self.server;
-        session.db = stream_db.unwrap_or(0);
-        server.replication.close_replicas(&mut server.clients);
-        server.replication.history = History::new(replication_id);
-        (server.replication.version, server.replication.data_shard) = (DataVersion::new(version), shard);
-        server.replication.notified_offset = offset;
-        server.stream.log = Log::starting_at(offset);
-        server.replication.progress.reset();
-        server.on_keyspace_replaced(&mut self.keyspace);
-        if let Some(upstream) = &mut server.replication.upstream {
-            upstream.link = LinkState::Up;
-            upstream.ack_requested = true;
-        }
-        server.resume_aof(&mut self.keyspace);
-        server.replication.queue_event(ReplicationEvent::Synced);
-    }
-
-    /// Returns whether the node has keys, function libraries or search indexes.
-    fn has_data(&self) -> bool {
-        self.keyspace.total_len() > 0
-            || self.server.scripting.libraries.iter().next().is_some()
-            || !self.keyspace.search.catalog().is_unused()
     }
 }
 
@@ -206,7 +175,10 @@ impl Server {
         let timeout_us = self.config.replication.timeout_s as u64 * 1_000_000;
         let Some(upstream) = &mut self.replication.upstream else { return };
         let Some(key) = upstream.client else { return };
-        if now_us.saturating_sub(upstream.last_received_us) > timeout_us {
+        if self.replication.is_loading_snapshot {
+            // The link is not read during the load.
+            upstream.last_received_us = now_us;
+        } else if now_us.saturating_sub(upstream.last_received_us) > timeout_us {
             upstream.close_reason =
                 Some("no data was received from the primary within repl-timeout".to_owned());
             return self.clients.kill(key);

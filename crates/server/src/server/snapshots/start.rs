@@ -28,6 +28,9 @@ pub(crate) fn begin_file_snapshot(
     path: PathBuf,
     cache: PageCachePolicy,
 ) -> io::Result<()> {
+    if server.replication.is_loading_snapshot {
+        return Err(io::Error::other("the snapshot of a full sync is still being loaded"));
+    }
     let config = &server.config;
     let settings = FileSettings {
         path,

@@ -81,15 +81,19 @@ fn write_link(server: &Server, fields: &mut Fields) {
     fields.add_all(&["slave_read_repl_offset", "slave_repl_offset"], offset);
     fields.add_all(&["replicas_repl_buffer_size", "replicas_repl_buffer_peak"], 0);
     if let Some(sync) = upstream.and_then(|upstream: &Upstream| upstream.sync.as_ref()) {
-        let total = sync.total_bytes.unwrap_or(0);
+        let total = sync.total_bytes().unwrap_or(0);
         let remaining_bytes = total as i64 - sync.received_bytes as i64;
-        let percent = 100.0 * sync.received_bytes as f64 / sync.total_bytes.unwrap_or(u64::MAX).max(1) as f64;
+        let percent =
+            100.0 * sync.received_bytes as f64 / sync.total_bytes().unwrap_or(u64::MAX).max(1) as f64;
         fields.add("master_sync_total_bytes", total);
         fields.add("master_sync_read_bytes", sync.received_bytes);
         fields.add("master_sync_left_bytes", remaining_bytes);
         fields.add_ratio("master_sync_perc", percent);
         let idle_s = upstream.map_or(0, |upstream| seconds_since(upstream.last_received_us));
         fields.add("master_sync_last_io_seconds_ago", idle_s);
+    }
+    if server.monitoring.stats.full_syncs_to_disk > 0 {
+        fields.add("master_syncs_to_disk", server.monitoring.stats.full_syncs_to_disk);
     }
     if server.monitoring.stats.unapplied_commands > 0 {
         fields.add("master_commands_not_run", server.monitoring.stats.unapplied_commands);
