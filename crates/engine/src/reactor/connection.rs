@@ -186,6 +186,7 @@ impl Reactor {
             core.server.clients.put(client);
             let server = &mut core.server;
             server.monitoring.stats.clients_evicted += server.memory.clients.evict(&mut server.clients);
+            server.limit_grown_buffers();
             return;
         }
         let work = self.close_cost + client.close_cost();

@@ -3,6 +3,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use pycluster_system::spare_memory::{BUFFER_BYTES_MIN, CLOSABLE_BUFFER_BYTES_MIN, SpareMemory};
+
 use super::links::LinkFailure;
 use super::{LARGE_BUFFERS_BYTES, Worker, enqueue};
 use crate::acceptor::TICK_US;
@@ -147,6 +149,29 @@ impl Worker {
                 enqueue(&mut self.queued, client);
             }
         }
+        self.limit_buffers(total_bytes);
+    }
+
+    /// Disconnects the largest clients while the machine or cgroup lacks the memory for `held_bytes` of buffers.
+    fn limit_buffers(&mut self, held_bytes: u64) {
+        if held_bytes <= BUFFER_BYTES_MIN {
+            return;
+        }
+        let mut excess_bytes = held_bytes.saturating_sub(SpareMemory::read().buffer_limit_bytes(held_bytes));
+        if excess_bytes == 0 {
+            return;
+        }
+        let sizes = self.clients.values_mut().map(|client| (client.buffered_bytes() as u64, client.key));
+        let mut sizes: Vec<_> = sizes.filter(|(bytes, _)| *bytes >= CLOSABLE_BUFFER_BYTES_MIN).collect();
+        sizes.sort_unstable_by_key(|(bytes, _)| *bytes);
+        while excess_bytes > 0
+            && let Some((bytes, key)) = sizes.pop()
+            && let Some(client) = self.clients.get_mut(key)
+        {
+            excess_bytes = excess_bytes.saturating_sub(bytes);
+            client.abort("it holds large buffers, and the machine or cgroup is short of memory");
+            enqueue(&mut self.queued, client);
+        }
     }
 
     /// Closes the links whose node does not reply, and the private links that are no longer used.
@@ -235,7 +260,9 @@ impl Worker {
     fn sweep_clients(&mut self) {
         let (now_us, timeout_us) =
             (self.backend.now_us(), self.backend.settings.config.timeout as u64 * 1_000_000);
+        let mut held_bytes = 0;
         for client in self.clients.values_mut() {
+            held_bytes += client.buffered_bytes() as u64;
             let idle_us = now_us.saturating_sub(client.active_us);
             if idle_us > SWEEP_US {
                 client.shrink();
@@ -252,5 +279,6 @@ impl Worker {
                 enqueue(&mut self.queued, client);
             }
         }
+        self.limit_buffers(held_bytes);
     }
 }

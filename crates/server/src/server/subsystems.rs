@@ -103,6 +103,8 @@ pub struct MemoryManagement {
     pub defragmentation: DefragmentationPace,
     pub(crate) allowance: Allowance,
     pub clients: ClientMemory,
+    /// The size of the clients' buffers at which the spare memory is measured again.
+    pub(crate) next_buffer_check_bytes: u64,
     /// Memory usage at startup, in bytes.
     pub startup_bytes: u64,
 }

@@ -7,6 +7,7 @@ mod command_names;
 mod confirmation;
 pub mod deferred;
 mod disconnects;
+mod memory_shortage;
 mod output_limit;
 mod pause;
 mod permission;

@@ -1,0 +1,106 @@
+"""Buffers may take the memory that the machine has left, and no more."""
+
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+import attrs
+import pytest
+import redis
+from differential.wire import encode
+from support.machine_memory import RESERVE_MIB, TOTAL_MIB, MachineMemory
+from support.slow_client import start_request
+from support.waiting import wait_until
+
+from pycluster.supervisor.provisioning.ports import find_free_port_range
+
+READERS_COUNT = 6
+REQUEST = encode([b"MGET", *[b"report"] * 2_000])
+"""Its reply takes 20 MB."""
+
+
+@attrs.frozen
+class Host:
+    memory: MachineMemory
+    node_port: int
+    cache_port: int
+
+
+@pytest.fixture(scope="module")
+def running_host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
+    folder = tmp_path_factory.mktemp("shortage")
+    memory, port = MachineMemory(folder), find_free_port_range(2)
+    pycluster = [sys.executable, "-m", "pycluster"]
+    options = ["--nodes", "1", "--replicas", "0", "--cache", "1gb", "--save", "", "--dir", str(folder / "c")]
+    ports = ["--port", str(port), "--cache-port", str(port + 1)]
+    subprocess.run(memory.wrap([*pycluster, "up", "--detach", *options, *ports]), check=True)
+    try:
+        redis.Redis(port=port).set("report", os.urandom(10_000))
+        yield Host(memory, port, port + 1)
+    finally:
+        subprocess.run([*pycluster, "down", "--dir", folder / "c"], check=True)
+
+
+@pytest.fixture
+def host(running_host: Host) -> Host:
+    running_host.memory.set_available(TOTAL_MIB // 2)
+    redis.Redis(port=running_host.node_port).config_set("maxmemory-clients", 0)
+    return running_host
+
+
+def start_readers(stack: ExitStack, port: int) -> list[socket.socket]:
+    return [stack.enter_context(start_request(("127.0.0.1", port), REQUEST)) for _ in range(READERS_COUNT)]
+
+
+def receives_whole_reply(reader: socket.socket) -> bool:
+    missing = len(b"*2000\r\n") + 2_000 * (len(b"$10000\r\n\r\n") + 10_000)
+    try:
+        while missing and (data := reader.recv(1 << 20)):
+            missing -= len(data)
+    except ConnectionResetError:
+        return False
+    return missing == 0
+
+
+@pytest.mark.parametrize("port_name", ["node_port", "cache_port"])
+def test_slow_readers_are_served_while_memory_is_spare(host: Host, port_name: str) -> None:
+    with ExitStack() as stack:
+        readers = start_readers(stack, getattr(host, port_name))
+        assert all(map(receives_whole_reply, readers))
+
+
+@pytest.mark.parametrize("port_name", ["node_port", "cache_port"])
+def test_slow_readers_are_disconnected_when_memory_is_short(host: Host, port_name: str) -> None:
+    port = getattr(host, port_name)
+    with ExitStack() as stack, redis.Redis(port=port, retry=None, single_connection_client=True) as small:
+        small_id = small.client_id()
+        readers = start_readers(stack, port)
+        count = small.info("clients")["connected_clients"]
+        host.memory.set_available(RESERVE_MIB // 8)
+        wait_until(
+            lambda: small.info("clients")["connected_clients"] <= count - READERS_COUNT, "the disconnects"
+        )
+        assert not any(map(receives_whole_reply, readers))
+        assert (small.client_id(), small.strlen("report")) == (small_id, 10_000)
+
+
+def test_explicit_client_limit_replaces_the_derived_one(host: Host) -> None:
+    redis.Redis(port=host.node_port).config_set("maxmemory-clients", "1gb")
+    host.memory.set_available(RESERVE_MIB // 8)
+    with ExitStack() as stack:
+        assert all(map(receives_whole_reply, start_readers(stack, host.node_port)))
+
+
+def test_lagging_replica_is_disconnected_when_memory_is_short(host: Host) -> None:
+    node = redis.Redis(port=host.node_port)
+    with start_request(("127.0.0.1", host.node_port), encode([b"PSYNC", b"?", b"-1"])):
+        wait_until(lambda: node.info("replication")["slave0"]["state"] == "online", "the full sync")
+        for _ in range(50):
+            node.set("written", b"x" * (1 << 20))
+        assert node.info("replication")["connected_slaves"] == 1
+        host.memory.set_available(RESERVE_MIB // 8)
+        wait_until(lambda: node.info("replication")["connected_slaves"] == 0, "the disconnect")
+        wait_until(lambda: node.info("memory")["used_memory"] < 20 << 20, "the stream to be freed")
