@@ -38,6 +38,7 @@ COMMANDS = {
     "status": ("pycluster.cli.commands.status", "status"),
     "top": ("pycluster.cli.commands.top", "top"),
     "hotkeys": ("pycluster.cli.commands.hotkeys", "hotkeys"),
+    "usage": ("pycluster.cli.commands.usage", "usage"),
     "doctor": ("pycluster.cli.commands.doctor", "doctor"),
     "restart": ("pycluster.cli.commands.restart", "restart"),
     "add-node": ("pycluster.cli.commands.add_node", "add_node"),
@@ -67,7 +68,7 @@ COMMANDS = {
 # The sections of `pycluster --help`.
 COMMAND_GROUPS = {
     "Start and stop": ("up", "down", "restart", "node", "witness"),
-    "Monitor": ("status", "top", "hotkeys", "history", "logs"),
+    "Monitor": ("status", "top", "hotkeys", "usage", "history", "logs"),
     "Configure": ("config", "acl"),
     "Scale": ("add-node", "remove-node", "remove-host", "rebalance", "move-slots"),
     "Work with data": ("cli", "import", "follow", "backup", "restore"),

@@ -22,6 +22,8 @@ from pycluster.supervisor.state.collector import NodeConnections
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.sample import Sample, all_nodes
 from pycluster.supervisor.stats.poller import FIRST_INTERVAL_S, OverviewPoller
+from pycluster.supervisor.usage.port_sampler import Budget
+from pycluster.supervisor.usage.report import collect_usage
 from pycluster.supervisor.web.credentials import Credentials, as_user
 
 log = logging.getLogger(__name__)
@@ -31,6 +33,7 @@ VIEWER_TIMEOUT_S = 10.0
 """The page counts as closed after this long without a request."""
 NODE_TIMEOUT_S = 2.0
 EVENTS_MAX = 50
+PATTERNS_MAX = 15
 
 
 class ClusterMonitor:
@@ -44,6 +47,7 @@ class ClusterMonitor:
         self._directory = directory
         self._poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
         self._user_links = NodeConnections(NODE_TIMEOUT_S, as_member=False)
+        self._usage_lock = trio.Lock()
         self._timeline = Timeline()
         self._last_point_sample: Sample[NodeInfo] | None = None
         self._page_data: dict[str, Any] = {}
@@ -91,6 +95,15 @@ class ClusterMonitor:
         answers = await self._user_links.query(all_nodes(config, bus), query)
         sample = Sample(config=config, nodes=answers, bus=bus)
         return {"slow": slowlog_entries(sample), "hot": hot_keys(sample), "big": big_keys(sample)}
+
+    async def query_usage(self, credentials: Credentials) -> list[dict[str, Any]]:
+        """Sample the key patterns of each port as this user. Raises `SupervisorError` if the bus is down."""
+        await self._has_data.wait()
+        # Concurrent requests take turns, which bounds this process's memory and the load on the nodes.
+        async with self._usage_lock:
+            config, bus = self._poller.collector.config, self._poller.collector.bus
+            ports = await collect_usage(config, bus, credentials, count=PATTERNS_MAX, budget=Budget())
+        return [each.to_plain() for each in ports]
 
     async def _poll(self) -> None:
         sample, summary = await self._poller.poll()

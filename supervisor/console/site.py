@@ -12,6 +12,7 @@ from importlib import resources
 
 from pycluster.supervisor.console.monitor import ClusterMonitor
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.web.basic_auth import AuthResult, BasicAuth
 from pycluster.supervisor.web.credentials import Credentials
 from pycluster.supervisor.web.http_server import Request, Response
@@ -48,7 +49,7 @@ class ConsoleSite:
             # a password accepts any password.
             text = b"unknown Host header: open the console by IP address, host name or localhost\n"
             return self._response(text, status=HTTPStatus.MISDIRECTED_REQUEST)
-        if request.path not in ("/", "/data"):
+        if request.path not in ("/", "/data", "/usage"):
             return self._response(b"not found: the console is at /\n", status=HTTPStatus.NOT_FOUND)
         authorization = request.headers.get("authorization", "")
         match await self._auth.authorize(authorization, is_local=request.is_local):
@@ -64,17 +65,27 @@ class ConsoleSite:
                 return self._response(text, status=HTTPStatus.SERVICE_UNAVAILABLE, Refresh="2")
         if request.path == "/":
             return self._response(self._page, content_type="text/html; charset=utf-8")
-        return self._response(await self._page_data_json(authorization), content_type="application/json")
+        # Always send AUTH, or a remote node might derive the user from this host's TLS certificate.
+        credentials = Credentials.parse(authorization) or Credentials()
+        if request.path == "/usage":
+            return await self._usage_response(credentials)
+        return self._response(await self._page_data_json(credentials), content_type="application/json")
 
     def _allowed_hostnames(self) -> list[str]:
         config = self._config()
         return [socket.gethostname(), config.public_host, config.console_bind, *config.certificate_names]
 
-    async def _page_data_json(self, authorization: str) -> bytes:
+    async def _page_data_json(self, credentials: Credentials) -> bytes:
         data = await self._monitor.latest_stats()
-        # Always send AUTH, or a remote node might derive the user from this host's TLS certificate.
-        data |= await self._monitor.query_top_lists(Credentials.parse(authorization) or Credentials())
+        data |= await self._monitor.query_top_lists(credentials)
         return json.dumps(data, separators=(",", ":")).encode()
+
+    async def _usage_response(self, credentials: Credentials) -> Response:
+        try:
+            ports = await self._monitor.query_usage(credentials)
+        except SupervisorError as exc:
+            return self._response(f"{exc}\n".encode(), status=HTTPStatus.SERVICE_UNAVAILABLE)
+        return self._response(json.dumps(ports).encode(), content_type="application/json")
 
     def _response(
         self,

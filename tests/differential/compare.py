@@ -280,7 +280,7 @@ EXTRA_COMMANDS = {
     b"memory|compression-estimate",
     b"once",
     *(b"hotkeys", b"hotkeys|get", b"hotkeys|help", b"hotkeys|reset", b"hotkeys|start"),
-    *(b"hotkeys|stop", b"hotkeys|top"),
+    *(b"hotkeys|sample", b"hotkeys|stop", b"hotkeys|top"),
     *(b"delex", b"digest", b"increx", b"xackdel", b"xcfgset", b"xdelex", b"xidmprecord", b"xnack"),
     *(b"sentinel", b"sentinel|ckquorum", b"sentinel|get-master-addr-by-name", b"sentinel|help"),
     *(b"sentinel|master", b"sentinel|masters", b"sentinel|replicas", b"sentinel|sentinels"),

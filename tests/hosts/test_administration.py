@@ -75,6 +75,7 @@ def _inspect(host: Host) -> None:
     assert "handed over" in host.cli.succeed("history")
     assert len(json.loads(host.cli.succeed("top", "--once", "--json", "--interval", "0.1"))["rows"]) == 5
     assert "key:" in host.cli.succeed("hotkeys", "--big")
+    assert "key:*" in host.cli.succeed("usage")
     assert "bus" in host.cli.succeed("logs")
 
 

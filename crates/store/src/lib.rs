@@ -8,5 +8,6 @@ pub mod extension_types;
 pub mod keyspace;
 pub mod once;
 pub mod rdb;
+pub mod sampling;
 pub mod search;
 pub mod segmented;

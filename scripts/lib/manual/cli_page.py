@@ -32,6 +32,7 @@ SEE_ALSO: Final = {
     "recover": "[Remove a lost host](../../guides/hosts.md#remove-a-lost-host)",
     **dict.fromkeys(("status", "doctor"), "[Output of `status` and `doctor`](status.md)"),
     **dict.fromkeys(("top", "hotkeys", "history", "logs"), "[Logs and hot keys](../../guides/inspect.md)"),
+    "usage": "[Find what fills the cache](../../guides/inspect.md#find-what-fills-the-cache)",
     **dict.fromkeys(
         ("config", "add-node", "remove-node", "rebalance", "move-slots"),
         "[Scaling and settings](../../guides/operations.md)",

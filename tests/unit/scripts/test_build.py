@@ -172,6 +172,7 @@ USES_ENGINE = {
     "logs": False,
     "top": False,
     "hotkeys": False,
+    "usage": False,
     "backup": False,
     "restore": False,
     "node": True,

@@ -1,4 +1,4 @@
-//! Counts the keys of sampled requests for hot-key detection.
+//! Counts the keys of sampled requests for hot-key detection and usage statistics.
 
 use pycluster_protocol::memcached::Kind;
 use pycluster_protocol::{FirstKey, Flags, KeyFlags, for_each_key};
@@ -7,6 +7,7 @@ use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags};
 use pycluster_server::observe::hot_keys::AccessType;
 use pycluster_store::keyspace::HashedKey;
+use pycluster_store::sampling::KeyEvent;
 
 use super::prepared::PreparedRequest;
 use crate::memcached::find;
@@ -94,9 +95,15 @@ fn record_key_accesses(
             weight,
             server.now.monotonic_us,
         );
-        if key_use == AccessType::Write
-            && let Some(entry) = keyspace.database(session.db).find(&key)
-        {
+        if key_use == AccessType::Read {
+            server.monitoring.hot_keys.read_log.push(KeyEvent {
+                db: session.db,
+                name: key.bytes,
+                weight,
+                time_us: server.now.monotonic_us,
+                is_hit: keyspace.find_unexpired(session.db, &key, server.now.unix_ms()).is_some(),
+            });
+        } else if let Some(entry) = keyspace.database(session.db).find(&key) {
             // A growing value is written repeatedly, so sampling writes also finds big keys.
             server.monitoring.hot_keys.big_keys.offer(session.db, key.bytes, entry.memory_bytes() as u64);
         }

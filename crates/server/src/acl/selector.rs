@@ -137,6 +137,11 @@ impl Selector {
             && (self.keys.allows_all() || matches_key(self.keys.patterns(), key, Access::READ))
     }
 
+    /// Returns whether the values of all keys in database `db` may be read.
+    pub(super) fn allows_all_key_reads(&self, db: usize) -> bool {
+        (self.databases.allows_all() || self.databases.contains(db)) && self.keys.allows_all()
+    }
+
     /// Returns whether all channels are allowed.
     pub(super) fn has_all_channels(&self) -> bool {
         self.channels.allows_all()

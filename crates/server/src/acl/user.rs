@@ -140,6 +140,11 @@ impl User {
         self.is_unrestricted || self.all_selectors().any(|selector| selector.allows_key_read(db, key))
     }
 
+    /// Returns whether the user may read every key of the database `db`.
+    pub fn may_read_database(&self, db: usize) -> bool {
+        self.is_unrestricted || self.all_selectors().any(|selector| selector.allows_all_key_reads(db))
+    }
+
     /// Returns whether the user may subscribe to a channel or channel pattern.
     pub(crate) fn may_subscribe(&self, channel: &[u8], is_pattern: bool) -> bool {
         let allows = |selector: &Selector| {

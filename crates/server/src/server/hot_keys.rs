@@ -20,6 +20,7 @@ impl Core {
         if !server.monitoring.hot_keys.tick(server.now.monotonic_us) {
             return;
         }
+        keyspace.evictions.tick(server.now.monotonic_us);
         server.update_command_recording();
         let (start_us, limit_us) =
             (monotonic_us(), if is_idle { IDLE_SCAN_BUDGET_US } else { SCAN_BUDGET_US });

@@ -23,6 +23,7 @@ use crate::collections::{Object, ObjectMut};
 use crate::dialect::{AofOwner, Dialect};
 use crate::evict::{AccessClock, is_lock_marker_key};
 use crate::once::OnceTable;
+use crate::sampling::EvictionSamples;
 use crate::search::{INDEXED_DB, Search};
 
 /// Counters since startup or the last CONFIG RESETSTAT.
@@ -75,6 +76,7 @@ pub struct Keyspace {
     pub(super) compression: Maintenance,
     pub(super) protection: Protection,
     pub stats: KeyspaceStats,
+    pub evictions: EvictionSamples,
     /// Side effects that the caller has not taken yet.
     pub effects: Effects,
     pub expiry_mode: ExpiryMode,
@@ -119,6 +121,7 @@ impl Keyspace {
             compression: Maintenance::default(),
             protection: Protection::default(),
             stats: KeyspaceStats::default(),
+            evictions: EvictionSamples::default(),
             effects: Effects::default(),
             expiry_mode: ExpiryMode::default(),
             expiry_paused: false,
@@ -446,6 +449,7 @@ impl Keyspace {
             database.access_clock.record_eviction(entry.get());
             entry.dispose(database.store, database.database.snapshot_db);
             self.stats.evicted += 1;
+            self.evictions.record(db, key.bytes);
             self.effects.record_eviction(db, key.bytes);
             self.reindex(db, key.bytes);
         }

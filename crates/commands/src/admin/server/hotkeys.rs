@@ -5,7 +5,7 @@ use pycluster_resp::slot::{SLOT_COUNT, SlotIndex, SlotSet};
 use pycluster_resp::{Reply, parse_i64};
 use pycluster_server::observe::hot_keys::{HotKeysOptions, HotKeysSession, Metrics};
 
-use super::hotkeys_top;
+use super::{hotkeys_sample, hotkeys_top};
 use crate::call::{Call, CommandResult};
 use crate::shared::help;
 use crate::{Command, Handler};
@@ -253,6 +253,7 @@ pub(super) const TABLE: &[Command] = &[Command::container(
             .with_docs("8.6.0", "Return the tracking session's statistics and top keys."),
         help::row("hotkeys|help", Group::Server, "8.6.1"),
         row("hotkeys|reset", 2, reset).with_docs("8.6.0", "Discard the results of the last tracking session."),
+        hotkeys_sample::ROW,
         row("hotkeys|start", -2, start)
             .usage(
                 "METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]",

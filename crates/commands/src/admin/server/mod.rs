@@ -8,6 +8,7 @@ mod debug;
 mod debug_digest;
 mod debug_protocol;
 mod hotkeys;
+mod hotkeys_sample;
 mod hotkeys_top;
 mod info;
 mod latency;

@@ -1,6 +1,6 @@
 //! Tracks the keys that use the most memory. They are detected on write and by a slow background scan.
 
-use pycluster_store::keyspace::Keyspace;
+use pycluster_store::keyspace::{EntryRef, Keyspace};
 
 use super::top_k::{KeyName, NAME_BYTES_MAX};
 
@@ -147,12 +147,17 @@ impl BigKeys {
 
 /// Returns a key's memory usage, or `None` if it does not exist or belongs to another shard.
 pub fn memory_usage(keyspace: &Keyspace, key: &KeyName, now_ms: i64) -> Option<u64> {
+    find_visible(keyspace, key, now_ms).map(|entry| entry.memory_bytes() as u64)
+}
+
+/// Returns a key's entry, or `None` if it does not exist or belongs to another shard.
+pub fn find_visible<'a>(keyspace: &'a Keyspace, key: &KeyName, now_ms: i64) -> Option<EntryRef<'a>> {
     if key.db >= keyspace.database_count() {
         return None;
     }
     let hashed = keyspace.hash_key(&key.name);
     let entry = keyspace.find_unexpired(key.db, &hashed, now_ms)?;
-    (!keyspace.database(key.db).is_hidden(hashed.slot)).then(|| entry.memory_bytes() as u64)
+    (!keyspace.database(key.db).is_hidden(hashed.slot)).then_some(entry)
 }
 
 #[cfg(test)]

@@ -2,20 +2,21 @@
 //! START counts all of them for a limited time.
 
 mod big_keys;
-mod sampler;
 mod session;
 mod top_k;
 
 pub(crate) use big_keys::BigKeys;
-pub use big_keys::memory_usage;
-pub(crate) use sampler::Sampler;
+pub use big_keys::{find_visible, memory_usage};
 pub use session::{ExecutedCommand, HotKeysOptions, HotKeysSession, Metrics, Totals};
 pub use top_k::KeyName;
 
+use pycluster_store::sampling::{KeyLog, Sampler};
 use top_k::{Estimate, TopK};
 
 /// Keys tracked per access type. Any key with more than 1/256 of all accesses is guaranteed to be tracked.
 const TRACKED_KEYS_MAX: usize = 256;
+/// Sampled reads retained for HOTKEYS SAMPLE. They take 1 MiB.
+const LOGGED_READS_MAX: usize = 16_384;
 /// Time constant of the exponential decay: after this long, an access has about a third of its original
 /// weight.
 const DECAY_TIME_US: f64 = 5e6;
@@ -55,6 +56,8 @@ pub struct HotKeys {
     pub sampler: Sampler,
     reads: TopK,
     writes: TopK,
+    /// The most recent sampled reads.
+    pub read_log: KeyLog,
     pub big_keys: BigKeys,
     /// The tracking session started by HOTKEYS START.
     pub session: Option<Box<HotKeysSession>>,
@@ -70,6 +73,7 @@ impl Default for HotKeys {
             sampler: Sampler::default(),
             reads: TopK::new(TRACKED_KEYS_MAX),
             writes: TopK::new(TRACKED_KEYS_MAX),
+            read_log: KeyLog::new(LOGGED_READS_MAX),
             big_keys: BigKeys::default(),
             session: None,
             last_tick_us: 0,

@@ -68,7 +68,7 @@ impl Sampler {
     }
 
     /// Adapts the sampling interval to the request rate. Call this several times per second.
-    pub(crate) fn update_rate(&mut self, now_us: u64) {
+    pub fn update_rate(&mut self, now_us: u64) {
         let (requests, elapsed_us) =
             (self.intervals_sum - self.countdown, now_us.saturating_sub(self.last_update_us));
         let per_s = (requests - self.requests_at_update) as f64 * 1e6 / elapsed_us.max(1) as f64;
