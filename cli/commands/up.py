@@ -209,7 +209,7 @@ OPTION_GROUPS = {
 @click.option(
     "--cache",
     metavar="SIZE|PERCENT%",
-    help="Run as a cache with this total memory for all nodes of this host, such as 8gb or 60%.",
+    help="Run as a cache with this total memory for all nodes of this host, such as 8gb or 80%.",
 )
 @click.option("--maxmemory", metavar="SIZE", help="Memory limit per node, such as 100mb.")
 @click.option(

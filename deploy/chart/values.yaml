@@ -20,7 +20,7 @@ resources:
     cpu: 500m
     memory: 1Gi
   limits:
-    # Just under half is available for data, because a replica keeps its old data until a full sync completes.
+    # Up to 80 % is available for data, and less in a small pod, because each process has a fixed cost.
     memory: 1Gi
 
 # The memory limit for data, such as 400mb. Must be below resources.limits.memory. If empty, it is derived from that limit.
@@ -36,6 +36,7 @@ extraConfig: ""
 persistence:
   # Persistence cannot be disabled, because each pod also stores its identity on its volume.
   enabled: true
+  # At least twice resources.limits.memory, because a save or a full sync writes a second snapshot.
   size: 8Gi
   # If empty, the default storage class is used.
   storageClass: ""

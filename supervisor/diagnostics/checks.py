@@ -27,6 +27,7 @@ from pycluster.supervisor.diagnostics.context import CheckContext, Users
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
 from pycluster.supervisor.diagnostics.findings import STOPPED_KIND, ClusterFiles, Finding, check_files
 from pycluster.supervisor.diagnostics.follower_checks import check_followers
+from pycluster.supervisor.diagnostics.headroom_checks import check_headroom
 from pycluster.supervisor.diagnostics.hosts import (
     REMOVED_PROBLEM,
     REMOVED_REMEDY,
@@ -218,6 +219,7 @@ def _check_running_cluster(
     cluster = inspect_cluster(host, cluster)
     cluster = attrs.evolve(cluster, recovery_remedies=recovery_remedies(host, cluster, supervisor))
     yield from check_resources(cluster, host.directory.path)
+    yield from check_headroom(host.directory, cluster)
     yield from check_compression(host.directory, cluster)
     yield from check_replication(cluster)
     yield from check_indexes(cluster)

@@ -103,7 +103,7 @@ class ClusterConfig:
         metrics_port: The port of `/metrics`; 0 disables it.
         console_port: The port of the web console.
         console_bind: The address of the web console; empty means loopback.
-        cache: The memory budget shared by this host's nodes, as a size or a percentage such as `60%`. If
+        cache: The memory budget shared by this host's nodes, as a size or a percentage such as `80%`. If
             empty, the settings determine each node's limit.
         port_settings: Setting overrides for the nodes of each plain port.
         common: The cluster-wide settings (`config set`) that this host has applied. They override `given`.

@@ -116,7 +116,7 @@ def check_maxmemory_share(config: ClusterConfig) -> None:
         has_overrides = any(port_overrides(config, plan).get("maxmemory") for plan in config.active_nodes)
         hint = "; per-port maxmemory settings count against this budget" if has_overrides else ""
         if config.cache.isdecimal():
-            hint = f"; add a unit, such as {config.cache}mb, or give a percentage of memory, such as 60%"
+            hint = f"; add a unit, such as {config.cache}mb, or give a percentage of memory, such as 80%"
         raise InputError(
             f"--cache {config.cache} is too small: it leaves {max(share, 0) / _MIB:.1f} MiB per "
             f"node on this host, and each needs {SHARE_BYTES_MIN // _MIB} MiB{hint}"

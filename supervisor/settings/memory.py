@@ -22,6 +22,8 @@ BACKLOG_DEFAULT = "10mb"
 DATA_BYTES_MIN = 6 << 20
 """The minimum useful memory for data, in addition to the backlog."""
 SHARE_BYTES_MIN = (10 << 20) + DATA_BYTES_MIN
+NODE_OVERHEAD_BYTES, HOST_OVERHEAD_BYTES = 20 << 20, 128 << 20
+"""The memory outside `maxmemory` of each node, and of the host's other processes and the shared pages."""
 _SETTING_SEPARATOR_PATTERN = re.compile(r",(?=[\w-]+=)")
 
 
@@ -31,6 +33,19 @@ def total_memory_bytes(pid: int | None = None) -> int:
     """
     total = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return min(total, memory_limit_bytes(pid) or total)
+
+
+def process_overhead_bytes(nodes_count: int) -> int:
+    """Return the memory that a host's processes need in addition to the nodes' `maxmemory`."""
+    return HOST_OVERHEAD_BYTES + nodes_count * NODE_OVERHEAD_BYTES
+
+
+def recommended_budget_bytes(total_bytes: int, nodes_count: int) -> int:
+    """Return the largest recommended sum of a host's `maxmemory` values.
+
+    That is 80 % of the memory, or less if the processes would then leave under 10 % for buffers.
+    """
+    return max(min(int(0.8 * total_bytes), int(0.9 * total_bytes) - process_overhead_bytes(nodes_count)), 0)
 
 
 def parse_size(maxmemory: str) -> int:
@@ -53,7 +68,7 @@ def cache_bytes(cache: str, pid: int | None = None) -> int:
     except ValueError:
         percent = 0.0
     if not 0 < percent <= 100:
-        raise InputError(f"--cache {cache!r}: expected a size or a percentage of memory, such as 8gb or 60%")
+        raise InputError(f"--cache {cache!r}: expected a size or a percentage of memory, such as 8gb or 80%")
     return int(total_memory_bytes(pid) * percent / 100)
 
 

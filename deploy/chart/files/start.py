@@ -15,6 +15,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Mapping
+from importlib import metadata
 from pathlib import Path
 
 from api_server import ApiError, request
@@ -27,10 +28,12 @@ EMPTY_VOLUME_SIGNAL_PORT = 17001
 CONFIG_FILES = ("pycluster.conf", "users.json", "acl.conf")
 CONNECT_TIMEOUT_S = 1.0
 POLL_INTERVAL_S = 0.5
-NODE_OVERHEAD_MIB, UNUSED_NODE_MIB, DATA_MIB_MIN = 45, 20, 16
-"""The memory overhead of a node, the `maxmemory` of an unused cluster node, and the smallest usable
-`maxmemory`.
-"""
+NODE_OVERHEAD_MIB, HOST_OVERHEAD_MIB = 20, 128
+"""The memory outside `maxmemory` of each node, and of the pod's other processes and the shared pages."""
+OLD_NODE_OVERHEAD_MIB = 45
+"""The estimate on which the limits of releases before 0.6 are based."""
+UNUSED_NODE_MIB, DATA_MIB_MIN = 20, 16
+"""The `maxmemory` of an unused cluster node, and the smallest usable `maxmemory`."""
 
 
 def main() -> None:
@@ -161,9 +164,7 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
     policy, maxmemory = os.environ["MAXMEMORY_POLICY"], os.environ["MAXMEMORY"]
     if not maxmemory:
         limit_mib = int(os.environ["MEMORY_MIB"])
-        # Reserve 10% for the system. Halve the rest, because a replica keeps its old data until a full sync
-        # completes.
-        available_mib = int((0.9 * limit_mib - NODE_OVERHEAD_MIB * nodes) / 2)
+        available_mib = budget_mib(limit_mib, nodes, metadata.version("pycluster"))
         maxmemory_mib = (
             available_mib // nodes if cluster_enabled else available_mib - UNUSED_NODE_MIB * (nodes - 1)
         )
@@ -179,6 +180,19 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
         ["--redis-port", f"{plain_port},timeout={timeout}"] if timeout else ["--plain-port", plain_port]
     )
     return ["--maxmemory", shared_options[0], "--maxmemory-policy", shared_options[1]], port_option
+
+
+def budget_mib(limit_mib: int, nodes: int, version: str) -> int:
+    """Return the sum of the nodes' `maxmemory` in a pod whose image has this version of pycluster."""
+    # Reserve 10 % for buffers.
+    usable_mib = 0.9 * limit_mib
+    # Before 0.6, a replica holds its old and its new data in memory during a full sync.
+    halved_mib = int((usable_mib - OLD_NODE_OVERHEAD_MIB * nodes) / 2)
+    if tuple(map(int, version.split(".")[:2])) < (0, 6):
+        return halved_mib
+    overhead_mib = HOST_OVERHEAD_MIB + NODE_OVERHEAD_MIB * nodes
+    # An upgrade must not lower the limit of a very small pod.
+    return max(int(min(0.8 * limit_mib, usable_mib - overhead_mib)), halved_mib)
 
 
 def wait_for_member(pods: int) -> str:

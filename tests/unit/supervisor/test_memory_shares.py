@@ -114,7 +114,7 @@ def test_percentage_refers_to_available_memory(monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.mark.parametrize("text", ["", "lots", "0%", "101%", "%", "-1gb", "8 gb", "nan%"])
 def test_invalid_cache_size_is_rejected_with_example(text: str) -> None:
-    with pytest.raises(InputError, match="such as 8gb or 60%"):
+    with pytest.raises(InputError, match="such as 8gb or 80%"):
         parse_cache_size(text)
 
 

@@ -1,0 +1,53 @@
+"""The memory limits that the chart's entry point derives from a pod's limit."""
+
+import runpy
+from typing import Any
+
+import pytest
+from support.chart import CHART
+
+from pycluster.supervisor.settings.memory import recommended_budget_bytes
+
+
+@pytest.fixture
+def start(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    """The names that `start.py` defines, in the environment of a pod with the default values."""
+    monkeypatch.syspath_prepend(CHART / "files")
+    monkeypatch.setattr("sys.dont_write_bytecode", True)
+    for name, value in (("CLUSTER_ENABLED", "false"), ("MAXMEMORY", ""), ("MAXMEMORY_POLICY", "noeviction")):
+        monkeypatch.setenv(name, value)
+    return runpy.run_path(str(CHART / "files" / "start.py"))
+
+
+@pytest.mark.parametrize(
+    ("limit_mib", "given", "derived"),
+    [(512, "", "272mb"), (1_024, "", "733mb"), (65_536, "", "52408mb"), (1_024, "400mb", "400mb")],
+)
+def test_maxmemory_is_derived_from_the_limit_unless_it_is_given(
+    start: dict[str, Any], monkeypatch: pytest.MonkeyPatch, limit_mib: int, given: str, derived: str
+) -> None:
+    monkeypatch.setenv("MEMORY_MIB", str(limit_mib))
+    monkeypatch.setenv("MAXMEMORY", given)
+    _shared, (_option, port) = start["memory_options"](2)
+    assert f",maxmemory={derived}," in port
+
+
+@pytest.mark.parametrize("nodes", [2, 4, 7])
+@pytest.mark.parametrize("limit_mib", [512, 1_024, 2_048, 65_536])
+def test_budget_is_the_one_that_doctor_recommends(start: dict[str, Any], limit_mib: int, nodes: int) -> None:
+    assert (
+        start["budget_mib"](limit_mib, nodes, "0.6.0")
+        == recommended_budget_bytes(limit_mib << 20, nodes) >> 20
+    )
+
+
+def test_older_image_keeps_memory_for_two_copies(start: dict[str, Any]) -> None:
+    assert start["budget_mib"](1_024, 2, "0.5.0") == 415
+
+
+def test_upgrade_never_lowers_the_budget(start: dict[str, Any]) -> None:
+    for limit_mib in range(128, 2_048, 32):
+        for nodes in range(2, 12):
+            assert start["budget_mib"](limit_mib, nodes, "0.6.0") >= start["budget_mib"](
+                limit_mib, nodes, "0.5.0"
+            )
