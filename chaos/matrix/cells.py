@@ -33,9 +33,14 @@ class Status(enum.StrEnum):
 
 @attrs.frozen
 class Result:
-    """A cell's outcome, with the reason unless it passed, and its successful and failed steps."""
+    """A cell's outcome, with the reason unless it passed, and its successful and failed steps.
+
+    Attributes:
+        memory_peak: The event's `PeakMemory.share`, if it was measured.
+    """
 
     status: Status
     reason: str = ""
     steps: int = 0
     errors: int = 0
+    memory_peak: float | None = None

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import attrs
+import psutil
 
 from pycluster.chaos import planned_steps
 from pycluster.chaos.disks import private_tmpfs
@@ -34,6 +35,9 @@ from pycluster.supervisor.processes.lifeline import last_error_line
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 COMPRESSED_MAXMEMORY_BYTES = 4 << 20
+FULL_MAXMEMORY_BYTES = 256 << 20
+"""A snapshot buffers up to 16 MiB on a slow machine, which must be well below a tenth of this."""
+FULL_BACKLOG_BYTES = 1 << 20
 COMMAND_TIMEOUT_S = 180
 PLAN_TIMEOUT_S = 180
 PROTECTED_PREFIX = "kept:"
@@ -59,7 +63,8 @@ class Profile:
     Attributes:
         zones: The zone of each host. A cluster with zones uses automatic placement.
         replicas: The replicas of each shard under automatic placement.
-        disk_mb: The size of each host's file system.
+        disk_mb: The size of each host's tmpfs, or 0 to use the temporary directory's own file system.
+        is_full_cache: Whether the shards are filled before each event, and their peak memory is checked.
     """
 
     options: tuple[str, ...]
@@ -68,6 +73,7 @@ class Profile:
     zones: tuple[str, ...] = ()
     replicas: int = 0
     disk_mb: int = 64
+    is_full_cache: bool = False
 
     def compressed(self) -> "Profile":
         """Return this profile as a small cache with value compression. Its files hold uncompressed values."""
@@ -77,6 +83,19 @@ class Profile:
             options=(*_DURABLE, *cache, "--value-compression", "yes"),
             plain_port_settings=",maxmemory-policy=allkeys-lru",
             disk_mb=256,
+        )
+
+    def full_cache(self) -> "Profile":
+        """Return this profile as a cache that is large compared with the noise in a process's memory."""
+        cache = ("--maxmemory", str(FULL_MAXMEMORY_BYTES), "--maxmemory-policy", "allkeys-s3fifo")
+        # The values are zeros. If they were compressed, a snapshot that is held in memory would not show.
+        snapshots = ("--rdbcompression", "no", "--repl-backlog-size", str(FULL_BACKLOG_BYTES))
+        return attrs.evolve(
+            self,
+            options=(*self.options, *cache, *snapshots),
+            # A replica does not receive a snapshot to a tmpfs, because that would save no memory.
+            disk_mb=0,
+            is_full_cache=True,
         )
 
 
@@ -99,11 +118,12 @@ LOSSY = Profile(options=())
 
 @attrs.frozen(kw_only=True)
 class Capabilities:
-    """Why this machine cannot provide several hosts, small disks or PostgreSQL. Empty means that it can."""
+    """Why this machine cannot provide each of these. Empty means that it can."""
 
     no_hosts: str = ""
     no_disks: str = ""
     no_postgres: str = ""
+    no_storage: str = ""
 
 
 def probe_capabilities(*, single_host: bool) -> Capabilities:
@@ -118,7 +138,16 @@ def probe_capabilities(*, single_host: bool) -> Capabilities:
             pass
     except OSError as exc:
         no_disks = f"needs to mount a tmpfs, which requires root ({exc})"
-    return Capabilities(no_hosts=no_hosts, no_disks=no_disks, no_postgres=postgres_problem())
+    return Capabilities(
+        no_hosts=no_hosts, no_disks=no_disks, no_postgres=postgres_problem(), no_storage=_storage_problem()
+    )
+
+
+def _storage_problem() -> str:
+    folder = Path(tempfile.gettempdir()).resolve()
+    mounts = {Path(each.mountpoint): each.fstype for each in psutil.disk_partitions(all=True)}
+    file_system = next((mounts[each] for each in (folder, *folder.parents) if each in mounts), "")
+    return f"needs a disk, but {folder} is in a tmpfs: set TMPDIR" if file_system == "tmpfs" else ""
 
 
 class Deployment(ABC):
@@ -151,6 +180,10 @@ class Deployment(ABC):
     @abstractmethod
     def health_problems(self) -> str:
         """Describe the nodes that are not serving or not in sync, or return an empty string."""
+
+    def all_directories(self) -> Sequence[ClusterDirectory]:
+        """Return the directories of the hosts, including those that an event may add."""
+        return self.directories
 
     def run_command(self, *args: str) -> str:
         """Run a pycluster command on the first host. Return its error, or an empty string on success.
@@ -270,6 +303,9 @@ class PlacedHosts(Deployment):
             return "the plan is not complete"
         return self.cluster.health_problems()
 
+    def all_directories(self) -> Sequence[ClusterDirectory]:
+        return [each.directory for each in (*self.cluster.hosts, *self.cluster.spare_hosts)]
+
     def fail_back(self) -> str:
         """Leave the primaries to automatic placement."""
         return ""
@@ -315,7 +351,9 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
     """Run a temporary cluster during the block. Raises `SupervisorError` if it fails to start."""
 
     def disk(path: Path) -> AbstractContextManager[None]:
-        return nullcontext() if capabilities.no_disks else private_tmpfs(path, profile.disk_mb)
+        if capabilities.no_disks or not profile.disk_mb:
+            return nullcontext()
+        return private_tmpfs(path, profile.disk_mb)
 
     if profile.zones:
         options = _up_options(profile, PORT)

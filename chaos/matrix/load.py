@@ -151,7 +151,13 @@ class Load:
 
     def __init__(self, runs: Sequence[CellRun]) -> None:
         self.runs = runs
+        self.memory_peak: float | None = None
         self._may_run = threading.Event()
+
+    @property
+    def results(self) -> dict[Cell, Result]:
+        """The result of each cell."""
+        return {run.cell: attrs.evolve(run.result, memory_peak=self.memory_peak) for run in self.runs}
 
     def start(self) -> None:
         """Prepare all workloads, and wait until each has made progress."""

@@ -53,7 +53,7 @@ class Table:
         ]
 
     def row(self, event: str, results: Mapping[Cell, Result], seconds: float) -> str:
-        """Return the row of one event, with its duration and the workloads' successful and failed steps."""
+        """Return the row of one event, with its duration, successful and failed steps, and peak memory."""
         texts = {
             name: "".join(_SYMBOLS[results[Cell(name, port, event)].status] for port in ports)
             for name, ports in self._columns.items()
@@ -62,7 +62,10 @@ class Table:
             sum(each.steps for each in results.values()),
             sum(each.errors for each in results.values()),
         )
-        return self._line(event, texts, f"{seconds:3.0f} s, {steps} steps, {errors} errors")
+        note = f"{seconds:3.0f} s, {steps} steps, {errors} errors"
+        if peaks := [each.memory_peak for each in results.values() if each.memory_peak is not None]:
+            note += f", peak memory +{100 * max(peaks):.1f} %"
+        return self._line(event, texts, note)
 
     def _line(self, event: str, texts: Mapping[str, str], note: str = "") -> str:
         columns = (texts[name].ljust(max(len(name), len(ports))) for name, ports in self._columns.items())

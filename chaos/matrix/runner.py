@@ -1,16 +1,17 @@
 """Runs the selected cells, one event at a time."""
 
-from collections.abc import Generator
-from contextlib import ExitStack, closing
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from pathlib import Path
 
 from pycluster.chaos.matrix.cells import Cell, Result, Status
 from pycluster.chaos.matrix.database import SourceDatabase
-from pycluster.chaos.matrix.deployments import Capabilities, Deployment, Profile, deploy
+from pycluster.chaos.matrix.deployments import FULL_MAXMEMORY_BYTES, Capabilities, Deployment, Profile, deploy
 from pycluster.chaos.matrix.events import EVENTS
 from pycluster.chaos.matrix.events.base import Event, NotCarriedOutError, Stage
 from pycluster.chaos.matrix.invariants import ViolationError
 from pycluster.chaos.matrix.load import CellRun, Load
+from pycluster.chaos.matrix.peak_memory import watch_memory
 from pycluster.chaos.matrix.ports import KEYSPACES, Port
 from pycluster.chaos.matrix.processes import recovery_problems
 from pycluster.chaos.matrix.selection import Selection
@@ -52,7 +53,7 @@ def run_matrix(
                 load = Load([CellRun(cell, WORKLOADS[cell.workload], deployment, seed) for cell in runnable])
                 if not _run_event(event, Stage(deployment, load)) or event.profile.zones:
                     running = None
-                results |= {run.cell: run.result for run in load.runs}
+                results |= load.results
                 if logs is not None and any(results[cell].status is not Status.PASSED for cell in runnable):
                     deployment.copy_logs(logs / name)
             yield name, results
@@ -65,12 +66,16 @@ def exclusion(cell: Cell, capabilities: Capabilities) -> Result | None:
         return Result(Status.NOT_APPLICABLE)
     if cell.workload not in (event.workloads or WORKLOADS):
         return Result(Status.NOT_APPLICABLE)
+    if workload.needs_full_cache != event.profile.is_full_cache:
+        return Result(Status.NOT_APPLICABLE)
     if capabilities.no_postgres and workload.needs_postgres:
         return Result(Status.SKIPPED, capabilities.no_postgres)
     if capabilities.no_hosts and (event.needs_hosts or cell.port is Port.RELAY):
         return Result(Status.SKIPPED, capabilities.no_hosts)
     if capabilities.no_disks and event.needs_disks:
         return Result(Status.SKIPPED, capabilities.no_disks)
+    if capabilities.no_storage and event.profile.is_full_cache:
+        return Result(Status.SKIPPED, capabilities.no_storage)
     return None
 
 
@@ -88,7 +93,9 @@ def _run_event(event: Event, stage: Stage) -> bool:
             return False
         load.start()
         try:
-            load.verify(_act_and_recover(event, stage))
+            with _checking_memory(stage) if event.profile.is_full_cache else nullcontext():
+                circumstances = _act_and_recover(event, stage)
+            load.verify(circumstances)
         except ViolationError as exc:
             load.decide(Status.VIOLATED, str(exc))
             return False
@@ -99,6 +106,17 @@ def _run_event(event: Event, stage: Stage) -> bool:
             load.decide(Status.INCONCLUSIVE, f"the event failed: {exc}")
             return False
     return True
+
+
+@contextmanager
+def _checking_memory(stage: Stage) -> Iterator[None]:
+    """Record the peak memory during the block. Raises `ViolationError` if it is too high."""
+    if any(run.is_decided for run in stage.load.runs):
+        raise NotCarriedOutError("the cache is not full")
+    with watch_memory(stage.deployment.all_directories(), FULL_MAXMEMORY_BYTES) as peak:
+        yield
+    stage.load.memory_peak = peak.share
+    peak.check()
 
 
 def _act_and_recover(event: Event, stage: Stage) -> Circumstances:

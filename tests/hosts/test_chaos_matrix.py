@@ -9,7 +9,7 @@ from support.command_line import pycluster
 
 from pycluster.chaos.matrix.cells import Result, Status
 from pycluster.chaos.matrix.database import postgres_problem
-from pycluster.chaos.matrix.deployments import Capabilities
+from pycluster.chaos.matrix.deployments import Capabilities, probe_capabilities
 from pycluster.chaos.matrix.events import EVENTS
 from pycluster.chaos.matrix.runner import run_matrix
 from pycluster.chaos.matrix.selection import Selection
@@ -40,7 +40,8 @@ def _run_cell(cell: str) -> Result:
 
 @pytest.mark.timeout(600)
 def test_seeded_sample_of_events_violates_no_invariant() -> None:
-    assert _run_matrix("--sample", "3", "--seed", "66") >= len(WORKLOADS)
+    without_full_cache = ",".join(name for name, event in EVENTS.items() if not event.profile.is_full_cache)
+    assert _run_matrix("--events", without_full_cache, "--sample", "3", "--seed", "66") >= len(WORKLOADS)
 
 
 @pytest.mark.extended("test_seeded_sample_of_events_violates_no_invariant")
@@ -63,6 +64,14 @@ def test_same_cache_loses_keys_without_compression(monkeypatch: pytest.MonkeyPat
     result = _run_cell(f"compressed/node/{name}")
     assert result.status is Status.VIOLATED
     assert "is missing" in result.reason
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(600)
+def test_full_sync_adds_little_memory_to_a_full_cache() -> None:
+    if problem := probe_capabilities(single_host=False).no_storage:
+        pytest.skip(problem)
+    assert _run_matrix("--cell", "memory/cache/memory-resync") == 1
 
 
 @needs_postgres

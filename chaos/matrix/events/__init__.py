@@ -6,7 +6,7 @@ from itertools import combinations
 
 import attrs
 
-from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL, LOSSY, PLACED, REPLICA_PER_ZONE
+from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL, LOSSY, PLACED, REPLICA_PER_ZONE, STORE
 from pycluster.chaos.matrix.events import data, following, network, placement, processes, resources
 from pycluster.chaos.matrix.events.base import Event
 from pycluster.chaos.matrix.ports import KEYSPACES, SHARDED_PORTS, Port, keyspace_of
@@ -36,6 +36,11 @@ def _lag_then_crash(*kinds: str) -> Event:
 
 def _compressed(event: Event) -> Event:
     return attrs.evolve(event, profile=event.profile.compressed(), workloads=frozenset({"compressed"}))
+
+
+def _with_full_cache(event: Event) -> Event:
+    profile = STORE if event.profile is CACHE else event.profile
+    return attrs.evolve(event, profile=profile.full_cache(), workloads=None)
 
 
 def _backup_from(port: Port) -> Event:
@@ -115,8 +120,23 @@ _UNCOMPRESSED = {
     "partition-zone": Event(placement.partition_zone, profile=REPLICA_PER_ZONE, needs_hosts=True),
 }
 
+_WITHOUT_FULL_CACHE = {
+    # A cache never rejects writes, and a drain is refused if it would evict keys.
+    *("full-memory", "drain-host"),
+    # The small disks are in a tmpfs, where a full sync keeps both copies in memory.
+    *(name for name, event in _UNCOMPRESSED.items() if event.needs_disks),
+    *(name for name, event in _UNCOMPRESSED.items() if Port.CACHE not in event.ports),
+    *(name for name in _FOLLOWING if "follower" in name or not name.startswith("lossy-")),
+}
+_WITH_FULL_CACHE = {
+    "resync": Event(resources.resync, profile=EVENTUAL),
+    **{name: event for name, event in _UNCOMPRESSED.items() if name not in _WITHOUT_FULL_CACHE},
+}
+"""The events whose peak memory is checked."""
+
 EVENTS: Mapping[str, Event] = {
     **_UNCOMPRESSED,
     **{f"compressed-{name}": _compressed(_UNCOMPRESSED[name]) for name in COMPRESSED_EVENTS},
+    **{f"memory-{name}": _with_full_cache(event) for name, event in _WITH_FULL_CACHE.items()},
 }
 """Events with the same profile are adjacent, so that they share a cluster."""

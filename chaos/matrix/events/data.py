@@ -21,7 +21,7 @@ def migrate(stage: Stage) -> None:
     ]
     for slots, target in moves:
         primary = stage.deployment.topology.cluster_map.shards_by_id[target.shard_id].primary_id
-        stage.run("move-slots", *slots, "--to", primary)
+        stage.run("move-slots", *slots, "--to", primary, *_consent_to_eviction(stage))
 
 
 def backup_and_restore(stage: Stage, *, source: Port | None) -> None:
@@ -43,7 +43,11 @@ def backup_and_restore(stage: Stage, *, source: Port | None) -> None:
         stage.load.handle_restore()
         for port in keyspaces:
             stage.flush(port)
-        stage.run("restore", backup, "--missing", *target)
+        stage.run("restore", backup, "--missing", *target, *_consent_to_eviction(stage))
+
+
+def _consent_to_eviction(stage: Stage) -> tuple[str, ...]:
+    return ("--yes",) if stage.deployment.profile.is_full_cache else ()
 
 
 def _ranges(slots: list[int]) -> list[str]:

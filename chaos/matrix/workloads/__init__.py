@@ -9,6 +9,7 @@ from pycluster.chaos.matrix.workloads.coordination import Counters, Limiters, Lo
 from pycluster.chaos.matrix.workloads.data_types import Filters, Search
 from pycluster.chaos.matrix.workloads.interpreters import Interpreters
 from pycluster.chaos.matrix.workloads.memcached import Memcached
+from pycluster.chaos.matrix.workloads.memory import FullCache
 from pycluster.chaos.matrix.workloads.messaging import Queues, Subscriptions
 from pycluster.chaos.matrix.workloads.postgres import FollowedRows
 from pycluster.chaos.matrix.workloads.scans import CollectionScans, Cursors, KeyScans, Scripts
@@ -27,6 +28,7 @@ WORKLOADS: Mapping[str, type[Workload]] = {
     "caches": TaggedCaches,
     "guards": Guards,
     "compressed": CompressedCache,
+    "memory": FullCache,
     "postgres": FollowedRows,
     "tracking": Tracking,
     "pubsub": Subscriptions,

@@ -146,6 +146,12 @@ def test_report_shows_each_port_and_groups_equal_problems():
     ]
 
 
+def test_report_shows_the_peak_memory_of_an_event():
+    selection = Selection.parse_cell("memory/cache/memory-resync")
+    results = dict.fromkeys(selection.cells("memory-resync"), Result(Status.PASSED, memory_peak=0.031))
+    assert Table(selection).row("memory-resync", results, 5).endswith("0 errors, peak memory +3.1 %")
+
+
 @pytest.mark.parametrize(
     ("args", "message"),
     [
