@@ -19,6 +19,7 @@ from pycluster.node.process.memory_report import memory_report
 from pycluster.runtime.parsing.info import parse_info_fields
 
 MAXMEMORY_BYTES = 4 << 20
+ALLOWANCE_BYTES_MIN = 512 << 10
 BATCH = 100
 OPTIONS = {
     "value_compression": "yes",
@@ -135,18 +136,20 @@ def test_rotations_keep_every_key(full: FullNode) -> None:
             full.assert_fits(full.primary)
 
 
-def test_restart_keeps_every_key_even_if_the_data_has_grown_by_half(
+def test_allowance_is_bounded_and_a_higher_limit_absorbs_it(
     full: FullNode, tmp_path: Path, start: StartPeer
 ) -> None:
     """A lower limit stands for a dictionary that misses a rare kind of value, which happens by chance."""
     full.primary.command("SAVE")
     shutil.copy(full.primary.folder / "dump.rdb", tmp_path)
-    node = start(**OPTIONS | {"maxmemory": str(MAXMEMORY_BYTES * 2 // 3)}, dir=str(tmp_path))
-    full.assert_fits(node)
-    assert node.client.info("memory")["value_compression_allowance_bytes"] > MAXMEMORY_BYTES // 8
+    limit_bytes = MAXMEMORY_BYTES * 2 // 3
+    node = start(**OPTIONS | {"maxmemory": str(limit_bytes)}, dir=str(tmp_path))
+    wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the excess to be evicted")
+    allowance_bytes = node.client.info("memory")["value_compression_allowance_bytes"]
+    assert 0 < allowance_bytes <= ALLOWANCE_BYTES_MIN
 
-    node.command("CONFIG", "SET", "maxmemory", MAXMEMORY_BYTES * 5 // 8)
-    wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
+    node.command("CONFIG", "SET", "maxmemory", limit_bytes + allowance_bytes)
+    assert node.client.info("memory")["value_compression_allowance_bytes"] == 0
 
 
 def test_placement_does_not_count_the_dictionary_as_data(start: StartPeer) -> None:

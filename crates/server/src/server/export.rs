@@ -185,7 +185,7 @@ impl Server {
             else {
                 return false;
             };
-            if !export.has_capacity(tap) {
+            if !export.has_capacity(tap, self.config.maxmemory) {
                 return false;
             }
             more = !self.write_exported_keys(keyspace, BYTES_PER_CLOCK_CHECK);

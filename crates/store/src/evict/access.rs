@@ -104,6 +104,11 @@ impl AccessClock {
         self.queue_budget.set_limit(limit_bytes);
     }
 
+    /// Returns `maxmemory`, or 0 if there is no limit.
+    pub(crate) fn limit_bytes(&self) -> u64 {
+        self.queue_budget.limit_bytes()
+    }
+
     /// Sets the current time, in milliseconds on the monotonic clock.
     #[inline]
     pub fn set_time(&mut self, now_ms: u64) {

@@ -100,7 +100,10 @@ impl Keyspace {
     pub fn compress_loaded(&mut self, loaded_bytes: usize) {
         if self.store.codec.is_enabled() {
             self.compression.has_loaded = true;
-            self.expect_bulk_writes(u64::MAX);
+            self.expect_bulk_writes(match self.access_clock.limit_bytes() {
+                0 => u64::MAX,
+                limit_bytes => limit_bytes.saturating_sub(self.used_bytes()),
+            });
             let end_us = monotonic_us() + bulk_compression_us(loaded_bytes);
             self.compression_step(|| monotonic_us() < end_us);
         }

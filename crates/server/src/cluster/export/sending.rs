@@ -10,8 +10,10 @@ use crate::replication::{Chunk, Tap, write_command};
 const PIECE_BYTES: usize = 64 << 10;
 /// The minimum amount of output worth passing to the link thread during the walk.
 const BATCH_BYTES: u64 = 256 << 10;
-/// Backpressure threshold: the walk pauses while this many bytes are queued for the socket.
+/// Backpressure threshold: the walk pauses while this many bytes are queued for the socket. The queue
+/// does not count towards `maxmemory`, so a small node queues only 1/64 of its limit, but at least one batch.
 const UNSENT_BYTES_MAX: u64 = 8 << 20;
+const UNSENT_SHARE_SHIFT: u32 = 6;
 /// The two intervals between progress marks. The first applies while keys are being sent, and the second when
 /// only changes remain. The second interval is shorter because writes are paused only when the lag is small.
 const MARK_INTERVAL_US: u64 = 5_000;
@@ -56,17 +58,21 @@ impl Export {
 
     /// Returns true if the send queue is short enough for the walk to continue. Otherwise the data thread is
     /// woken when the queue has drained.
-    pub fn has_capacity(&mut self, tap: &mut Tap) -> bool {
+    pub fn has_capacity(&mut self, tap: &mut Tap, maxmemory: u64) -> bool {
         let Some(link) = &mut self.link else { return true };
+        let unsent_bytes_max = match maxmemory {
+            0 => UNSENT_BYTES_MAX,
+            limit_bytes => (limit_bytes >> UNSENT_SHARE_SHIFT).clamp(BATCH_BYTES, UNSENT_BYTES_MAX),
+        };
         if tap.pending_bytes() >= BATCH_BYTES {
             tap.take().into_iter().for_each(|piece| link.send(piece));
         }
-        if link.unsent_bytes() < UNSENT_BYTES_MAX {
+        if link.unsent_bytes() < unsent_bytes_max {
             return true;
         }
         link.request_drain_wakeup();
         // Check again: the queue may have drained just before the wakeup was requested.
-        link.unsent_bytes() < UNSENT_BYTES_MAX
+        link.unsent_bytes() < unsent_bytes_max
     }
 
     /// Passes all output to the link thread and updates the target's progress. `is_paused` is true while
