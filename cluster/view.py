@@ -156,6 +156,7 @@ class NodeRecord:
         zone: The zone of the node's host; empty if it has no label.
         is_standby: The node is an up-to-date replica that is left out of the in-sync set, because it shares
             the primary's zone.
+        maxmemory_bytes: The node's memory limit in the cluster map; 0 for none.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -182,6 +183,7 @@ class NodeRecord:
     is_empty: bool = attrs.field(default=False, metadata={LATER: True})
     zone: str = attrs.field(default="", metadata={LATER: True})
     is_standby: bool = attrs.field(default=False, metadata={LATER: True})
+    maxmemory_bytes: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if not are_normalized(self.slots):

@@ -672,6 +672,11 @@ class Engine:
     def set_config_file(self, path: str) -> None:
         """Set the configuration file path that INFO reports."""
 
+    def set_shard_limit(self, peer_bytes: int, smallest_node: str) -> None:
+        """Enforce ``peer_bytes``, the smallest ``maxmemory`` of the shard's other nodes, if it is below this
+        node's own limit. 0 means no limit. INFO reports ``smallest_node`` unless it is empty.
+        """
+
     def set_link_error(self, problem: str) -> None:
         """Set the replication link error that INFO reports along with its start time. An empty string clears
         it.

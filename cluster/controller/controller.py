@@ -7,6 +7,7 @@ import attrs
 from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover_waits import WaitLog
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.limit_recorder import LimitRecorder
 from pycluster.cluster.controller.migration import Migration
 from pycluster.cluster.controller.migration_scheduler import MigrationScheduler
 from pycluster.cluster.controller.replica_balancer import ReplicaBalancer
@@ -41,6 +42,7 @@ class Controller:
         """The pending timers of the shards. An idle shard has none, and so costs nothing per event."""
         self._changed_nodes: set[NodeId] = set()
         self._zones_may_differ = False
+        self._limits = LimitRecorder()
         self._cluster_map: ClusterMap | None = None
         self._replica_balancer = ReplicaBalancer()
         self._migrations = MigrationScheduler()
@@ -51,7 +53,7 @@ class Controller:
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """Adopt a newly committed cluster map, and mark the shards that it changes for reconciliation."""
         before, self._cluster_map = self._cluster_map, cluster_map
-        self._zones_may_differ = True
+        self._zones_may_differ = self._limits.may_differ = True
         known = {} if before is None or _affects_all_shards(before, cluster_map) else before.shards_by_id
         for shard in cluster_map.shards:
             if known.get(shard.shard_id) != shard:
@@ -74,6 +76,8 @@ class Controller:
         """
         bus_incarnation = self.incarnations.bus_incarnation(host_id)
         self._zones_may_differ |= report.zone != self.incarnations.reported_zone(host_id)
+        self._limits.may_differ |= bus_incarnation is None
+        self._limits.may_differ |= report.limits != self.incarnations.reported_limits(host_id)
         changed = self.incarnations.handle_report(host_id, report)
         if self.incarnations.bus_incarnation(host_id) != bus_incarnation:
             self._mark_hosts_dirty({host_id})
@@ -91,6 +95,7 @@ class Controller:
             lease_expired ^ self.incarnations.lease_expired
         )
         self.incarnations.unreachable, self.incarnations.lease_expired = unreachable, lease_expired
+        self._limits.may_differ |= bool(changed)
         self._mark_hosts_dirty(changed)
 
     def begin_switchover(
@@ -151,6 +156,7 @@ class Controller:
         due = {shard_id for shard_id, wake_ms in self._wake_ms.items() if wake_ms <= now_ms}
         changes: list[Change] = list(self._update_addresses(self._cluster_map))
         changes += self._update_zones(self._cluster_map)
+        changes += self._limits.reconcile(self._cluster_map, self.incarnations, now_ms=now_ms)
         directives: list[NodeDirective | ExportDirective] = []
         for shard_id in sorted(self._dirty_shards | due):
             shard = self._cluster_map.shards_by_id.get(shard_id)
@@ -196,6 +202,7 @@ class Controller:
             *self._wake_ms.values(),
             self._replica_balancer.next_deadline_ms(),
             self._migrations.next_deadline_ms(),
+            self._limits.next_deadline_ms(),
         ]
         return min((each for each in deadlines if each is not None), default=None)
 

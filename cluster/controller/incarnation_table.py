@@ -22,6 +22,7 @@ class _HostEntry:
     fsync_always: bool | None = None
     zone: str | None = None
     memory: Mapping[NodeId, NodeMemory] = attrs.field(factory=dict)
+    limits: Mapping[NodeId, int] | None = None
 
 
 class IncarnationTable:
@@ -60,6 +61,7 @@ class IncarnationTable:
             fsync_always=report.fsync_always,
             zone=report.zone,
             memory=report.memory or {},
+            limits=report.limits,
         )
         self._final_positions.update({end.incarnation.node_id: end for end in report.final_positions})
         self.record_up_to_date_replicas(
@@ -117,6 +119,20 @@ class IncarnationTable:
         """Return the memory of a running node. It is only reported while placement is automatic."""
         host_id, report = self._by_node.get(node_id, ("", None))
         return None if report is None else self._hosts[host_id].memory.get(node_id)
+
+    def reported_limits(self, host_id: HostId) -> Mapping[NodeId, int] | None:
+        """Return the `limits` of a host's last report, or None if there is no report."""
+        known = self._hosts.get(host_id)
+        return None if known is None else known.limits
+
+    def omits_limits(self, host_id: HostId) -> bool:
+        """Whether a host's last report came from a release before 0.6.0."""
+        return host_id in self._hosts and self.reported_limits(host_id) is None
+
+    def limit_of(self, node_id: NodeId) -> int | None:
+        """Return the `maxmemory` of a running node on a reachable host, or None if it is unknown."""
+        host_id, _report = self._by_node.get(node_id, ("", None))
+        return None if self.is_host_down(host_id) else (self.reported_limits(host_id) or {}).get(node_id)
 
     def live_report(self, incarnation: Incarnation) -> IncarnationReport | None:
         """Return the report on exactly this incarnation, if it is alive and connected to its bus."""

@@ -261,10 +261,16 @@ class NodeHealth:
         """Record a node's stats. A node that has left the cluster keeps reporting until its process exits."""
         if (node_state := self.node_states.get(node_id)) is None:
             return
+        if node_state.status is None or node_state.status.maxmemory_bytes != stats.maxmemory_bytes:
+            self.change_count += 1
         node_state.status = stats
         if not _is_similar(node_state.memory, stats.memory):
             node_state.memory = stats.memory
             self.memory_change_count += 1
+
+    def memory_limits(self) -> dict[NodeId, int]:
+        """Return the `maxmemory` of each running node that has reported it."""
+        return {key: each.status.maxmemory_bytes for key, each in self.node_states.items() if each.status}
 
     def memory_reports(self) -> dict[NodeId, NodeMemory]:
         """Return the memory of each node that has reported it."""

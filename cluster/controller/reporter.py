@@ -69,6 +69,7 @@ class HostReporter:
             fsync_always=self._rules.fsync_always,
             zone=self._rules.zone,
             memory=nodes.memory_reports() if is_auto else None,
+            limits=nodes.memory_limits(),
             final_positions=tuple(
                 end for incarnation in exited if (end := nodes.final_position_of(incarnation)) is not None
             ),

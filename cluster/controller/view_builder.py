@@ -147,6 +147,7 @@ def _build_node_record(
         is_empty=node_state.is_empty and not is_primary,
         zone=zone,
         is_standby=is_standby,
+        maxmemory_bytes=member.maxmemory_bytes,
         is_in_sync=any(
             (incarnation.node_id, incarnation.run_id) == (member.node_id, node_state.run_id)
             for incarnation in shard.in_sync_set

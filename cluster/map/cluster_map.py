@@ -83,7 +83,11 @@ class HostRecord(_Record):
 
 @attrs.frozen(kw_only=True)
 class MemberRecord(_Record):
-    """A node: its host, its shard, and its addresses for clients and for other hosts."""
+    """A node: its host, its shard, and its addresses for clients and for other hosts.
+
+    `maxmemory_bytes` is its last reported `maxmemory`, which limits its shard even while the node is down.
+    It is 0 if the node has no limit or none is recorded.
+    """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
     host_id: HostId = attrs.field(validator=is_hex_id)
@@ -93,6 +97,7 @@ class MemberRecord(_Record):
     port: int = attrs.field(validator=is_port)
     bus_host: str = attrs.field(validator=is_host)
     bus_port: int = attrs.field(validator=is_port)
+    maxmemory_bytes: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
 
 @wire_names(primary_id="owner", primary_run_id="owner_run", in_sync_set="sync_set")

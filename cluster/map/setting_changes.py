@@ -7,6 +7,7 @@ import attrs
 from pycluster.cluster.map.changes import ChangeRejectedError
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
+from pycluster.cluster.map.memory_limits import without_replaced_limits
 from pycluster.cluster.view import is_counter
 
 SETTINGS_CONFLICT_ERROR = "somebody else has changed settings just now: look at them, and try again"
@@ -40,6 +41,7 @@ class ChangeSettings:
             for name, value in self.given.items()
         }
         remaining = tuple(entries[name] for name in sorted(entries) if name not in self.taken_back)
+        draft = without_replaced_limits(draft, self.given)
         try:
             return attrs.evolve(draft, settings=ClusterSettings(version=draft.version, entries=remaining))
         except ValueError as exc:

@@ -125,11 +125,12 @@ class NodeMemory:
     """A node's memory, as automatic placement needs it.
 
     Attributes:
-        capacity_bytes: Its memory limit, less the replication backlog.
+        capacity_bytes: Its own memory limit, less the replication backlog.
         is_shared: It has no limit. `capacity_bytes` is the memory of the machine, which all its nodes share.
         data_bytes: The memory of its keys, including the hash tables.
         slots_count: The number of slots that it owned, as a primary, when it measured `data_bytes`.
         is_saving: It is writing a snapshot.
+        evicts_any_key: It has an `allkeys-*` policy.
     """
 
     capacity_bytes: int = attrs.field(validator=is_counter)
@@ -137,12 +138,16 @@ class NodeMemory:
     data_bytes: int = attrs.field(default=0, validator=is_counter)
     slots_count: int = attrs.field(default=0, validator=is_counter)
     is_saving: bool = False
+    evicts_any_key: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @message_class
 @attrs.frozen(kw_only=True)
 class NodeStats:
-    """A node's stats, sent every few seconds and when its slots change."""
+    """A node's stats, sent every few seconds and when its slots or settings change.
+
+    `maxmemory_bytes` is its own setting, regardless of the other nodes of its shard.
+    """
 
     wire_name = "NodeStatus"
 
@@ -150,6 +155,7 @@ class NodeStats:
     memory_used_bytes: int = attrs.field(validator=is_counter)
     clients_count: int = attrs.field(validator=is_counter)
     memory: NodeMemory | None = attrs.field(default=None, metadata={LATER: True})
+    maxmemory_bytes: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
 
 # Bus to node

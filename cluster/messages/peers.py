@@ -16,7 +16,15 @@ from pycluster.cluster.messages.local import (
     NodeMemory,
     message_class,
 )
-from pycluster.cluster.view import AnnouncedAddress, Health, LinkState, NodeId, is_counter, is_hex_id
+from pycluster.cluster.view import (
+    COUNTER_MAX,
+    AnnouncedAddress,
+    Health,
+    LinkState,
+    NodeId,
+    is_counter,
+    is_hex_id,
+)
 from pycluster.cluster.wire import LATER, wire_names
 
 MESSAGE_SET_REVISION = 1
@@ -276,6 +284,7 @@ class HostReport:
         final_positions: The final stream positions of the exited incarnations, where known.
         zone: The host's zone; empty if it has no label. None if the host runs a release before 0.5.0.
         memory: The memory of its nodes, by node id. None unless placement is automatic.
+        limits: The `maxmemory` of its running nodes, by node id. None in releases before 0.6.0.
     """
 
     wire_name = "HostReport"
@@ -290,6 +299,11 @@ class HostReport:
         default=None, validator=attrs.validators.optional(is_zone), metadata={LATER: True}
     )
     memory: Mapping[str, NodeMemory] | None = attrs.field(default=None, hash=False, metadata={LATER: True})
+    limits: Mapping[str, int] | None = attrs.field(default=None, hash=False, metadata={LATER: True})
+
+    def __attrs_post_init__(self) -> None:
+        if not all(0 <= limit <= COUNTER_MAX for limit in (self.limits or {}).values()):
+            raise ValueError("a reported memory limit is out of range")
 
 
 @message_class

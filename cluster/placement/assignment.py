@@ -10,7 +10,15 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Self
 
 from pycluster.cluster.map.cluster_map import HostId
-from pycluster.cluster.placement.layout import FILL_MAX, Layout, Node, Redundancy, capacity_of, has_room
+from pycluster.cluster.placement.layout import (
+    FILL_MAX,
+    Layout,
+    Node,
+    Redundancy,
+    capacity_of,
+    has_room,
+    may_replicate,
+)
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import NodeId, ShardId
 
@@ -115,7 +123,11 @@ class Assignment:
         def is_suitable(node: Node) -> bool:
             return self._has_room(node, group_id) and self.redundancy((*nodes, node)).covers(floor)
 
+        def suits_after_eviction(node: Node) -> bool:
+            return self._may_replicate(node, group_id) and self.redundancy((*nodes, node)).covers(floor)
+
         node = self._take_from_pool(nodes, is_suitable) or self._take_by_exchange(group_id, is_suitable)
+        node = node or self._take_from_pool(nodes, suits_after_eviction)
         if node is not None:
             self.groups[group_id] = (*nodes, node)
             self._placed.add(node.node_id)
@@ -189,6 +201,10 @@ class Assignment:
 
     def _has_room(self, node: Node, group_id: GroupId) -> bool:
         return isinstance(group_id, int) or has_room(node, self._layout.shards_by_id[group_id])
+
+    def _may_replicate(self, node: Node, group_id: GroupId) -> bool:
+        layout = self._layout
+        return isinstance(group_id, int) or may_replicate(node, layout.shards_by_id[group_id], layout.copies)
 
 
 def _without(nodes: Sequence[Node], node: Node) -> Group:

@@ -14,6 +14,8 @@ from pycluster.cluster.wire import LATER
 
 FILL_MAX = 0.9
 """The fraction of a node's capacity that a plan may fill. The rest absorbs errors in the size estimates."""
+KEPT_SHARE_MIN = 0.5
+"""A cache that lacks a replica accepts a smaller node if it keeps at least this fraction of its data."""
 
 
 @attrs.frozen(kw_only=True)
@@ -25,6 +27,7 @@ class Node:
         is_leaving: Its host is draining or has been declared lost.
         is_synced: It is a running primary or an up-to-date replica that has the primary's search indexes.
         is_promotable: Its settings allow an automatic promotion.
+        has_limit: The cluster map records its `maxmemory`, so a primary would enforce that limit.
     """
 
     node_id: NodeId
@@ -36,17 +39,22 @@ class Node:
     is_up: bool = True
     is_synced: bool = True
     is_promotable: bool = True
+    has_limit: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @attrs.frozen(kw_only=True)
 class Shard:
-    """A shard. `nodes` starts with the primary. A *spare* is the only node of a shard without data."""
+    """A shard. `nodes` starts with the primary. A *spare* is the only node of a shard without data.
+
+    With `evicts_any_key`, the primary can evict keys until they fit a smaller replica.
+    """
 
     shard_id: ShardId
     nodes: tuple[Node, ...]
     slots: tuple[SlotRange, ...] = ()
     plain_port: int = 0
     data_bytes: int = 0
+    evicts_any_key: bool = attrs.field(default=False, metadata={LATER: True})
 
     @property
     def primary(self) -> Node:
@@ -55,6 +63,11 @@ class Shard:
     @cached_property
     def slots_count(self) -> int:
         return sum(map(len, self.slots))
+
+    @cached_property
+    def capacity_bytes(self) -> int:
+        """The capacity of the smallest node that has reported one, which the primary enforces."""
+        return capacity_of(node for node in self.nodes if node.capacity_bytes)
 
     @property
     def holds_data(self) -> bool:
@@ -146,4 +159,12 @@ def capacity_of(nodes: Iterable[Node]) -> int:
 
 def has_room(node: Node, shard: Shard) -> bool:
     """Whether a node can hold a copy of a shard. A full cache may report slightly more than its capacity."""
-    return node.capacity_bytes >= min(shard.data_bytes, shard.primary.capacity_bytes)
+    return node.capacity_bytes >= min(shard.data_bytes, shard.capacity_bytes)
+
+
+def may_replicate(node: Node, shard: Shard, copies: int) -> bool:
+    """Whether a node has room for a shard, or the shard is a cache that lacks some of its `copies` and should
+    evict keys to gain this one.
+    """
+    may_shrink = shard.evicts_any_key and node.has_limit and len(shard.running_nodes) < copies
+    return has_room(node, shard) or (may_shrink and node.capacity_bytes >= KEPT_SHARE_MIN * shard.data_bytes)

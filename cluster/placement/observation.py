@@ -79,6 +79,7 @@ def _shard(
             is_up=is_up,
             is_synced=is_up and member.node_id in synced,
             is_promotable=report is not None and report.data is not None and not report.data.no_failover,
+            has_limit=member.maxmemory_bytes > 0,
         )
 
     primary_memory = incarnations.memory_of(shard.primary_id)
@@ -89,6 +90,7 @@ def _shard(
         plain_port=shard.plain_port,
         # A shard without slots may still be deleting the keys that it had.
         data_bytes=primary_memory.data_bytes if primary_memory is not None and shard.holds_data else 0,
+        evicts_any_key=primary_memory is not None and primary_memory.evicts_any_key,
     )
 
 

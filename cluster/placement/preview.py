@@ -6,7 +6,7 @@ import attrs
 
 from pycluster.cluster.map.placement import Goals, PortReplica
 from pycluster.cluster.placement.goals import choose_goals
-from pycluster.cluster.placement.layout import Layout, Node, Shard
+from pycluster.cluster.placement.layout import Layout, Node, Shard, has_room
 from pycluster.cluster.placement.scheduler import schedule_steps
 from pycluster.cluster.placement.steps import Disband, MoveSlots, Promote, Release, Replicate, Step
 from pycluster.cluster.slots import from_bitset, to_bitset
@@ -76,7 +76,8 @@ def _changed_shards(step: Step) -> Iterator[Shard]:
         case Disband(shard):
             yield from (Shard(shard_id="", nodes=(node,)) for node in shard.nodes)
         case Replicate(shard, target):
-            yield attrs.evolve(target, nodes=(*target.nodes, shard.primary))
+            size = target.data_bytes if has_room(shard.primary, target) else shard.primary.capacity_bytes
+            yield attrs.evolve(target, nodes=(*target.nodes, shard.primary), data_bytes=size)
         case MoveSlots(shard, target, slots):
             moved, size = to_bitset(slots), _size_of(step)
             for each, change in ((shard, -size), (target, size)):

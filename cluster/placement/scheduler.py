@@ -16,7 +16,7 @@ from pycluster.cluster.placement.layout import (
     Redundancy,
     Shard,
     capacity_of,
-    has_room,
+    may_replicate,
 )
 from pycluster.cluster.placement.primaries import spread_primaries
 from pycluster.cluster.placement.progress import Target, find_targets
@@ -184,7 +184,8 @@ class _Scheduler:
             for target in targets
             for node in target.missing_nodes
             for source in (self._layout.shards_by_node[node.node_id],)
-            if len(source.nodes) == 1 and not source.holds_data and has_room(node, target.shard)
+            if len(source.nodes) == 1 and not source.holds_data
+            if may_replicate(node, target.shard, self._layout.copies)
         ]
 
     def _should_shrink_first(self, target: Target) -> bool:
@@ -243,7 +244,7 @@ class _Scheduler:
         if lacks_acks and (copies < len(source.running_nodes) or len(target.nodes) <= copies):
             return None
         capacity = capacity_of((*target.nodes, *target.shard.running_nodes))
-        source_fill = source.data_bytes / max(source.primary.capacity_bytes, 1)
+        source_fill = source.data_bytes / max(source.capacity_bytes, 1)
         room = capacity * min(max(FILL_MAX, source_fill), FULL_FILL_MAX) - target.shard.data_bytes
         fitting = int(room * source.slots_count / max(source.data_bytes, 1))
         if (count := min(slots_count, fitting, BATCH_SLOTS)) <= 0 or not source.primary.is_synced:
@@ -268,7 +269,9 @@ class _Scheduler:
                 return f"{target.missing_nodes[0].name} cannot take a copy of {name}; {NO_ROOM_HINT}"
             if unwanted := target.surplus_nodes or [node for node in target.nodes if node.is_leaving]:
                 return f"no node can replace {unwanted[0].name} in {name}; {NO_ROOM_HINT}"
-            if -target.surplus_slots > SHARE_TOLERANCE * target.slots_count:
+            # A complete cache shard lacks slots only because it is full, which more slots would not improve.
+            is_full_cache = target.shard.evicts_any_key and target.shard.slots and target.is_complete
+            if -target.surplus_slots > SHARE_TOLERANCE * target.slots_count and not is_full_cache:
                 return f"{name} lacks the room or the replicas for its share of the slots; {NO_ROOM_HINT}"
         for shard in self._layout.shards:
             if shard.plain_port and len(shard.staying_nodes) < len(shard.nodes):

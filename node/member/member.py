@@ -19,13 +19,22 @@ from pycluster.cluster.topology import (
     no_primary_reason,
     reachable_host,
 )
-from pycluster.cluster.view import AnnouncedAddress, ClusterView, NodeId, NodeRecord, Role, ShardId
+from pycluster.cluster.view import (
+    COUNTER_MAX,
+    AnnouncedAddress,
+    ClusterView,
+    NodeId,
+    NodeRecord,
+    Role,
+    ShardId,
+)
 from pycluster.node._engine import Engine
 from pycluster.node.commands.cluster import ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.server_import import Link
 from pycluster.node.file_names import NODE_RECORD_FILE_NAME
 from pycluster.node.member.plain_port import PlainPort
+from pycluster.node.member.shard_limit import ShardLimit
 from pycluster.node.process.memory_report import INFO_SECTIONS, memory_report
 from pycluster.node.replication.import_link import MigrationTarget
 from pycluster.node.replication.primary_link import PrimaryAddress
@@ -37,6 +46,7 @@ from pycluster.shared_state.lease_page import PAGE_FILE_NAME
 
 log = logging.getLogger(__name__)
 
+BACKLOG_SETTING = "repl-backlog-size"
 FULL_COVERAGE_SETTING = "cluster-require-full-coverage"
 SERVE_STALE_SETTING = "replica-serve-stale-data"
 
@@ -99,6 +109,8 @@ class Member:
         self._is_failover_disabled = False
         self._settings_changes = 0
         self._announced = AnnouncedAddress()
+        self._maxmemory_bytes = 0
+        self._shard_limit = ShardLimit(engine)
         self._read_settings()
         self._view = CachedView(_initial_view(spec))
         self._cached_replies: ClusterReplies | None = None
@@ -127,11 +139,13 @@ class Member:
     def status(self) -> NodeStats:
         """The node's current stats."""
         info = self._engine.info("clients", *INFO_SECTIONS)
+        backlog_bytes = int(self._engine.config_get(BACKLOG_SETTING)[BACKLOG_SETTING])
         return NodeStats(
             keys_count=self._engine.dbsize(),
             memory_used_bytes=int(info.get("used_memory", "0")),
             clients_count=int(info.get("connected_clients", "0")),
-            memory=memory_report(info, self._own_record.slot_count),
+            memory=memory_report(info, self._own_record.slot_count, backlog_bytes),
+            maxmemory_bytes=self._maxmemory_bytes,
         )
 
     @property
@@ -169,6 +183,8 @@ class Member:
         self._settings_changes += 1
         before = self._endpoint_type
         self._read_settings()
+        me = self._own_record
+        self._shard_limit.apply(self._maxmemory_bytes, me, self._view.shard_nodes(me.shard_id))
         if self._endpoint_type is before or not self._has_view:
             return
         self._cached_replies = None
@@ -184,6 +200,7 @@ class Member:
             self._set_topology(self._view_topology)
 
     def _read_settings(self) -> None:
+        self._maxmemory_bytes = min(int(self._engine.config_get("maxmemory")["maxmemory"]), COUNTER_MAX)
         settings = self._engine.config_get("cluster-*")
         is_failover_disabled = settings["cluster-replica-no-failover"] == "yes"
         if is_failover_disabled and not self._is_failover_disabled:
@@ -311,6 +328,7 @@ class Member:
         """Become a primary, become a replica or wait, according to the shard's entry in the view."""
         topology, me = self._view_topology, self._own_record
         members = self._view.shard_nodes(me.shard_id)
+        self._shard_limit.apply(self._maxmemory_bytes, me, members)
         primary = next((node for node in members if node.role is Role.PRIMARY), None)
         primary_run_id = None if primary is None else primary.run_id
         # A shard belongs to an incarnation: a restarted process owns nothing until the cluster map names the

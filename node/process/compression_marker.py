@@ -11,6 +11,7 @@ from pathlib import Path
 from pycluster.node._engine import Engine, EngineError
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.node.marker_name import COMPRESSION_MARKER_SUFFIX
+from pycluster.runtime.parsing.info import configured_maxmemory
 
 log = logging.getLogger(__name__)
 
@@ -53,7 +54,7 @@ class CompressionMarker:
         if not self._is_checking:
             return
         info = self._engine.info("memory")
-        is_off, limit_bytes = info["value_compression"] == "no", int(info["maxmemory"])
+        is_off, limit_bytes = info["value_compression"] == "no", configured_maxmemory(info)
         used_bytes = int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
         # Failing before the end of the load keeps the process from outgrowing the machine's memory.
         if is_off and 0 < limit_bytes < used_bytes:

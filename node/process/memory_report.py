@@ -5,21 +5,25 @@ from collections.abc import Iterable, Mapping
 from pycluster.cluster.messages.local import NodeMemory
 from pycluster.cluster.slots import SlotRange
 from pycluster.node._engine import Engine
-from pycluster.runtime.parsing.info import compression_overhead_bytes
+from pycluster.runtime.parsing.info import compression_overhead_bytes, configured_maxmemory
 
 INFO_SECTIONS = ("memory", "replication", "persistence")
 _OVERHEAD_FIELDS = ("used_memory_startup", "mem_total_replication_buffers", "mem_clients_normal")
 
 
-def memory_report(info: Mapping[str, str], slots_count: int) -> NodeMemory:
-    """Build the report from the fields of `INFO_SECTIONS`."""
-    limit, backlog = int(info.get("maxmemory", "0")), int(info.get("repl_backlog_size", "0"))
+def memory_report(info: Mapping[str, str], slots_count: int, backlog_setting_bytes: int = 0) -> NodeMemory:
+    """Build the report from the fields of `INFO_SECTIONS` and the setting `repl-backlog-size`."""
+    limit, backlog = configured_maxmemory(info), int(info.get("repl_backlog_size", "0"))
+    if "maxmemory_configured" in info:
+        # The shard's lower limit may have capped the backlog, which would be larger under the node's own.
+        backlog = max(backlog, min(backlog * limit // int(info["maxmemory"]), backlog_setting_bytes))
     return NodeMemory(
         capacity_bytes=max(limit - backlog, 0) if limit else int(info.get("total_system_memory", "0")),
         is_shared=not limit,
         data_bytes=_data_bytes(info),
         slots_count=slots_count,
         is_saving=info.get("rdb_bgsave_in_progress") == "1",
+        evicts_any_key=info.get("maxmemory_policy", "").startswith("allkeys-"),
     )
 
 

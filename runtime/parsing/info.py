@@ -29,6 +29,11 @@ def keys_by_database(fields: Mapping[str, str]) -> dict[int, int]:
     }
 
 
+def configured_maxmemory(fields: Mapping[str, str]) -> int:
+    """Return a node's own `maxmemory` from INFO memory. The field of that name is the limit of its shard."""
+    return int(fields.get("maxmemory_configured") or fields.get("maxmemory", "0"))
+
+
 def compression_overhead_bytes(fields: Mapping[str, str]) -> int:
     """Return the part of `used_memory` that value compression needs besides the keys, from INFO memory.
 

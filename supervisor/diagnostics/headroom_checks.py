@@ -30,7 +30,8 @@ def check_headroom(directory: ClusterDirectory, cluster: CheckContext) -> Iterat
 def check_memory_budget(cluster: CheckContext, total_bytes: int) -> Iterator[Finding]:
     """Report memory limits above the recommendation. This is a note while the full nodes still fit."""
     plans = cluster.config.active_nodes
-    budget = sum(reply.number("maxmemory") for plan in plans if (reply := cluster.replies.get(plan.node_id)))
+    replies = (reply for plan in plans if (reply := cluster.replies.get(plan.node_id)))
+    budget = sum(reply.number("maxmemory_configured") or reply.number("maxmemory") for reply in replies)
     recommended = recommended_budget_bytes(total_bytes, len(plans))
     if budget <= recommended:
         return

@@ -4,6 +4,8 @@ import math
 from collections.abc import Iterator
 from pathlib import Path
 
+import attrs
+
 from pycluster.node.settings.layers import Source
 from pycluster.supervisor.diagnostics.context import CheckContext
 from pycluster.supervisor.diagnostics.findings import Finding
@@ -28,6 +30,7 @@ from pycluster.supervisor.state.node_problems import COORDINATION_SETTING
 MEMORY_GROWTH_FACTOR = 1.5
 """The suggested memory limit for a full node, as a multiple of its current usage."""
 _MIB = 1 << 20
+_ON_ALL_HOSTS = ", here and on the hosts of its replicas"
 
 
 def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Finding]:
@@ -43,8 +46,17 @@ def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Findi
             if COORDINATION_SETTING in problem:
                 remedy = Remedy(f"shorten the periods of rate limits, or raise {COORDINATION_SETTING}")
             else:
-                remedy = _raise_memory_limit_remedy(config, plan, reply, format_cmd)
+                remedy = _shard_memory_remedy(cluster, plan, reply)
             yield Finding(kind="trouble", where=plan.name, problem=problem, remedy=remedy)
+        elif reply.smallest_node:
+            yield Finding(
+                kind="shard-limit",
+                where=plan.name,
+                problem=f"its shard holds at most {reply.number('maxmemory') / 2**20:.1f} MiB, because "
+                f"{reply.smallest_node} has a smaller maxmemory than the other nodes",
+                remedy=_smallest_node_remedy(reply, format_cmd),
+                is_note=True,
+            )
 
 
 def _retry_write_remedy(
@@ -58,6 +70,27 @@ def _retry_write_remedy(
         "write the file" if problem.startswith(NO_FILE_PREFIX) else action,
         f"{redis_cli_for_node(config, plan)} {'bgrewriteaof' if 'append-only' in problem else 'bgsave'}",
     )
+
+
+def _smallest_node_remedy(reply: NodeInfo, format_cmd: CommandFormatter) -> Remedy:
+    return Remedy(
+        f"raise the limit of {reply.smallest_node} with `{format_cmd('up --cache SIZE')}` or --maxmemory on "
+        "its host, or remove that node"
+    )
+
+
+def _shard_memory_remedy(cluster: CheckContext, plan: NodePlan, reply: NodeInfo) -> Remedy:
+    """Return the remedy for a primary that is short of memory. Its shard's smallest node sets the limit."""
+    config, me = cluster.config, cluster.view.get(plan.node_id)
+    members = {plan.node_id} if me is None else {node.node_id for node in cluster.view.shard(me.shard_id)}
+    local = [each for each in config.active_nodes if each.node_id in members]
+    replies = [(plan, reply), *((each, cluster.replies.get(each.node_id)) for each in local)]
+    for smallest, its_reply in replies:
+        if its_reply is not None and not its_reply.is_limited_by_peer:
+            remedy = _raise_memory_limit_remedy(config, smallest, its_reply, cluster.format_cmd)
+            is_local = len(local) == len(members)
+            return remedy if is_local else attrs.evolve(remedy, action=f"{remedy.action}{_ON_ALL_HOSTS}")
+    return _smallest_node_remedy(reply, cluster.format_cmd)
 
 
 def _raise_memory_limit_remedy(

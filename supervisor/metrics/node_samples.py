@@ -288,6 +288,10 @@ def _add_slowlog_and_latency(node: Series, stats: NodeInfo) -> None:
 
 
 def _add_limits(node: Series, stats: NodeInfo) -> None:
+    if stats.smallest_node:
+        limit = node.with_labels(smallest_node=stats.smallest_node)
+        description = "The limit of a shard with unequal limits, which is the maxmemory of its smallest node"
+        limit.gauge("pycluster_shard_max_bytes", description, stats.number("maxmemory"))
     for setting, value in stats.limits.items():
         name = setting.replace("-", "_")
         if setting in _LIMIT_SETTINGS:

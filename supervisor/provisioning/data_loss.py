@@ -1,12 +1,13 @@
 """Predicts the data that a configuration change evicts (lower memory limits) or deletes (closed ports)."""
 
+import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 import attrs
 
-from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.parsing.info import PARSE_ERRORS, parse_info_fields
 from pycluster.supervisor.confirmation import Impact
@@ -38,14 +39,19 @@ class _Node:
 
 @attrs.frozen(kw_only=True)
 class _MemoryUsage:
-    """A node's memory use. `used_bytes` counts towards `maxmemory`; `keys` is None for a stopped node."""
+    """A node's memory use. `used_bytes` counts towards `maxmemory`; `keys` is None for a stopped node.
+
+    The nodes of a shard have the same `shard`.
+    """
 
     is_primary: bool
+    shard: str = ""
     used_bytes: int
     data_bytes: int
     keys: int | None
     allowance_bytes: int = 0
     evicts: bool = False
+    limit_bytes: float = math.inf
 
     def without_allowance(self) -> "_MemoryUsage":
         """Return the usage under a lower limit, which revokes the allowance of value compression."""
@@ -114,6 +120,23 @@ def predict_impact(
     return Impact(notes=notes, losses=losses)
 
 
+def describe_replica_overflow(
+    directory: ClusterDirectory, config: ClusterConfig, primary: MemberRecord, plain_port: int
+) -> str:
+    """Describe why a port's data would not fit a new replica in `config`; blocks while it queries `primary`.
+
+    The result is empty if the data fits, if the primary can evict it, or if the primary does not respond.
+    """
+    limit_bytes = maxmemory_bytes(config, plain_port)
+    usage = _measure_memory(directory, config, _remote_node(config, primary, plain_port))
+    if usage is None or usage.evicts or not 0 < limit_bytes < min(usage.used_bytes, usage.limit_bytes):
+        return ""
+    return (
+        f"the port holds {_format_mib(usage.used_bytes)} and cannot evict, but a replica's maxmemory would "
+        f"be {_format_mib(limit_bytes)}"
+    )
+
+
 def _describe_oom(limit_bytes: int, usage: Mapping[str, _MemoryUsage | None]) -> list[str]:
     """Warn about the nodes, by name, that would exceed a limit at which they evict nothing."""
     full = [name for name, each in usage.items() if each is not None and each.used_bytes > limit_bytes]
@@ -124,8 +147,11 @@ def _describe_oom(limit_bytes: int, usage: Mapping[str, _MemoryUsage | None]) ->
 
 
 def _describe_evictions(label: str, limit_bytes: int, usage: Iterable[_MemoryUsage | None]) -> list[str]:
-    # Only primaries count: a replica deletes the keys that its primary evicts.
-    primaries = [each for each in usage if each is not None and each.is_primary and each.keys != 0]
+    # Each shard counts once. A replica stands in for a primary on another host, which enforces its limit.
+    measured = [each for each in usage if each is not None and each.keys != 0]
+    primaries = [each for each in measured if each.is_primary]
+    counted = {each.shard for each in primaries}
+    primaries += {each.shard: each for each in measured if each.shard not in counted}.values()
     excess = sum(min(max(each.used_bytes - limit_bytes, 0), each.data_bytes) for each in primaries)
     total = sum(each.data_bytes for each in primaries)
     return (
@@ -160,12 +186,19 @@ def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]
         primary = cluster_map.members_by_id.get(shard.primary_id)
         if primary is None or primary.node_id in local or shard.plain_port in config.memcached_only_ports:
             continue
-        plan = NodePlan(node_id=primary.node_id, port=primary.port, plain_port=shard.plain_port)
-        if "maxmemory" not in port_overrides(config, plan) and maxmemory_bytes(config, shard.plain_port):
-            host = primary.bus_host if primary.host in WILDCARD_HOSTS else primary.host
-            target = Target.for_node(config, host, primary.port, is_plain=bool(shard.plain_port))
-            nodes.append(_Node(name=f"{host}:{primary.port}", plan=plan, target=target))
+        node = _remote_node(config, primary, shard.plain_port)
+        if "maxmemory" not in port_overrides(config, node.plan) and maxmemory_bytes(config, shard.plain_port):
+            nodes.append(node)
     return nodes
+
+
+def _remote_node(config: ClusterConfig, member: MemberRecord, plain_port: int) -> _Node:
+    host = member.bus_host if member.host in WILDCARD_HOSTS else member.host
+    return _Node(
+        name=f"{host}:{member.port}",
+        plan=NodePlan(node_id=member.node_id, port=member.port, plain_port=plain_port),
+        target=Target.for_node(config, host, member.port, is_plain=bool(plain_port)),
+    )
 
 
 def _measure_memory(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _MemoryUsage | None:
@@ -184,11 +217,13 @@ def _measure_memory(directory: ClusterDirectory, config: ClusterConfig, node: _N
         growth_bytes = int(info["value_compression_saved_bytes"]) if is_growing else 0
         usage = _MemoryUsage(
             is_primary=info["role"] == "master",
+            shard=info["master_replid"],
             used_bytes=int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) + growth_bytes,
             allowance_bytes=int(info.get("value_compression_allowance_bytes", 0)),
             data_bytes=int(info["used_memory_dataset"]) + growth_bytes,
             keys=sum(int(value.partition(",")[0].removeprefix("keys=")) for value in databases),
             evicts=info["maxmemory_policy"] != NOEVICTION,
+            limit_bytes=int(info["maxmemory"]) or math.inf,
         )
     except (OSError, *PARSE_ERRORS):
         return None
@@ -212,7 +247,13 @@ def _memory_from_snapshot(
     if found is None:
         return None
     used = int(found[4]) if found[4] else int.from_bytes(found[1] or found[2] or found[3], "little")
-    return _MemoryUsage(is_primary=plan.replica_of is None, used_bytes=used, data_bytes=used, keys=None)
+    return _MemoryUsage(
+        is_primary=plan.replica_of is None,
+        shard=plan.replica_of or plan.node_id,
+        used_bytes=used,
+        data_bytes=used,
+        keys=None,
+    )
 
 
 def _format_mib(size_bytes: int) -> str:

@@ -1,5 +1,6 @@
 """Changes the settings of running nodes with CONFIG SET, or with a restart for immutable settings."""
 
+import time
 from collections.abc import Callable, Collection, Mapping
 
 import attrs
@@ -11,6 +12,7 @@ from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, users_in_setting_names
 from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
@@ -27,6 +29,8 @@ from pycluster.supervisor.wording import group_by_problem
 _IMMUTABLE_CONFIG_ERROR = "can't set immutable config"
 # The error prefix of a node that is running a script.
 _BUSY_ERROR = "BUSY"
+_LIMITS_TIMEOUT_S = 2.0
+_LIMITS_POLL_INTERVAL_S = 0.01
 
 
 @attrs.frozen
@@ -133,8 +137,28 @@ def apply_to_running_nodes(
             to_restart.append(plan)
         rejections[plan.node_id] = rejected
         problems += [(plan.name, text) for text in dict.fromkeys(rejected.values())]
+    resized = [plan for plan in changes_by_node if "maxmemory" in sent_settings.get(plan.node_id, ())]
+    if resized and not has_other_hosts(directory):
+        _wait_for_equal_limits([Target.for_local_node(after, plan) for plan in resized])
     lines_by_problem = tuple(group_by_problem(problems, ": "))
     return ApplyResult(tuple(to_restart), lines_by_problem, unapplied_settings, sent_settings, rejections)
+
+
+def _wait_for_equal_limits(targets: list[Target]) -> None:
+    """Wait until these nodes no longer enforce each other's previous `maxmemory`, which takes a new version
+    of the cluster map. If the bus is down, the limits take effect later, and `status` reports that.
+    """
+    deadline_s = time.monotonic() + _LIMITS_TIMEOUT_S
+    while any(map(_has_unequal_limits, targets)) and time.monotonic() < deadline_s:
+        time.sleep(_LIMITS_POLL_INTERVAL_S)
+
+
+def _has_unequal_limits(target: Target) -> bool:
+    try:
+        return "maxmemory_node:" in str(execute(target, [("INFO", "memory")])[0])
+    except OSError:
+        # The node has applied the setting, and a busy or restarting node is not worth waiting for.
+        return False
 
 
 def _remove_compression_markers(directory: ClusterDirectory, plan: NodePlan) -> list[str]:

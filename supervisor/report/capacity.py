@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.supervisor.report.limits import describe_limits, describe_ports, describe_size
 from pycluster.supervisor.report.report import ClusterReport, NodeReport
-from pycluster.supervisor.wording import join_with_and, pluralize
+from pycluster.supervisor.wording import join_truncated, join_with_and, pluralize
 
 
 @attrs.frozen(kw_only=True)
@@ -18,10 +18,11 @@ class PortCapacity:
     Attributes:
         name: The ports at which clients reach the shards.
         plain_port: The port that identifies a shard without slots; 0 for the shards with slots.
-        capacity_bytes: The sum of the shards' `maxmemory`.
+        capacity_bytes: The sum of the shards' limits, each the `maxmemory` of its smallest node.
         used_bytes: The memory that counts towards it, including the replication backlog.
         shards_count: The shards in these sums, which are those with a responsive node on this host.
         other_shards_count: The port's remaining shards.
+        smallest_nodes: The addresses of the nodes that limit a shard to less than its other nodes allow.
     """
 
     name: str
@@ -30,6 +31,7 @@ class PortCapacity:
     used_bytes: int
     shards_count: int
     other_shards_count: int
+    smallest_nodes: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         total = self.shards_count + self.other_shards_count
@@ -37,7 +39,9 @@ class PortCapacity:
         if self.other_shards_count:
             shards = f" in this host's {self.shards_count} of {total} shards"
         used = f"{describe_size(self.used_bytes)} used ({100 * self.used_bytes / self.capacity_bytes:.0f} %)"
-        return f"{self.name}: {describe_size(self.capacity_bytes)}{shards}, {used}"
+        cause = f"; limited by the smaller maxmemory of {join_truncated(self.smallest_nodes)}"
+        size = describe_size(self.capacity_bytes)
+        return f"{self.name}: {size}{shards}, {used}{cause if self.smallest_nodes else ''}"
 
 
 def describe_memory(report: ClusterReport) -> list[str]:
@@ -68,6 +72,7 @@ def port_capacities(report: ClusterReport) -> list[PortCapacity]:
                 used_bytes=sum(node.used_bytes for node in measured),
                 shards_count=len(measured),
                 other_shards_count=len(primaries) - len(measured),
+                smallest_nodes=tuple(node.smallest_node for node in measured if node.smallest_node),
             )
             capacities.append(capacity)
     return capacities

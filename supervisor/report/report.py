@@ -86,7 +86,8 @@ class NodeReport:
         databases: The databases of a primary behind a plain port.
         trouble: The process's `trouble`, or a message about replicated commands that failed.
         used_bytes: The memory that counts towards `maxmemory_bytes`, plus the allowance of compression.
-        maxmemory_bytes: The memory limit; 0 for none.
+        maxmemory_bytes: The memory limit in effect, which is the smallest in the shard; 0 for none.
+        smallest_node: The address of the node that sets this limit; empty if the shard's limits are equal.
         compressed_raw_bytes: The original size of the compressed values.
         compressed_stored_bytes: Their size in memory.
     """
@@ -126,6 +127,7 @@ class NodeReport:
     trouble: str = ""
     used_bytes: int = 0
     maxmemory_bytes: int = 0
+    smallest_node: str = ""
     maxmemory_policy: str = ""
     compressed_raw_bytes: int = 0
     compressed_stored_bytes: int = 0

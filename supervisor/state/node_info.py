@@ -90,6 +90,16 @@ class NodeInfo:
         return max(self.number("used_memory") - self.number("mem_not_counted_for_evict"), 0)
 
     @property
+    def smallest_node(self) -> str:
+        """The address of the node whose `maxmemory` limits the shard; empty if all limits are equal."""
+        return self.info.get("maxmemory_node", "")
+
+    @property
+    def is_limited_by_peer(self) -> bool:
+        """Whether another node of the shard has a smaller `maxmemory` than this one."""
+        return "maxmemory_configured" in self.info
+
+    @property
     def allowance_bytes(self) -> int:
         """The memory above `maxmemory` that the node grants its compressed data."""
         return self.number("value_compression_allowance_bytes")

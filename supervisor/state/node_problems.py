@@ -62,7 +62,7 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
         is_full, reason = is_stuck and "errorstat_OOM" in fields, "no evictable keys remain"
     if not is_full:
         return _coordination_problem(fields)
-    return f"refuses writes with OOM: maxmemory ({limit_bytes / 2**20:.1f} MiB) is reached and {reason}"
+    return f"refuses writes with OOM: {_describe_limit(fields)} is reached and {reason}"
 
 
 def _memory_warning(fields: Mapping[str, str]) -> str:
@@ -73,8 +73,13 @@ def _memory_warning(fields: Mapping[str, str]) -> str:
     ratio, reason = _counted_bytes(fields) / limit_bytes, _why_nothing_is_evicted(fields)
     if ratio < NEARLY_FULL_RATIO or not reason:
         return ""
-    usage = f"uses {100 * ratio:.0f} % of maxmemory ({limit_bytes / 2**20:.1f} MiB)"
+    usage = f"uses {100 * ratio:.0f} % of {_describe_limit(fields)}"
     return f"{usage} and will refuse writes when it is full, because {reason}"
+
+
+def _describe_limit(fields: Mapping[str, str]) -> str:
+    origin = f", set by {fields.get('maxmemory_node')}" if "maxmemory_configured" in fields else ""
+    return f"maxmemory ({int(fields['maxmemory']) / 2**20:.1f} MiB{origin})"
 
 
 def _counted_bytes(fields: Mapping[str, str]) -> int:

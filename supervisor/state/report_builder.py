@@ -115,6 +115,7 @@ def _with_reply(
         maxclients=reply.number("maxclients"),
         used_bytes=reply.counted_bytes + reply.allowance_bytes,
         maxmemory_bytes=reply.number("maxmemory"),
+        smallest_node=reply.smallest_node,
         maxmemory_policy=reply.info.get("maxmemory_policy", ""),
         compressed_raw_bytes=reply.number("value_compression_raw_bytes"),
         compressed_stored_bytes=reply.number("value_compression_stored_bytes"),

@@ -21,7 +21,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.provisioning.data_loss import predict_impact
+from pycluster.supervisor.provisioning.data_loss import describe_replica_overflow, predict_impact
 from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
 from pycluster.supervisor.provisioning.placement_options import PlacementOptions
 from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
@@ -103,7 +103,7 @@ class PlacementAgent:
         return True
 
     def _plan_replica(self, plain_port: int) -> tuple[NodePlan, ...]:
-        """Plan a replica of a port's shard. Blocks; raises `SupervisorError` if it would evict data."""
+        """Plan a replica of a port's shard. Blocks; raises `SupervisorError` if data would not fit."""
         config, cluster_map = self._get_config(), load_cluster_map(self._directory)
         primary_id = next(
             (each.primary_id for each in cluster_map.shards if each.plain_port == plain_port), None
@@ -117,6 +117,9 @@ class PlacementAgent:
             check_maxmemory_shares(self._directory, config, after)
         except InputError as exc:
             raise SupervisorError(f"{exc}; {CACHE_HINT}") from exc
+        primary = cluster_map.members_by_id[primary_id]
+        if overflow := describe_replica_overflow(self._directory, after, primary, plain_port):
+            raise SupervisorError(f"{overflow}; {CACHE_HINT if after.cache else 'raise maxmemory there'}")
         if losses := predict_impact(self._directory, config, after).losses:
             raise SupervisorError(
                 f"another node would lower the shares of --cache: {losses[0]}; {CACHE_HINT}"

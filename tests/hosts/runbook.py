@@ -21,6 +21,7 @@ from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import SUBNET, Lan
+from pycluster.cluster.placement.layout import KEPT_SHARE_MIN
 from pycluster.supervisor.hints import DIRECTORY_DEFAULT
 
 Test = TypeVar("Test", bound=Callable[..., None])
@@ -127,6 +128,14 @@ class Runbook:
                 count += len(keys)
             self.keys[CACHE_PORT] = sorted({key.decode() for key in client.scan_iter(count=1_000)})
         self.save(*hosts)
+
+    def accept_evictions(self, host: Host) -> None:
+        """Expect only the cache's remaining keys, after shards have shrunk to fit smaller replicas."""
+        with self.client(host, CACHE_PORT) as client:
+            remaining = {key.decode() for key in client.scan_iter(count=1_000)}
+        kept = [key for key in self.keys[CACHE_PORT] if key in remaining]
+        assert len(kept) >= KEPT_SHARE_MIN * len(self.keys[CACHE_PORT])
+        self.keys[CACHE_PORT] = kept
 
     def save(self, *hosts: Host) -> None:
         """Save a snapshot on every node, as a save point eventually would."""

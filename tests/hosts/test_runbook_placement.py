@@ -38,7 +38,7 @@ def test_running_cluster_is_converted_to_automatic_placement_and_back(runbook: R
 def test_replicas_are_added_to_a_full_cache(runbook: Runbook) -> None:
     first, second, _third = hosts = runbook.create()
     runbook.run(second, guide_commands("placement.md")[0].replace("--replicas 1", "--replicas 2"))
-    _wait_for_status(first, "a replica of port")
+    _wait_for_status(first, "raise the memory limits")
     runbook.check_data(first)
     for host in hosts:
         runbook.run(host, "pycluster up --cache 160mb")

@@ -102,15 +102,15 @@ def test_first_host_with_an_empty_disk_refuses_writes_and_rejoins(runbook: Runbo
         assert "a second cluster" in host.cli.directory.bus_log.read_text()
     assert FOUNDED in runbook.run(first, "pycluster doctor", status=1)
     assert f"recover --lost {lost_id:.8}" in advised_commands(second.cli, REPLACED)[-1]
-    down, delete, recover, join, grow = guide_commands("rejoin.md#replace-the-disk-of-the-first-host")
+    down, delete, recover, join = guide_commands("rejoin.md#replace-the-disk-of-the-first-host")
     assert FOUNDED in runbook.run(first, join, status=2)
     runbook.run(first, down)
     runbook.run(first, delete)
     runbook.run(second, recover, stdin="y\n")
     runbook.run(first, join)
-    for host in hosts:
-        runbook.run(host, grow.replace("SIZE", "128mb"))
     wait_for_placement(*hosts)
+    wait_for_replicas(second, 1)
+    runbook.accept_evictions(second)
     runbook.save(*hosts)
     runbook.finish(*hosts)
 
@@ -157,12 +157,8 @@ def test_port_replica_that_a_full_host_refuses_is_started_after_the_advice(
     empty.join(kept)
     wait_for_placement(kept, full, empty)
     assert any(plan.plain_port for host in (full, empty) for plan in host.cli.config.nodes)
-    # The port's replica reduces its host's shares, which can then be too small for a full shard's replica.
-    if "raise the memory limits and run `rebalance`" in kept.cli.run("doctor").stdout:
-        for host in (kept, full, empty):
-            runbook.run(host, "pycluster up --cache 128mb")
-        runbook.run(kept, "pycluster rebalance")
-        wait_for_placement(kept, full, empty)
+    # The port's replica reduces its host's shares, so a full shard may have shrunk for its new replica.
+    runbook.accept_evictions(kept)
     runbook.save(kept, full, empty)
     runbook.finish(kept, full, empty)
 

@@ -44,8 +44,12 @@ use pycluster_tls::TlsSettings;
 /// The settings of a node. The rows in [`settings`] define their names, types and ranges.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// In bytes; 0 means no limit.
+    /// The memory limit in effect: the smaller of `configured_maxmemory` and `peer_maxmemory`. 0 means no limit.
     pub maxmemory: u64,
+    /// The setting `maxmemory`, as CONFIG GET reports it.
+    pub configured_maxmemory: u64,
+    /// The smallest `maxmemory` of the shard's other nodes; 0 if none of them has a limit.
+    pub(crate) peer_maxmemory: u64,
     /// The memory limit for all clients combined.
     pub maxmemory_clients: MemoryShare,
     /// The memory limit for the keys that are protected from eviction by default.
@@ -220,6 +224,8 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             maxmemory: 0,
+            configured_maxmemory: 0,
+            peer_maxmemory: 0,
             maxmemory_clients: MemoryShare::Bytes(0),
             maxmemory_coordination: MemoryShare::Percent(50),
             maxmemory_policy: Policy::NoEviction,
@@ -374,8 +380,16 @@ impl Config {
             row.set(&mut changed, value.as_ref()).map_err(|reason| ConfigError::Invalid { name, reason })?;
         }
         changed.change_count += 1;
+        changed.set_peer_maxmemory(self.peer_maxmemory);
         *self = changed;
         Ok(())
+    }
+
+    /// Sets the smallest `maxmemory` of the shard's other nodes, and updates the limit in effect.
+    pub fn set_peer_maxmemory(&mut self, bytes: u64) {
+        self.peer_maxmemory = bytes;
+        let limits = [self.configured_maxmemory, bytes];
+        self.maxmemory = limits.into_iter().filter(|&limit| limit > 0).min().unwrap_or(0);
     }
 
     /// Returns the settings whose names match a glob pattern, with their values.

@@ -20,6 +20,7 @@ use pycluster_server::clients::{ControlRequest, ReplyValue, Requester, SessionFl
 use pycluster_server::cluster::migration::Migrations;
 use pycluster_server::cluster::ownership::Topology;
 use pycluster_server::cluster::search_coordinator::{Address, SearchCoordinator};
+use pycluster_server::limits::shard;
 use pycluster_server::persistence::disk::DirectoryLockedError;
 use pycluster_server::persistence::snapshot::{Purpose, Snapshots, remove_stale_files};
 use pycluster_server::server::observe::info::{self, InfoContext};
@@ -318,6 +319,16 @@ impl Engine {
         server.change_settings(settings)?;
         server.apply_settings(keyspace);
         Ok(server.apply_aof_settings(keyspace)?)
+    }
+
+    /// Applies the memory limit of the shard's other nodes; see [`shard::set_limit`].
+    ///
+    /// # Errors
+    /// The engine is closed, or setting a timer failed.
+    pub fn set_shard_limit(&mut self, peer_bytes: u64, smallest_node: String) -> Result<(), EngineError> {
+        self.ensure_open()?;
+        shard::set_limit(&mut self.core.keyspace, &mut self.core.server, peer_bytes, smallest_node);
+        Ok(self.reactor.run_post_batch(&mut self.core)?)
     }
 
     /// Returns the INFO fields of the given sections, or of the default sections if none are given.

@@ -208,6 +208,10 @@ impl Engine {
         self.core().config_set(as_slice_pairs(&settings)).map_err(to_py_err)
     }
 
+    fn set_shard_limit(&mut self, peer_bytes: u64, smallest_node: String) -> PyResult<()> {
+        self.core().set_shard_limit(peer_bytes, smallest_node).map_err(to_py_err)
+    }
+
     fn load_users(&mut self, text: &[u8], path: &str) -> PyResult<()> {
         self.core().load_users(text, path).map_err(to_py_err)
     }

@@ -25,6 +25,7 @@ class FakeEngine(EngineStandIn):
     topologies: list[Topology] = attrs.field(factory=list)
     leases: list[bytes | None] = attrs.field(factory=list)
     """The expiry bytes of each lease file passed to `set_lease_file`, or None where no file was passed."""
+    shard_limit: tuple[int, str] = (0, "")
     settings: dict[str, str] = attrs.field(
         factory=lambda: {
             "cluster-announce-hostname": "",
@@ -32,6 +33,8 @@ class FakeEngine(EngineStandIn):
             "cluster-announce-port": "0",
             "cluster-preferred-endpoint-type": "ip",
             "cluster-replica-no-failover": "no",
+            "maxmemory": "0",
+            "repl-backlog-size": "10485760",
             "replica-serve-stale-data": "yes",
         }
     )
@@ -41,6 +44,9 @@ class FakeEngine(EngineStandIn):
 
     def config_set(self, settings: Mapping[str, str]) -> None:
         self.settings.update(settings)
+
+    def set_shard_limit(self, peer_bytes: int, smallest_node: str) -> None:
+        self.shard_limit = peer_bytes, smallest_node
 
     def set_topology(
         self,

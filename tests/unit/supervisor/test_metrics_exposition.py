@@ -90,3 +90,12 @@ def test_unparsable_fields_drop_only_their_own_samples():
 def test_instance_label_has_the_host_name_instead_of_a_wildcard_address(wildcard):
     assert instance_label(wildcard, 7000) == f"{socket.gethostname()}:7000"
     assert instance_label("10.0.0.1", 7000) == "10.0.0.1:7000"
+
+
+def test_shard_limit_names_the_smallest_node():
+    page = MetricsPage()
+    info = {"maxmemory": "100", "maxmemory_configured": "200", "maxmemory_node": "10.0.0.2:7000"}
+    add_node_metrics(page.series(), node_stats(info))
+    samples = parse_page(page)
+    assert samples["pycluster_shard_max_bytes"] == [({"smallest_node": "10.0.0.2:7000"}, 100)]
+    assert samples["redis_memory_max_bytes"] == [({}, 100)]

@@ -7,7 +7,7 @@ use crate::MemoryShare;
 use crate::kinds::invalid_keyword_error;
 
 pub(super) const TABLE: &[Setting] = &[
-    memory!("maxmemory", maxmemory, 0, u64::MAX).scope(Scope::Port).tags(&[Tag::BackedUp]),
+    memory!("maxmemory", configured_maxmemory, 0, u64::MAX).scope(Scope::Port).tags(&[Tag::BackedUp]),
     row(
         "maxmemory-policy",
         Kind::Custom {

@@ -4,3 +4,4 @@ pub mod compression;
 pub mod coordination;
 pub mod memory;
 pub mod rebuild_reserve;
+pub mod shard;

@@ -102,6 +102,8 @@ pub struct MemoryManagement {
     pub(crate) advisor: Advisor,
     pub defragmentation: DefragmentationPace,
     pub(crate) allowance: Allowance,
+    /// The node whose `maxmemory` limits the shard; empty if all nodes have the same limit.
+    pub(crate) smallest_node: String,
     pub clients: ClientMemory,
     /// The size of the clients' buffers at which the spare memory is measured again.
     pub(crate) next_buffer_check_bytes: u64,

@@ -43,7 +43,8 @@ impl Server {
 
     fn disconnect_largest(&mut self, excess_bytes: u64, memory: SpareMemory) {
         // An explicit `maxmemory-clients` replaces this limit.
-        let limits_clients = self.config.maxmemory_clients.limit_bytes(self.config.maxmemory).is_none();
+        let limits_clients =
+            self.config.maxmemory_clients.limit_bytes(self.config.configured_maxmemory).is_none();
         let mut candidates: Vec<_> = self
             .clients
             .others()

@@ -12,7 +12,7 @@ impl Server {
     /// Disconnects the largest stalled clients until the remaining ones fit into their budget.
     pub fn disconnect_stalled_clients(&mut self) {
         let timeout_us = self.config.client_stall_timeout as u64 * 1_000_000;
-        if self.config.maxmemory == 0 || timeout_us == 0 {
+        if self.config.configured_maxmemory == 0 || timeout_us == 0 {
             return;
         }
         let now_us = self.now.monotonic_us;
@@ -24,7 +24,7 @@ impl Server {
             .map(|client| (client.memory_bytes() as u64, client.key))
             .collect();
         let mut total_bytes: u64 = stalled.iter().map(|(bytes, _)| bytes).sum();
-        let budget_bytes = self.config.maxmemory / MAXMEMORY_BUDGET_DIVISOR;
+        let budget_bytes = self.config.configured_maxmemory / MAXMEMORY_BUDGET_DIVISOR;
         if total_bytes <= budget_bytes {
             return;
         }

@@ -78,7 +78,7 @@ impl Core {
             sync.is_from_member = is_from_pycluster && server.ownership.is_member;
             sync.capacity = SyncCapacity {
                 old_bytes: self.keyspace.used_bytes().saturating_sub(server.memory.startup_bytes),
-                limit_bytes: server.config.maxmemory,
+                limit_bytes: server.config.configured_maxmemory,
                 directory: server.config.directory().to_path_buf(),
                 previous_file_error: server
                     .replication

@@ -6,19 +6,21 @@ use pycluster_store::rdb::write::write_eof;
 
 use super::save;
 use crate::clients::{Client, ClientKey, ReplicaLink, ReplicaState};
+use crate::limits::shard::is_shrinking;
 use crate::persistence::snapshot::{BufferedSnapshot, Framing, Purpose, ReplicaSink, RunningSnapshot, Sink};
 use crate::replication::new_replication_id;
 use crate::server::{Core, Server};
 
 impl Core {
-    /// Starts a snapshot for the waiting replicas, once the diskless sync delay allows it. Only an automatic
-    /// save is preempted for that.
+    /// Starts a snapshot for the waiting replicas, once the diskless sync delay allows it and the data
+    /// fits the shard's smallest node. Only an automatic save is preempted for that.
     #[inline]
     pub fn start_full_sync_if_due(&mut self) {
         if self.server.replication.has_waiting_replicas
             && !self.server.scripting.scripts.is_busy()
             && (self.server.persistence.snapshots.running.is_none()
                 || self.server.persistence.saves.is_preemptible())
+            && !is_shrinking(&self.keyspace, &self.server)
         {
             begin_if_due(&mut self.keyspace, &mut self.server);
         }

@@ -34,6 +34,12 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add_bytes("total_system_memory", process::system_memory_bytes());
     add_script_memory(fields, server);
     fields.add_bytes("maxmemory", server.config.maxmemory);
+    if server.config.maxmemory != server.config.configured_maxmemory {
+        fields.add("maxmemory_configured", server.config.configured_maxmemory);
+    }
+    if !server.memory.smallest_node.is_empty() {
+        fields.add("maxmemory_node", &server.memory.smallest_node);
+    }
     fields.add("maxmemory_policy", server.config.maxmemory_policy);
     fields.add_ratio("allocator_frag_ratio", ratio(memory.active, memory.used));
     fields.add("allocator_frag_bytes", difference(memory.active, memory.used));
