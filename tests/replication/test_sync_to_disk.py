@@ -2,6 +2,7 @@
 
 import os
 import resource
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -191,20 +192,25 @@ def test_replica_without_disk_space_or_memory_keeps_its_data_and_retries(
 def test_replica_is_promoted_with_the_whole_snapshot_if_its_primary_dies_during_the_load(
     tmp_path: Path,
 ) -> None:
-    settings = {"repl-backlog-size": "16kb"}
+    settings = {"repl-backlog-size": "16kb", "cluster-node-timeout": "20000"}
     with LocalCluster(nodes=2, directory=tmp_path / "cluster", maxmemory=LIMIT, settings=settings) as cluster:
         nodes = {node.role: node for node in cluster.status().nodes}
         primary, replica = (redis.Redis(port=nodes[role].port) for role in ("primary", "replica"))
         write_keys(primary, "old")
         assert primary.wait(1, 60_000) == 1
         replica.config_set("key-load-delay", HOLD_US)
-        # The replica misses more writes than the backlog holds.
-        with primary.pipeline() as transaction:
-            transaction.client_kill_filter(_type="replica")
-            transaction.set("{k}missed:1", b"x" * MIB).set("{k}missed:2", b"y" * MIB).execute()
+        # A replica that exceeds its output limit needs a full sync.
+        primary.config_set("client-output-buffer-limit", "replica 1mb 0 0")
+        os.kill(nodes["replica"].pid, signal.SIGSTOP)
+        try:
+            write_keys(primary, "new", 3_000)
+            while primary.info("replication")["connected_slaves"]:
+                write_keys(primary, "new", 3_000)
+        finally:
+            os.kill(nodes["replica"].pid, signal.SIGCONT)
         wait_until(lambda: replica.info("persistence")["loading"] == 1, "the snapshot's load")
         cluster.kill(nodes["primary"].port)
         wait_until(lambda: replica.info("replication")["role"] == "master", "the promotion")
-        assert replica.dbsize() == KEY_COUNT + 2
+        assert replica.dbsize() == KEY_COUNT + 3_000
         cluster.wait_serving()
         assert replica.set("{k}after", 1)
