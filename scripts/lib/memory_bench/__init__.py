@@ -1,0 +1,1 @@
+"""The rows of `scripts/tools/bench-memory`."""
