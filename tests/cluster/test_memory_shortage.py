@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import attrs
 import pytest
@@ -104,3 +105,39 @@ def test_lagging_replica_is_disconnected_when_memory_is_short(host: Host) -> Non
         host.memory.set_available(RESERVE_MIB // 8)
         wait_until(lambda: node.info("replication")["connected_slaves"] == 0, "the disconnect")
         wait_until(lambda: node.info("memory")["used_memory"] < 20 << 20, "the stream to be freed")
+
+
+def overwrite_keys(node: redis.Redis) -> None:
+    """Write 100 MB, always to the same keys."""
+    for batch in range(100):
+        node.mset({f"{{k}}{batch}:{number}": os.urandom(1_000) for number in range(1_000)})
+
+
+def test_stalled_backup_is_disconnected_when_memory_is_short(host: Host) -> None:
+    node = redis.Redis(port=host.node_port)
+    overwrite_keys(node)
+    with socket.create_connection(("127.0.0.1", host.node_port)) as backup:
+        backup.sendall(encode([b"REPLCONF", b"capa", b"eof", b"rdb-only", b"1"]))
+        assert backup.recv(5) == b"+OK\r\n"
+        backup.sendall(encode([b"SYNC"]))
+        assert backup.recv(1)
+        overwrite_keys(node)
+        assert node.info("replication")["connected_slaves"] == 1
+        host.memory.set_available(RESERVE_MIB // 8)
+        wait_until(lambda: node.info("replication")["connected_slaves"] == 0, "the disconnect")
+
+
+def test_snapshot_on_a_stalled_disk_delays_clients_when_memory_is_short(host: Host) -> None:
+    node = redis.Redis(port=host.node_port)
+    overwrite_keys(node)
+    # The save blocks until its temporary file, a pipe, has a reader.
+    pipe = Path(node.config_get("dir")["dir"], f"temp-{node.info('server')['process_id']}.rdb")
+    os.mkfifo(pipe)
+    node.bgsave()
+    try:
+        overwrite_keys(node)
+        assert "rdb_memory_wait_ms" not in node.info("persistence")
+        host.memory.set_available(RESERVE_MIB // 8)
+        wait_until(lambda: "rdb_memory_wait_ms" in node.info("persistence"), "the backpressure")
+    finally:
+        pipe.read_bytes()

@@ -28,6 +28,8 @@ pub struct Stats {
     pub unapplied_commands: u64,
     /// Full syncs whose snapshot this node has received into a file.
     pub(crate) full_syncs_to_disk: u64,
+    /// The time for which clients have waited for a snapshot's disk because memory was short.
+    pub(crate) snapshot_waits_ms: u64,
     /// Number of system calls that received data.
     pub reads: u64,
     /// Number of system calls that sent data.

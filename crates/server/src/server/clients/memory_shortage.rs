@@ -1,6 +1,8 @@
-//! Limits client and replication buffers to the memory that the machine or cgroup has left.
+//! Limits client, replication and snapshot buffers to the memory that the machine or cgroup has left.
 //!
 //! The buffers do not count towards `maxmemory`. Without this limit, they could make the kernel kill a node.
+
+use std::time::Duration;
 
 use pycluster_config::format_memory;
 use pycluster_system::log_lines;
@@ -13,6 +15,12 @@ use crate::server::Server;
 /// processes allocate from the same memory.
 const GROWTH_SHIFT: u32 = 4;
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
+/// A replica that keeps up has less pending output than this, even during a full sync.
+const HEALTHY_REPLICA_BYTES: u64 = 8 << 20;
+/// A snapshot queues more than this for the disk only if clients change keys faster than the disk saves them.
+const HEALTHY_DISK_QUEUE_BYTES: u64 = 32 << 20;
+/// The longest wait for the disk in one check. Clients are served between two checks.
+const DISK_WAIT_MS_MAX: u32 = 90;
 
 impl Server {
     /// Calls [`Server::limit_buffers`] if the clients' buffers have grown enough since its last call.
@@ -27,7 +35,8 @@ impl Server {
     #[cold]
     pub fn limit_buffers(&mut self) {
         let client_bytes = self.clients.buffers.bytes();
-        let held_bytes = client_bytes + self.stream.log.len().saturating_sub(self.config.backlog_bytes());
+        let stream_bytes = self.stream.log.len().saturating_sub(self.config.backlog_bytes());
+        let held_bytes = client_bytes + stream_bytes + self.persistence.snapshots.disk.pending_bytes();
         if self.config.maxmemory == 0 || held_bytes <= BUFFER_BYTES_MIN {
             self.memory.next_buffer_check_bytes = BUFFER_BYTES_MIN;
             return;
@@ -36,9 +45,21 @@ impl Server {
         let limit_bytes = memory.buffer_limit_bytes(held_bytes);
         if held_bytes > limit_bytes {
             self.disconnect_largest(held_bytes - limit_bytes, memory);
+            self.wait_for_disk();
         }
         let growth_bytes = limit_bytes.saturating_sub(held_bytes) >> GROWTH_SHIFT;
         self.memory.next_buffer_check_bytes = client_bytes + growth_bytes.max(GROWTH_BYTES_MIN);
+    }
+
+    /// Backpressure: slows clients down to the pace at which the disk takes a snapshot's old values.
+    fn wait_for_disk(&mut self) {
+        for _ in 0..DISK_WAIT_MS_MAX {
+            if self.persistence.snapshots.disk.pending_bytes() <= HEALTHY_DISK_QUEUE_BYTES {
+                break;
+            }
+            self.monitoring.stats.snapshot_waits_ms += 1;
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     fn disconnect_largest(&mut self, excess_bytes: u64, memory: SpareMemory) {
@@ -88,5 +109,5 @@ impl Server {
 fn lagging_replica_bytes(client: &Client) -> Option<u64> {
     let link =
         client.session.replica.as_deref().filter(|_| !client.session.flags.contains(SessionFlags::KILLED))?;
-    (link.excess_bytes > BUFFER_BYTES_MIN).then(|| link.excess_bytes + client.reply.queue.len() as u64)
+    Some(link.excess_bytes + client.reply.queue.len() as u64).filter(|bytes| *bytes > HEALTHY_REPLICA_BYTES)
 }

@@ -42,6 +42,9 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
 fn write_durability(server: &Server, fields: &mut Fields) {
     let (saves, aof) = (&server.persistence.saves, &server.persistence.aof);
     let has_persistence = server.config.aof.enabled || !server.config.save.is_empty();
+    if server.monitoring.stats.snapshot_waits_ms > 0 {
+        fields.add("rdb_memory_wait_ms", server.monitoring.stats.snapshot_waits_ms);
+    }
     fields.add("full_sync_unsaved", u8::from(has_persistence && saves.is_sync_unsaved));
     fields.add("rdb_last_successful_save", saves.succeeded_count);
     if server.config.aof.enabled {
