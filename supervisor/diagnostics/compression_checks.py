@@ -1,4 +1,4 @@
-"""The checks of `doctor` for `value-compression`: missing settings and the saving."""
+"""The checks of `doctor` for `value-compression`: missing settings, large allowances and the saving."""
 
 import time
 from collections.abc import Iterator, Sequence
@@ -21,6 +21,8 @@ from pycluster.supervisor.wording import join_truncated
 SAVING_BYTES_MIN = 16 << 20
 SAVING_SHARE_MIN = 0.2
 """A saving is reported only if it reaches both this size and this share of the primaries' memory."""
+ALLOWANCE_SHARE_MIN = 1 / 8
+"""An allowance is reported if it exceeds this share of `maxmemory`. The node then logs it too."""
 POLLS_MAX = 40
 POLL_INTERVAL_S = 0.05
 
@@ -55,6 +57,7 @@ def check_compression(directory: ClusterDirectory, cluster: CheckContext) -> Ite
             remedy=remedy,
             is_note=True,
         )
+    yield from _check_allowances(cluster, nodes)
     primaries = [node for node in nodes if node.role is Role.PRIMARY and node.node_id not in compressing]
     used_bytes = sum(cluster.replies[node.node_id].number("used_memory") for node in primaries)
     if used_bytes < SAVING_BYTES_MIN:
@@ -85,6 +88,23 @@ def check_stopped_compression(
             remedy=Remedy("start with the setting", format_cmd(f"up --detach --{COMPRESSION_SETTING} yes")),
             is_note=True,
         )
+
+
+def _check_allowances(cluster: CheckContext, nodes: Sequence[NodeRecord]) -> Iterator[Finding]:
+    for node in nodes:
+        reply = cluster.replies[node.node_id]
+        limit_bytes = reply.number("maxmemory")
+        if node.role is Role.PRIMARY and reply.allowance_bytes > ALLOWANCE_SHARE_MIN * limit_bytes > 0:
+            yield Finding(
+                kind="compression-allowance",
+                where=cluster.node_name(node),
+                problem=f"the compressed data may exceed maxmemory ({limit_bytes / 2**20:.1f} MiB) by "
+                f"{reply.allowance_bytes / 2**20:.1f} MiB, because the node keeps keys that fitted before",
+                remedy=Remedy(
+                    f"lower maxmemory slightly with `{cluster.format_cmd('config set maxmemory SIZE')}`, "
+                    "which evicts the excess; to keep the keys, first raise it by more than the excess"
+                ),
+            )
 
 
 def _starting_without_compression(

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import pytest
 import redis
-from support.advice import wait_for_report, wait_until_resolved
+from support.advice import advised_commands, wait_until_resolved
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.processes import running
@@ -288,18 +288,31 @@ def test_doctor_estimates_the_saving_and_restart_protects_a_temporary_setting(
     wait_until_resolved(command_line, SETTING)
 
 
-def test_restart_with_a_much_lower_limit_announces_its_evictions(command_line: CommandLine) -> None:
+@pytest.mark.parametrize("is_raised_first", [False, pytest.param(True, marks=pytest.mark.extended)])
+def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(
+    command_line: CommandLine, is_raised_first: bool
+) -> None:
     options = ("--maxmemory-policy", "allkeys-lru", f"--{SETTING}", "yes", "--save", "900 1")
     port, rng = start(command_line, *options), random.Random(1)
     with redis.Redis(port=port) as client:
         for first in range(0, KEYS, 100):
             client.mset({f"{{a}}{first + each}": rng.randbytes(1_000) + bytes(3_000) for each in range(100)})
     command_line.succeed("down")
-    assert "will be evicted" in command_line.run("up", "-d", "--maxmemory", "4mb", "--yes").stderr
-    # The allowance of so small a node is 512 KiB.
-    within_allowance = re.compile(r" (9.|10.|11[0-3]) % of 4 MiB")
-    wait_for_report(command_line, "status", lambda text: bool(within_allowance.search(text)))
-    assert "the compressed data exceeds 'maxmemory' by" in command_line.succeed("logs", str(port))
+    command_line.succeed("up", "-d", "--maxmemory", "4mb", "--yes")
+    wait_until(lambda: not memory(port)["value_compression_in_progress"], "the background pass")
+    percent = re.search(r"([0-9]+) % of 4 MiB", command_line.succeed("status"))
+    assert percent is not None
+    assert 150 < int(percent[1]) < 200
+    [set_limit] = advised_commands(command_line, "may exceed maxmemory (4.0 MiB)")
+    if is_raised_first:
+        for size in ("9mb", "8mb"):
+            command_line.shell(set_limit.replace("SIZE", size))
+        with redis.Redis(port=port) as client:
+            assert client.dbsize() == KEYS
+    else:
+        output = command_line.shell(set_limit.replace("SIZE", "4095kb"))
+        assert re.search(r"up to [23]\.[0-9] MiB .* will be evicted", output), output
+    wait_until_resolved(command_line, "may exceed maxmemory")
 
 
 def test_every_host_checks_its_own_nodes_before_switching_off(

@@ -3,6 +3,7 @@
 import itertools
 import random
 import shutil
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -10,16 +11,17 @@ from pathlib import Path
 import attrs
 import pytest
 import redis
+from differential.server import start_program
 from replication import servers
 from replication.servers import Peer, StartPeer
 from support.compression import Compression, Records
+from support.machine_memory import RESERVE_MIB, MachineMemory
 from support.waiting import wait_until
 
 from pycluster.node.process.memory_report import memory_report
 from pycluster.runtime.parsing.info import parse_info_fields
 
 MAXMEMORY_BYTES = 4 << 20
-ALLOWANCE_BYTES_MIN = 512 << 10
 BATCH = 100
 OPTIONS = {
     "value_compression": "yes",
@@ -136,20 +138,43 @@ def test_rotations_keep_every_key(full: FullNode) -> None:
             full.assert_fits(full.primary)
 
 
-def test_allowance_is_bounded_and_a_higher_limit_absorbs_it(
+def test_restart_keeps_every_key_even_if_the_data_has_grown_by_half(
     full: FullNode, tmp_path: Path, start: StartPeer
 ) -> None:
     """A lower limit stands for a dictionary that misses a rare kind of value, which happens by chance."""
     full.primary.command("SAVE")
     shutil.copy(full.primary.folder / "dump.rdb", tmp_path)
-    limit_bytes = MAXMEMORY_BYTES * 2 // 3
-    node = start(**OPTIONS | {"maxmemory": str(limit_bytes)}, dir=str(tmp_path))
-    wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the excess to be evicted")
-    allowance_bytes = node.client.info("memory")["value_compression_allowance_bytes"]
-    assert 0 < allowance_bytes <= ALLOWANCE_BYTES_MIN
+    node = start(**OPTIONS | {"maxmemory": str(MAXMEMORY_BYTES * 2 // 3)}, dir=str(tmp_path))
+    full.assert_fits(node)
+    assert node.client.info("memory")["value_compression_allowance_bytes"] > MAXMEMORY_BYTES // 8
 
-    node.command("CONFIG", "SET", "maxmemory", limit_bytes + allowance_bytes)
-    assert node.client.info("memory")["value_compression_allowance_bytes"] == 0
+    node.command("CONFIG", "SET", "maxmemory", MAXMEMORY_BYTES * 5 // 8)
+    wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
+
+
+@pytest.mark.parametrize("cause", ["higher limit", "memory shortage"])
+def test_large_allowance_ends(full: FullNode, tmp_path: Path, cause: str) -> None:
+    full.primary.command("SAVE")
+    shutil.copy(full.primary.folder / "dump.rdb", tmp_path)
+    machine, limit_bytes = MachineMemory(tmp_path), MAXMEMORY_BYTES * 2 // 3
+    options = {name.replace("_", "-"): value for name, value in OPTIONS.items()}
+    options |= {"maxmemory": str(limit_bytes), "dir": str(tmp_path)}
+    args = [arg for name, value in options.items() for arg in (f"--{name}", value)]
+    server = start_program(
+        "pycluster", tmp_path, machine.wrap([sys.executable, "-m", "pycluster", "node", *args])
+    )
+    try:
+        node = Peer(server, redis.Redis(port=server.port, decode_responses=True), "ours", tmp_path, {})
+        full.assert_fits(node)
+        if cause == "higher limit":
+            node.command("CONFIG", "SET", "maxmemory", 2 * MAXMEMORY_BYTES)
+            assert node.client.info("memory")["value_compression_allowance_bytes"] == 0
+        else:
+            machine.set_available(RESERVE_MIB // 2)
+            wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the excess to be evicted")
+            assert node.client.info("memory")["value_compression_allowance_bytes"] <= limit_bytes // 32
+    finally:
+        server.stop()
 
 
 def test_placement_does_not_count_the_dictionary_as_data(start: StartPeer) -> None:

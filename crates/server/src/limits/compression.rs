@@ -3,16 +3,17 @@
 //! Each process trains its own dictionaries, so the same keys take slightly more or less memory after a load,
 //! a restore, a promotion or a rotation. Keys that fitted before must not be evicted for that. The node therefore grants
 //! itself an *allowance* above `maxmemory`, which shrinks again as later writes evict keys. The difference
-//! is usually a few percent, but can be much larger if a dictionary misses a rare kind of value. The allowance
-//! is therefore bounded by [`excess_bytes_max`], except for loaded values that have yet to be compressed.
+//! is usually a few percent, but has no small bound if a dictionary misses a rare kind of value. A large
+//! allowance therefore lasts only while the machine or cgroup has memory to spare.
 
 use pycluster_config::{Config, format_memory};
 use pycluster_store::evict::Policy;
 use pycluster_store::keyspace::{Keyspace, bulk_compression_us};
 use pycluster_system::clock::monotonic_us;
 use pycluster_system::log_lines;
+use pycluster_system::spare_memory::SpareMemory;
 
-use super::memory::{OVERSHOOT_TOLERANCE_SHIFT, counted_bytes, excess_bytes_max};
+use super::memory::{OVERSHOOT_TOLERANCE_SHIFT, counted_bytes};
 use crate::observe::{LatencyEvent, process};
 use crate::replication::LinkState;
 use crate::server::Server;
@@ -20,6 +21,13 @@ use crate::server::Server;
 /// The length of a slice in microseconds, under load and when idle.
 const SLICE_US: u64 = 250;
 const SLICE_IDLE_US: u64 = 500;
+/// An allowance of more than 1/8 of `maxmemory` is logged, and again whenever it doubles.
+const WARNING_SHIFT: u32 = 3;
+/// While memory is short, the allowance is at most 1/32 of `maxmemory`.
+const SHORTAGE_SHIFT: u32 = 5;
+const SHORTAGE_CHECK_INTERVAL_US: u64 = 100_000;
+/// RESTORE may exceed `maxmemory` by 1/16.
+const RESTORE_ALLOWANCE_SHIFT: u32 = 4;
 /// An allowance includes 1/256 of `maxmemory` as free space, so that existing keys can still be overwritten.
 const SLACK_SHIFT: u32 = 8;
 /// During an import it keeps 1/32, so that a planned import can end before its buffers cause evictions.
@@ -39,6 +47,10 @@ pub(crate) struct Allowance {
     limit_bytes: u64,
     /// The net growth of the values since the node began to catch up. It is negative if they have shrunk.
     catch_up_growth_bytes: i64,
+    /// The allowance that was last logged as large, or 0.
+    logged_bytes: u64,
+    /// When the spare memory was last measured, on the monotonic clock.
+    shortage_checked_us: u64,
     /// Whether RESTORE has run since the last update.
     has_restored: bool,
     /// Whether background work was pending at the last update.
@@ -111,10 +123,34 @@ pub(crate) fn run_slice(keyspace: &mut Keyspace, server: &mut Server, is_idle: b
         return false;
     }
     update_allowance(keyspace, server);
+    if !keyspace.compression_status().is_catching_up {
+        limit_allowance_in_shortage(server);
+    }
     if keyspace.has_compression_work() {
         work(keyspace, server, if is_idle { SLICE_IDLE_US } else { SLICE_US });
     }
     keyspace.has_compression_work()
+}
+
+/// Gives up a primary's large allowance if the machine or cgroup has no memory to spare.
+fn limit_allowance_in_shortage(server: &mut Server) {
+    let (allowance, now_us) = (&mut server.memory.allowance, server.now.monotonic_us);
+    let bytes_max = server.config.maxmemory >> SHORTAGE_SHIFT;
+    if allowance.bytes <= bytes_max
+        || allowance.is_inherited
+        || now_us < allowance.shortage_checked_us + SHORTAGE_CHECK_INTERVAL_US
+    {
+        return;
+    }
+    allowance.shortage_checked_us = now_us;
+    if SpareMemory::read().spare_bytes() == 0 {
+        log_lines::add(&format!(
+            "the compressed data exceeds 'maxmemory' by {}, and the machine or cgroup is short of memory, so the node {}",
+            format_memory(allowance.bytes),
+            describe_consequence(server.config.maxmemory_policy)
+        ));
+        allowance.bytes = bytes_max;
+    }
 }
 
 /// Lets compression free memory before an eviction. Returns true if the eviction should wait for more of it.
@@ -139,9 +175,7 @@ fn work(keyspace: &mut Keyspace, server: &mut Server, limit_us: u64) {
     let elapsed_us = monotonic_us() - start_us;
     let allowance = &mut server.memory.allowance;
     let granted_bytes = if is_catching_up { allowance.record_catch_up(growth_bytes) } else { growth_bytes };
-    let bytes_max = allowance.bytes.max(excess_bytes_max(server.config.maxmemory));
-    allowance.bytes = allowance.bytes.saturating_add_signed(granted_bytes).min(bytes_max);
-    allowance.was_working = true;
+    (allowance.bytes, allowance.was_working) = (allowance.bytes.saturating_add_signed(granted_bytes), true);
     update_allowance(keyspace, server);
     let stats = &mut server.monitoring.stats;
     stats.compression_us += elapsed_us;
@@ -174,27 +208,26 @@ fn update_allowance(keyspace: &mut Keyspace, server: &mut Server) {
         // A planned import must not cause evictions, although it may have filled the memory that was freed.
         allowance.catch_up_growth_bytes = allowance.catch_up_growth_bytes.max(0);
     }
-    let bytes_max = excess_bytes_max(limit_bytes);
     if has_restored {
-        allowance.bytes = allowance.bytes.max(needed_bytes.min(bytes_max));
+        allowance.bytes = allowance.bytes.max(needed_bytes.min(limit_bytes >> RESTORE_ALLOWANCE_SHIFT));
     }
     let is_working = keyspace.has_compression_work();
     if std::mem::replace(&mut allowance.was_working, is_working) && !is_working {
         let import_bytes = (used_bytes + (limit_bytes >> IMPORT_SLACK_SHIFT)).saturating_sub(limit_bytes);
         allowance.bytes = allowance.bytes.min(if is_importing { import_bytes } else { needed_bytes });
     }
-    // Clients must not fill the memory that becomes free as loaded values are compressed.
-    allowance.bytes = allowance.bytes.min(needed_bytes.max(bytes_max));
     if !status.is_catching_up && !is_replica {
-        if allowance.bytes > bytes_max && excess_bytes > bytes_max {
+        if allowance.bytes <= limit_bytes >> WARNING_SHIFT {
+            allowance.logged_bytes = 0;
+        } else if allowance.bytes / 2 >= allowance.logged_bytes {
+            allowance.logged_bytes = allowance.bytes;
             log_lines::add(&format!(
-                "the compressed data exceeds 'maxmemory' by {}, so the node {}; raise 'maxmemory'",
-                format_memory(excess_bytes),
-                describe_consequence(server.config.maxmemory_policy)
+                "the compressed data exceeds 'maxmemory' by {}; raise 'maxmemory', or lower it to free that memory now",
+                format_memory(excess_bytes)
             ));
         }
         // Data that compression hardly shrinks cannot have fitted because of a better dictionary.
-        allowance.bytes = allowance.bytes.min(bytes_max).min(status.totals.saved_bytes);
+        allowance.bytes = allowance.bytes.min(status.totals.saved_bytes);
     }
     server.memory.allowance = allowance;
 }

@@ -53,10 +53,6 @@ const READ_OVERHEAD_SHIFT: u32 = 3;
 const IMPORT_HEADROOM_DIVISOR: u64 = 20;
 const IMPORT_HEADROOM_DIVISOR_MAX: u64 = 128;
 
-/// Compression and index rebuilds may together exceed the limit by 1/25, or by this many bytes if that is more.
-const EXCESS_DIVISOR: u64 = 25;
-const EXCESS_BYTES_MIN: u64 = 512 << 10;
-
 /// The result of an eviction cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionOutcome {
@@ -131,11 +127,6 @@ pub(crate) fn record_limit_change(keyspace: &Keyspace, server: &mut Server) {
     server.memory.pressure.end_read_overhead();
     (server.memory.pressure.baseline_bytes, server.memory.pressure.spent_us) =
         (charged_bytes(keyspace, server), 0);
-}
-
-/// Returns the bytes by which keys that fitted in another process may exceed a limit of `limit_bytes`.
-pub(super) fn excess_bytes_max(limit_bytes: u64) -> u64 {
-    (limit_bytes / EXCESS_DIVISOR).max(EXCESS_BYTES_MIN)
 }
 
 /// Returns the memory in use, excluding client buffers, script heaps and the allowance for compression.

@@ -6,8 +6,12 @@ use pycluster_store::evict::Policy;
 use pycluster_store::keyspace::Keyspace;
 use pycluster_store::search::BackfillCause;
 
-use super::memory::{charged_bytes, excess_bytes_max, uncounted_bytes};
+use super::memory::{charged_bytes, uncounted_bytes};
 use crate::server::Server;
+
+/// A rebuild may exceed `maxmemory` by 1/16. A node that was full when it saved its data would otherwise
+/// stop just short of the end.
+const OVERSHOOT_SHIFT: u32 = 4;
 
 /// Whether a command that adds data would take memory that a backfill needs.
 #[inline]
@@ -37,11 +41,9 @@ fn is_reserve_reached(keyspace: &Keyspace, server: &Server) -> bool {
     (counted_bytes as f64 + reserved_bytes as f64) * unevictable_share > server.config.maxmemory as f64
 }
 
-/// Whether a rebuild is in progress and may continue although usage exceeds `maxmemory`. A node that was full
-/// when it saved its data would otherwise stop just short of the end.
+/// Whether a rebuild is in progress and may continue although usage exceeds `maxmemory`.
 pub(crate) fn allows_overshoot(keyspace: &Keyspace, server: &Server) -> bool {
     let limit_bytes = server.config.maxmemory;
-    let used_bytes = charged_bytes(keyspace, server) + server.memory.allowance.bytes;
     keyspace.search.indexes().iter().any(|live| live.backfill_cause() == Some(BackfillCause::ReplacedKeys))
-        && used_bytes.saturating_sub(limit_bytes) <= excess_bytes_max(limit_bytes)
+        && charged_bytes(keyspace, server).saturating_sub(limit_bytes) <= limit_bytes >> OVERSHOOT_SHIFT
 }
