@@ -13,6 +13,8 @@ use crate::replication::{ReplicationEvent, Tap};
 
 /// Bytes written between clock checks.
 const BYTES_PER_CLOCK_CHECK: usize = 16 << 10;
+/// Less than this is queued for a target that keeps up.
+const HEALTHY_QUEUE_BYTES: u64 = 16 << 20;
 
 impl Core {
     /// Advances the running export for one time slice. Returns true if more work is ready immediately.
@@ -211,6 +213,10 @@ impl Server {
     }
 
     fn flush_export(&mut self) -> Result<(), String> {
+        if self.memory.is_short && self.pending_export_bytes() > HEALTHY_QUEUE_BYTES {
+            return Err("the target reads too slowly, and the source's machine or cgroup is short of memory"
+                .to_owned());
+        }
         let (Some(export), Some(tap)) = (self.ownership.export.as_deref_mut(), self.stream.tap_mut()) else {
             return Ok(());
         };

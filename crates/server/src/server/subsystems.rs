@@ -107,6 +107,8 @@ pub struct MemoryManagement {
     pub clients: ClientMemory,
     /// The size of the clients' buffers at which the spare memory is measured again.
     pub(crate) next_buffer_check_bytes: u64,
+    /// Whether the buffers exceeded the spare memory at that measurement.
+    pub(crate) is_short: bool,
     /// Memory usage at startup, in bytes.
     pub startup_bytes: u64,
 }

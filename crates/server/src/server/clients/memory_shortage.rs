@@ -1,4 +1,4 @@
-//! Limits client, replication and snapshot buffers to the memory that the machine or cgroup has left.
+//! Limits client, replication, migration and snapshot buffers to the memory that the machine or cgroup has left.
 //!
 //! The buffers do not count towards `maxmemory`. Without this limit, they could make the kernel kill a node.
 
@@ -36,7 +36,11 @@ impl Server {
     pub fn limit_buffers(&mut self) {
         let client_bytes = self.clients.buffers.bytes();
         let stream_bytes = self.stream.log.len().saturating_sub(self.config.backlog_bytes());
-        let held_bytes = client_bytes + stream_bytes + self.persistence.snapshots.disk.pending_bytes();
+        let held_bytes = client_bytes
+            + stream_bytes
+            + self.persistence.snapshots.disk.pending_bytes()
+            + self.pending_export_bytes();
+        self.memory.is_short = false;
         if self.config.maxmemory == 0 || held_bytes <= BUFFER_BYTES_MIN {
             self.memory.next_buffer_check_bytes = BUFFER_BYTES_MIN;
             return;
@@ -44,6 +48,7 @@ impl Server {
         let memory = SpareMemory::read();
         let limit_bytes = memory.buffer_limit_bytes(held_bytes);
         if held_bytes > limit_bytes {
+            self.memory.is_short = true;
             self.disconnect_largest(held_bytes - limit_bytes, memory);
             self.wait_for_disk();
         }
