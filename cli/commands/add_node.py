@@ -22,7 +22,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command, program_name
 from pycluster.supervisor.progress import create_progress
-from pycluster.supervisor.provisioning.data_loss import predict_impact
+from pycluster.supervisor.provisioning.data_loss import predict_impact, predict_new_replicas
 from pycluster.supervisor.provisioning.machine import memory_warnings
 from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
 from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
@@ -132,12 +132,15 @@ def _predict_memory_impact(
     directory: ClusterDirectory, config: ClusterConfig, new_nodes: AddNodesOptions
 ) -> Impact:
     """Predict the effect on memory. Raise `InputError` if the supervisor would reject the new nodes."""
-    after = config.with_nodes(new_nodes.plan_nodes(config, load_cluster_map(directory)))
+    cluster_map = load_cluster_map(directory)
+    plans = new_nodes.plan_nodes(config, cluster_map)
+    after = config.with_nodes(plans)
     check_maxmemory_share(after)
     check_maxmemory_shares(directory, config, after)
     impact, known = predict_impact(directory, config, after), memory_warnings(config)
     new_notes = [note for note in memory_warnings(after) if note not in known]
-    return Impact(notes=[*impact.notes, *new_notes], losses=impact.losses)
+    remote = predict_new_replicas(directory, after, plans, cluster_map)
+    return Impact(notes=[*impact.notes, *new_notes], losses=[*impact.losses, *remote.losses])
 
 
 def _conjugate_verb(names: Sequence[str], singular: str) -> str:

@@ -16,6 +16,7 @@ from pycluster.supervisor.directory.node_settings import (
     port_overrides,
     shard_settings,
 )
+from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.settings.memory import (
     NOEVICTION,
     POLICY_SETTING,
@@ -54,7 +55,7 @@ def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Findi
                 where=plan.name,
                 problem=f"its shard holds at most {reply.number('maxmemory') / 2**20:.1f} MiB, because "
                 f"{reply.smallest_node} has a smaller maxmemory than the other nodes",
-                remedy=_smallest_node_remedy(reply, format_cmd),
+                remedy=_smallest_node_remedy(reply),
                 is_note=True,
             )
 
@@ -72,9 +73,9 @@ def _retry_write_remedy(
     )
 
 
-def _smallest_node_remedy(reply: NodeInfo, format_cmd: CommandFormatter) -> Remedy:
+def _smallest_node_remedy(reply: NodeInfo) -> Remedy:
     return Remedy(
-        f"raise the limit of {reply.smallest_node} with `{format_cmd('up --cache SIZE')}` or --maxmemory on "
+        f"raise the limit of {reply.smallest_node} with `{program_name()} up --cache SIZE` or --maxmemory on "
         "its host, or remove that node"
     )
 
@@ -90,7 +91,7 @@ def _shard_memory_remedy(cluster: CheckContext, plan: NodePlan, reply: NodeInfo)
             remedy = _raise_memory_limit_remedy(config, smallest, its_reply, cluster.format_cmd)
             is_local = len(local) == len(members)
             return remedy if is_local else attrs.evolve(remedy, action=f"{remedy.action}{_ON_ALL_HOSTS}")
-    return _smallest_node_remedy(reply, cluster.format_cmd)
+    return _smallest_node_remedy(reply)
 
 
 def _raise_memory_limit_remedy(

@@ -120,6 +120,38 @@ def predict_impact(
     return Impact(notes=notes, losses=losses)
 
 
+def predict_new_replicas(
+    directory: ClusterDirectory, config: ClusterConfig, plans: Iterable[NodePlan], cluster_map: ClusterMap
+) -> Impact:
+    """Describe the effect on other hosts' shards of adding `plans`, which `config` already includes.
+
+    A replica with a smaller limit lowers that of its shard. Blocks while it queries the primaries.
+    """
+    local, limits = {plan.node_id for plan in config.nodes}, {}
+    for plan in plans:
+        if (member := cluster_map.members_by_id.get(plan.replica_of or "")) is None:
+            continue
+        primary = cluster_map.members_by_id[cluster_map.shards_by_id[member.shard_id].primary_id]
+        limit = maxmemory_bytes(config, plan.plain_port)
+        if primary.node_id not in local and 0 < limit < (primary.maxmemory_bytes or math.inf):
+            limits[_remote_node(config, primary, plan.plain_port)] = limit
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        usages = list(pool.map(lambda node: _measure_memory(directory, config, node), limits))
+    losses = []
+    for (node, limit), usage in zip(limits.items(), usages, strict=True):
+        shard = f"port {node.plan.plain_port}" if node.plan.plain_port else f"the shard of {node.name}"
+        label = f"{shard} will be limited to {describe_limit(limit)}, the maxmemory of its new replica"
+        if usage is None:
+            losses.append(f"{label}, and cannot be measured: above that, it evicts keys or refuses writes")
+        elif limit >= min(usage.used_bytes, usage.limit_bytes):
+            continue
+        elif usage.evicts:
+            losses += _describe_evictions(label, limit, [usage])
+        else:
+            losses.append(f"{label}, but holds {_format_mib(usage.used_bytes)}: writes will fail with OOM")
+    return Impact(losses=losses, remedy="To avoid that, give this host a larger --cache or --maxmemory.")
+
+
 def describe_replica_overflow(
     directory: ClusterDirectory, config: ClusterConfig, primary: MemberRecord, plain_port: int
 ) -> str:

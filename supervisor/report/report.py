@@ -70,7 +70,7 @@ class NodeReport:
         lag_bytes: How far a replica is behind its primary.
         disk_problem: Describes failed disk writes, if any.
         memory_problem: Describes why the node refuses writes with OOM, if it does.
-        memory_warning: Describes a primary that is nearly full and cannot evict.
+        memory_warning: Describes a primary or smallest replica that is nearly full and cannot evict.
         memory_advice: A change that would raise the hit rate, if any.
         link_problem: Describes stalled replication, if any.
         settings_problem: Describes the committed settings that the node has rejected, if any.

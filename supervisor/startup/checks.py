@@ -1,5 +1,7 @@
 """Validation that `up` performs before it changes anything."""
 
+from typing import TYPE_CHECKING
+
 import attrs
 
 from pycluster.shared_state.join_files import read_probation
@@ -24,6 +26,9 @@ from pycluster.supervisor.provisioning.proxy_ports import CLUSTER_DATABASES
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.wording import join_with_and
+
+if TYPE_CHECKING:
+    from pycluster.cluster.map.cluster_map import ClusterMap
 
 
 def check_membership(directory: ClusterDirectory, config: ClusterConfig) -> None:
@@ -157,6 +162,17 @@ def confirm_data_loss(
         losses = _predict_switching_off(directory, before, after, up_options, is_running=is_running)
         impact = impact.with_decompression(losses)
     confirm_impact(impact, assume_yes=assume_yes)
+
+
+def confirm_join(
+    directory: ClusterDirectory, config: ClusterConfig, cluster_map: "ClusterMap", *, assume_yes: bool
+) -> None:
+    """Report the shards that this host's replicas would shrink. Raises the errors of `confirm_impact`."""
+    # Imported late, because only a join needs this module at its first start.
+    from pycluster.supervisor.provisioning.data_loss import predict_new_replicas
+
+    config = config.with_cluster_wide_settings(cluster_map.settings)
+    confirm_impact(predict_new_replicas(directory, config, config.nodes, cluster_map), assume_yes=assume_yes)
 
 
 def _predict_switching_off(

@@ -60,6 +60,7 @@ from pycluster.supervisor.startup.checks import (
     check_new_ports,
     check_running_nodes,
     confirm_data_loss,
+    confirm_join,
     plan_change,
     validated_config,
 )
@@ -137,7 +138,7 @@ def claim_directory(
         wait_for_new_supervisor(directory)
     if directory.load_config() is None:
         directory.check_empty()
-        return _claim_empty(directory, up_options)
+        return _claim_empty(directory, up_options, assume_yes=assume_yes)
     # The holder of the change lock may be waiting for this replacement supervisor, so locking could deadlock.
     change_guard = (
         contextlib.nullcontext() if is_replacement else change_lock(directory, _print_lock_wait_note)
@@ -220,7 +221,7 @@ def _claim_existing(
         return attrs.evolve(claim, named_users=named_users if is_start else ())
 
 
-def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> DirectoryClaim:
+def _claim_empty(directory: ClusterDirectory, up_options: UpOptions, *, assume_yes: bool) -> DirectoryClaim:
     """Create a new cluster, or add this host to a cluster that runs on other hosts."""
     joiner = up_options.contact_cluster()
     if joiner is None:
@@ -231,6 +232,8 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions) -> Director
         config, notes = preserve_noeviction_on_join(config, joiner.cluster)
         plain_advice = "; it is a {kind} port of the cluster, so it must be free on every host"
     check_new_ports(directory, config, plain_advice=plain_advice)
+    if joiner is not None:
+        confirm_join(directory, config, joiner.cluster.cluster_map, assume_yes=assume_yes)
     history = UserHistory(declared=declarations(up_options.settings, config.settings))
     lock = _lock_directory(directory, config, is_new=True)
     if lock is None:

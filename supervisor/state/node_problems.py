@@ -66,14 +66,22 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
 
 
 def _memory_warning(fields: Mapping[str, str]) -> str:
-    """Describe a primary that is close to its limit and will not evict; empty otherwise."""
-    limit_bytes = int(fields.get("maxmemory", "0"))
-    if not limit_bytes or fields.get("role") != "master":
+    """Describe a node that is close to its limit and will not evict; empty otherwise.
+
+    A replica is described only if its limit is the smallest of its shard.
+    """
+    limit_bytes, is_primary = int(fields.get("maxmemory", "0")), fields.get("role") == "master"
+    is_smallest = "maxmemory_node" in fields and "maxmemory_configured" not in fields
+    if not limit_bytes or not (is_primary or is_smallest):
         return ""
     ratio, reason = _counted_bytes(fields) / limit_bytes, _why_nothing_is_evicted(fields)
     if ratio < NEARLY_FULL_RATIO or not reason:
         return ""
     usage = f"uses {100 * ratio:.0f} % of {_describe_limit(fields)}"
+    if not is_primary:
+        return (
+            f"{usage}, the smallest limit of its shard, at which its primary refuses writes, because {reason}"
+        )
     return f"{usage} and will refuse writes when it is full, because {reason}"
 
 

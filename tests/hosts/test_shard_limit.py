@@ -1,6 +1,7 @@
 """A shard holds no more than its smallest node allows, on hosts with unequal shares."""
 
 import json
+import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -9,7 +10,15 @@ from typing import Any
 
 import pytest
 import redis
-from hosts.machines import PORT, Host, connect, wait_for_placement, wait_for_replicas, wait_for_voters
+from hosts.machines import (
+    BUS_PORT,
+    PORT,
+    Host,
+    connect,
+    wait_for_placement,
+    wait_for_replicas,
+    wait_for_voters,
+)
 from support.advice import advised_commands, wait_for_report
 from support.waiting import wait_until
 
@@ -78,6 +87,24 @@ def test_primary_enforces_the_limit_of_a_smaller_replica(hosts: tuple[Host, ...]
 
     small.cli.succeed("remove-node", str(PORT), "--force")
     wait_until(lambda: limit_mib(large) == 64, "the capacity to return")
+
+
+def test_join_of_a_smaller_host_announces_evictions_and_a_stopped_queue(hosts: tuple[Host, ...]) -> None:
+    large, small, _third = hosts
+    large.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379", "--cache", "96mb", *NO_SNAPSHOTS)
+    fill(large, 30)
+    queue = large.machine.run(lambda: connect(large.machine.address, 6379))
+    for _ in range(25 * MIB // len(VALUE)):
+        queue.rpush("jobs", VALUE)
+    join = ("--join", f"{large.machine.address}:{BUS_PORT}", "--secret-file", str(large.cli.path / "secret"))
+    location = ("--bind", small.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
+    result = small.cli.run("up", "--detach", *location, *join, "--cache", "40mb")
+    warnings = result.stderr
+    assert result.returncode == 0, warnings
+    assert re.search(r"the shard of \S+ will be limited to 20 MiB.* will be evicted", warnings), warnings
+    assert re.search(r"port 6379 will be limited to 20 MiB.* writes will fail with OOM", warnings), warnings
+    wait_for_report(small.cli, "status", lambda text: "at which its primary refuses writes" in text)
+    assert small.cli.run("doctor").returncode == 1
 
 
 @pytest.mark.extended

@@ -158,7 +158,7 @@ def test_large_allowance_ends(full: FullNode, tmp_path: Path, cause: str) -> Non
     shutil.copy(full.primary.folder / "dump.rdb", tmp_path)
     machine, limit_bytes = MachineMemory(tmp_path), MAXMEMORY_BYTES * 2 // 3
     options = {name.replace("_", "-"): value for name, value in OPTIONS.items()}
-    options |= {"maxmemory": str(limit_bytes), "dir": str(tmp_path)}
+    options |= {"maxmemory": str(limit_bytes), "dir": str(tmp_path), "enable-debug-command": "yes"}
     args = [arg for name, value in options.items() for arg in (f"--{name}", value)]
     server = start_program(
         "pycluster", tmp_path, machine.wrap([sys.executable, "-m", "pycluster", "node", *args])
