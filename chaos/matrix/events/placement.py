@@ -12,9 +12,8 @@ from pycluster.runtime.polling import poll
 def add_host(stage: Stage) -> None:
     """Join a host, and wait until a new shard has its share of the slots."""
     deployment = _deployment(stage)
-    before, host = _shards_count(deployment), deployment.cluster.spare_hosts.pop()
-    host.join(deployment.first_host, "--zone", "a")
-    deployment.cluster.hosts.append(host)
+    before = _shards_count(deployment)
+    _join_spare_host(deployment)
     deployment.wait_for_plan()
     if _shards_count(deployment) <= before:
         raise NotCarriedOutError("the new host has added no shard")
@@ -34,6 +33,9 @@ def lose_host(stage: Stage) -> None:
     deployment.founder.kill()
     _wait_for_failover(deployment, [deployment.founder])
     stage.run("recover", "--lost", deployment.founder.name, "--yes")
+    if deployment.profile.is_full_cache:
+        # The remaining hosts have no memory for the lost replicas.
+        _join_spare_host(deployment)
     _wait_for_removal(deployment)
 
 
@@ -71,6 +73,12 @@ def _wait_for_failover(deployment: PlacedHosts, failed: list[Host]) -> None:
         if is_fenced and host_ids.isdisjoint(primary.host_id for primary in primaries):
             return
     raise RecoveryTimeoutError(f"the failed primaries were not replaced within {FAILOVER_TIMEOUT_S:.0f} s")
+
+
+def _join_spare_host(deployment: PlacedHosts) -> None:
+    host = deployment.cluster.spare_hosts.pop()
+    host.join(deployment.first_host, "--zone", "a")
+    deployment.cluster.hosts.append(host)
 
 
 def _wait_for_removal(deployment: PlacedHosts) -> None:
