@@ -13,6 +13,7 @@ import pytest
 import redis
 from differential.wire import encode
 from support.machine_memory import RESERVE_MIB, TOTAL_MIB, MachineMemory
+from support.retries import NO_RETRY
 from support.slow_client import start_request
 from support.waiting import wait_until
 
@@ -76,7 +77,7 @@ def test_slow_readers_are_served_while_memory_is_spare(host: Host, port_name: st
 @pytest.mark.parametrize("port_name", ["node_port", "cache_port"])
 def test_slow_readers_are_disconnected_when_memory_is_short(host: Host, port_name: str) -> None:
     port = getattr(host, port_name)
-    with ExitStack() as stack, redis.Redis(port=port, retry=None, single_connection_client=True) as small:
+    with ExitStack() as stack, redis.Redis(port=port, retry=NO_RETRY, single_connection_client=True) as small:
         small_id = small.client_id()
         readers = start_readers(stack, port)
         count = small.info("clients")["connected_clients"]
@@ -131,7 +132,7 @@ def test_snapshot_on_a_stalled_disk_delays_clients_when_memory_is_short(host: Ho
     node = redis.Redis(port=host.node_port)
     overwrite_keys(node)
     # The save blocks until its temporary file, a pipe, has a reader.
-    pipe = Path(node.config_get("dir")["dir"], f"temp-{node.info('server')['process_id']}.rdb")
+    pipe = Path(str(node.config_get("dir")["dir"]), f"temp-{node.info('server')['process_id']}.rdb")
     os.mkfifo(pipe)
     node.bgsave()
     try:

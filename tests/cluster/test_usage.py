@@ -43,7 +43,7 @@ class Deployment:
     """Two shards with slots and a Redis port with several databases, each with a replica, and a console."""
 
     cli: CommandLine
-    cluster: Cluster
+    cluster: Cluster[Any]
     redis_port: int
 
     def database(self, db: int = 0) -> redis.Redis:

@@ -13,6 +13,7 @@ import redis
 from differential.server import start_program
 from replication.servers import Peer, StartPeer, fill, run_writes, wait_in_sync
 from support.machine_memory import RESERVE_MIB, MachineMemory
+from support.retries import NO_RETRY
 from support.waiting import wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
@@ -110,7 +111,7 @@ def test_load_outlives_the_link_and_continues_with_a_partial_resync(start: Start
     primary, replica = start_pair(start)
     hold_load(primary, replica)
     with pytest.raises(redis.BusyLoadingError):
-        redis.Redis(port=replica.port, retry=None).get("{k}new:1")
+        redis.Redis(port=replica.port, retry=NO_RETRY).get("{k}new:1")
     primary.client.set("later", 1)
     replica.client.client_kill_filter(_type="master")
     replica.client.config_set("key-load-delay", 0)
@@ -201,13 +202,14 @@ def test_replica_is_promoted_with_the_whole_snapshot_if_its_primary_dies_during_
         replica.config_set("key-load-delay", HOLD_US)
         # A replica that exceeds its output limit needs a full sync.
         primary.config_set("client-output-buffer-limit", "replica 1mb 0 0")
-        os.kill(nodes["replica"].pid, signal.SIGSTOP)
+        replica_pid = replica.info("server")["process_id"]
+        os.kill(replica_pid, signal.SIGSTOP)
         try:
             write_keys(primary, "new", 3_000)
             while primary.info("replication")["connected_slaves"]:
                 write_keys(primary, "new", 3_000)
         finally:
-            os.kill(nodes["replica"].pid, signal.SIGCONT)
+            os.kill(replica_pid, signal.SIGCONT)
         wait_until(lambda: replica.info("persistence")["loading"] == 1, "the snapshot's load")
         cluster.kill(nodes["primary"].port)
         wait_until(lambda: replica.info("replication")["role"] == "master", "the promotion")

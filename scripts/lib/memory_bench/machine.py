@@ -127,7 +127,8 @@ def _run_operations(host: Host, cache_port: int) -> None:
 @contextmanager
 def _background_writes(port: int) -> Iterator[None]:
     """Write up to 2,000 new keys per second to the cache port during the block, and report the errors."""
-    stopped, errors = threading.Event(), []
+    stopped = threading.Event()
+    errors: list[str] = []
 
     def write() -> None:
         client = redis.Redis(port=port)

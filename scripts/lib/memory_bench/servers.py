@@ -21,7 +21,7 @@ def info(port: int) -> dict[str, Any]:
 def run_command(port: int, *args: str) -> None:
     """Run a command and discard its reply."""
     with redis.Redis(host="127.0.0.1", port=port, socket_timeout=WAIT_TIMEOUT_S) as client:
-        client.execute_command(*args)  # type: ignore[no-untyped-call]
+        client.execute_command(*args)
 
 
 def write_random_keys(port: int, count: int, value_bytes: int) -> None:
