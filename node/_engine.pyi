@@ -294,7 +294,8 @@ class Engine:
 
         Returns early when woken by anything other than traffic (such as the timer), when a command needs
         Python, or when a descriptor passed to :meth:`watch` is readable. A long budget therefore does not
-        delay Python. Raises `EngineError` or `OSError`.
+        delay Python. With a watched descriptor and a budget of at least 100 ms, a timer does not end the
+        call, so an idle node stays in the engine. Raises `EngineError` or `OSError`.
         """
 
     def load_rdb(self, path: PathLike[str] | str) -> None:
@@ -524,6 +525,8 @@ class Engine:
         ``("synced",)``: the primary's data is loaded and changes are being streamed.
         ``("counting-changed",)``: ``counting`` in :meth:`replication` has changed.
         ``("export-changed",)``: ``is_level`` or ``problem`` in :meth:`export_state` has changed.
+        ``("degraded",)``: a disk write has failed or an index is backfilling. It is repeated every second,
+        and once more after the condition has ended.
         """
 
     def set_topology(

@@ -195,7 +195,7 @@ class PrimaryLink:
                 self.on_change()
             elif event == "not-run":
                 self._apply_failures.record(" ".join(details))
-            elif event in ("snapshot-received", "synced", "counting-changed", "export-changed"):
+            elif event in ("snapshot-received", "synced", "counting-changed", "export-changed", "degraded"):
                 if event == "synced":
                     self._synced.set()
                     self._synced = trio.Event()

@@ -59,6 +59,7 @@ pub(super) fn event(event: ReplicationEvent) -> Vec<String> {
         ReplicationEvent::Promoted => vec!["promoted".to_owned()],
         ReplicationEvent::UpToDateSetChanged => vec!["counting-changed".to_owned()],
         ReplicationEvent::ExportChanged => vec!["export-changed".to_owned()],
+        ReplicationEvent::Degraded => vec!["degraded".to_owned()],
     }
 }
 

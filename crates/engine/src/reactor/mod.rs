@@ -57,6 +57,8 @@ pub(crate) use socket_file::SocketPermissions;
 /// The time budget of an iteration while Python has notices to collect: subscription announcements for other
 /// nodes, closed links or log lines.
 const NOTICE_DELAY_US: u64 = 1_000;
+/// The smallest time budget with which an idle iteration may sleep instead of returning to Python.
+const SLEEPING_BUDGET_US_MIN: u64 = 100_000;
 /// Maximum number of bytes per socket read.
 const READ_BYTES_MAX: usize = 64 << 10;
 
@@ -163,18 +165,32 @@ impl Reactor {
     /// Runs one event-loop iteration, which serves ready sockets for about `budget_us` microseconds. It
     /// returns early if there is no traffic or Python has work to do.
     ///
+    /// If Python has a long budget and can interrupt it through a watched descriptor, an iteration without
+    /// traffic sleeps instead. Returning to Python after each tick would double the cost of an idle node.
+    ///
     /// # Errors
     /// Fails if a system call on epoll or on a timer fails.
     pub(crate) fn turn(&mut self, core: &mut Core, budget_us: u64) -> io::Result<()> {
-        let start_us = monotonic_us();
+        let may_sleep = budget_us >= SLEEPING_BUDGET_US_MIN && !self.watched.is_empty();
+        let mut sleeps = false;
+        while self.serve_events(core, budget_us, sleeps)? && may_sleep {
+            sleeps = true;
+        }
+        Ok(())
+    }
+
+    /// Serves events until the traffic or the budget ends, or Python has work to do. If `lingers` is true, it
+    /// waits for the first event. Returns true if only background work ran last and Python is not needed.
+    fn serve_events(&mut self, core: &mut Core, budget_us: u64, mut lingers: bool) -> io::Result<bool> {
+        let mut first_batch_us = None;
         let config_changes = core.server.config.change_count;
-        let mut lingers = false;
         loop {
             let mut events = std::mem::take(&mut self.events);
             let count = self.poll.wait(&mut events, lingers)?;
             core.server.monitoring.heartbeat.begin_turn();
             core.set_now(Now::read());
             let batch_start_us = core.server.now.monotonic_us;
+            let start_us = *first_batch_us.get_or_insert(batch_start_us);
             core.server.monitoring.stats.batches += 1;
             core.server.monitoring.stats.batch_times.begin(core.server.monitoring.stats.commands_processed);
             let now_us = core.server.now.monotonic_us;
@@ -240,24 +256,23 @@ impl Reactor {
             // Clients may be waiting for Python to handle a link event or a slot migration that has caught
             // up.
             let has_events = core.server.replication.has_events();
-            if python_ready
-                || changed
-                || has_events
-                || core.server.waiting.control.has_unfetched_requests()
-                || !(traffic || more)
-            {
-                core.server.flush_aof();
-                self.wake_if_pending(more);
-                return Ok(());
-            }
-            let elapsed_us = core.server.now.monotonic_us.saturating_sub(start_us);
+            let needs_python =
+                python_ready || changed || has_events || core.server.waiting.control.has_unfetched_requests();
             let has_notices = core.server.pubsub.announcements.needs_wakeup()
                 || core.server.peers.has_closed_links()
                 || log_lines::has_pending();
+            if needs_python || !(traffic || more) {
+                core.server.flush_aof();
+                self.wake_if_pending(more);
+                // A load may have failed, and a signal ends the wait without any event.
+                let is_loading = core.server.persistence.loading.is_active();
+                return Ok(!needs_python && !has_notices && !is_loading && count > 0);
+            }
+            let elapsed_us = core.server.now.monotonic_us.saturating_sub(start_us);
             if elapsed_us >= if has_notices { NOTICE_DELAY_US.min(budget_us) } else { budget_us } {
                 core.server.flush_aof();
                 self.wake_if_pending(more);
-                return Ok(());
+                return Ok(false);
             }
             lingers = !has_notices && !more;
             if lingers {

@@ -75,6 +75,8 @@ pub struct Replication {
     pub(crate) last_ping_us: u64,
     /// When [`crate::server::Core::replication_tick`] last ran its once-per-second tasks.
     pub(crate) last_second_tick_us: u64,
+    /// Whether those tasks found a condition that [`ReplicationEvent::Degraded`] reports.
+    pub(crate) was_degraded: bool,
     /// The numbers of full syncs served, and of partial resyncs accepted and refused.
     pub full_syncs: u64,
     pub partial_syncs: u64,
@@ -118,6 +120,7 @@ impl Replication {
             no_replicas_since_us: 0,
             last_ping_us: 0,
             last_second_tick_us: 0,
+            was_degraded: false,
             full_syncs: 0,
             partial_syncs: 0,
             partial_syncs_refused: 0,

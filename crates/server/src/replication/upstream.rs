@@ -170,4 +170,6 @@ pub enum ReplicationEvent {
     UpToDateSetChanged,
     /// The target of a slot export has caught up or fallen behind, or the export has ended.
     ExportChanged,
+    /// A disk write has failed or an index is backfilling. Repeated every second, and once more afterwards.
+    Degraded,
 }

@@ -1,5 +1,6 @@
 //! Periodic replication work.
 
+use crate::replication::ReplicationEvent;
 use crate::server::{Core, Server};
 
 const SECOND_US: u64 = 1_000_000;
@@ -22,5 +23,17 @@ impl Core {
         self.server.check_replicas(&mut self.keyspace);
         // Force a re-check, so that a replica that died unnoticed is not counted forever.
         self.server.replication.acks_changed = true;
+        self.report_degraded_state();
+    }
+
+    /// Reports the conditions that make this node a poor candidate for promotion. Python does not poll them.
+    fn report_degraded_state(&mut self) {
+        let Server { replication, persistence, .. } = &mut self.server;
+        let is_degraded = !persistence.saves.last_succeeded
+            || persistence.aof.failure().is_some()
+            || self.keyspace.search.is_backfilling();
+        if std::mem::replace(&mut replication.was_degraded, is_degraded) || is_degraded {
+            replication.queue_event(ReplicationEvent::Degraded);
+        }
     }
 }
