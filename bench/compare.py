@@ -8,7 +8,7 @@ import click
 
 from pycluster.bench import results, servers
 from pycluster.bench.comparison_run import ComparisonRun
-from pycluster.bench.definitions.kinds import Benchmark
+from pycluster.bench.definitions.kinds import ROUNDS_DEFAULT, Benchmark
 from pycluster.bench.definitions.report import REPORT_STAGES, Stage
 from pycluster.bench.definitions.table import select_benchmarks
 from pycluster.bench.entry_point import check_output_path, run_command
@@ -18,7 +18,6 @@ from pycluster.bench.runners.setup import choose_cores
 from pycluster.bench.servers import ServerKind
 from pycluster.runtime import clock
 
-ROUNDS_DEFAULT = 9
 ROUNDS_QUICK = 2
 EXIT_INTERRUPTED = 130
 
@@ -39,7 +38,9 @@ class UnknownBenchmarkError(click.ClickException):
 @click.option(
     "--all", "extra", is_flag=True, help="Include the extra rows (a single key instead of random keys)."
 )
-@click.option("--rounds", type=click.IntRange(1, 100), help=f"Rounds per row [default: {ROUNDS_DEFAULT}].")
+@click.option(
+    "--rounds", type=click.IntRange(1, 100), help=f"Rounds per row [default: usually {ROUNDS_DEFAULT}]."
+)
 @click.option("--quick", is_flag=True, help=f"Smoke test with {ROUNDS_QUICK} short rounds.")
 @click.option(
     "--subject",
@@ -154,7 +155,9 @@ def main(
     is_interrupted = False
     try:
         for stage, batch in batches:
-            run.measure(batch, _stage_kinds(stage, batch[0], kinds), rounds or stage.rounds or ROUNDS_DEFAULT)
+            run.measure(
+                batch, _stage_kinds(stage, batch[0], kinds), rounds or stage.rounds or batch[0].rounds
+            )
     except KeyboardInterrupt:
         is_interrupted = True
     finally:

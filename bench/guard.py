@@ -9,7 +9,14 @@ from pathlib import Path
 import click
 
 from pycluster.bench.compare import UnknownBenchmarkError
-from pycluster.bench.definitions.kinds import ClosedLoop, RequestLoad
+from pycluster.bench.definitions.kinds import (
+    PORT_KINDS,
+    Benchmark,
+    ClosedLoop,
+    PortsLoad,
+    RequestLoad,
+    port_metric_name,
+)
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 from pycluster.bench.entry_point import run_command
 from pycluster.bench.errors import BenchError
@@ -31,6 +38,9 @@ LIMITS_PERCENT = {
     "hset-p16": 3.0,
     "hgetall-10": 3.0,
     "evalsha-p16": 3.0,
+    "ports-get-one": 10.0,
+    "ports-get-50": 10.0,
+    "ports-set-p16": 10.0,
 }
 """The most important benchmarks, with the allowed increase in CPU time per operation for each."""
 
@@ -42,26 +52,39 @@ AUTOGROUP_PATH = Path("/proc/self/autogroup")
 """Holds the session's priority when Linux schedules by session (autogroup)."""
 
 
-def percent_change(row: RowResult, metric: str) -> Estimate:
+def is_supported(benchmark: Benchmark) -> bool:
+    """Return whether the benchmark is a closed loop that reports CPU time and throughput."""
+    if isinstance(benchmark, PortsLoad):
+        names = {metric.name for metric in benchmark.figures}
+        return all(port_metric_name(name, PORT_KINDS[0]) in names for name in (COST, THROUGHPUT))
+    return isinstance(benchmark, ClosedLoop | RequestLoad)
+
+
+def percent_change(row: RowResult, metric: str, port: str | None = None) -> Estimate:
     """Return the increase of a metric from the baseline to the subject, in percent."""
+    metric = metric if port is None else port_metric_name(metric, port)
     ratio = next(result for result in row.figures if result.figure.name == metric).ratio(0)
     assert ratio is not None, "CPU time and throughput are positive"
     return Estimate((ratio.median - 1) * 100, (ratio.low - 1) * 100, (ratio.high - 1) * 100, ratio.count)
 
 
-def format_result(row: RowResult, baseline: str) -> str:
+def format_result(row: RowResult, baseline: str, port: str | None = None) -> str:
     """Format a result as ``get-100-p16: 4.0 % slower than 1a2b3c4, 2.0 to 6.0 %; throughput ...``.
 
     "Slower" and "faster" refer to CPU time.
     """
-    cost, throughput = percent_change(row, COST), percent_change(row, THROUGHPUT)
+    cost, throughput = percent_change(row, COST, port), percent_change(row, THROUGHPUT, port)
     if cost.low <= 0 <= cost.high:
         summary = f"as fast as {baseline}, {cost.low:+.1f} to {cost.high:+.1f} %"
     else:
         direction = "slower" if cost.median > 0 else "faster"
         low, high = sorted((abs(cost.low), abs(cost.high)))
         summary = f"{abs(cost.median):.1f} % {direction} than {baseline}, {low:.1f} to {high:.1f} %"
-    return f"{row.work.name}: {summary}; throughput {throughput.low:+.1f} to {throughput.high:+.1f} %"
+    return f"{_label(row, port)}: {summary}; throughput {throughput.low:+.1f} to {throughput.high:+.1f} %"
+
+
+def _label(row: RowResult, port: str | None) -> str:
+    return row.work.name if port is None else f"{row.work.name} at the {port}"
 
 
 @contextlib.contextmanager
@@ -87,7 +110,7 @@ def raised_priority() -> Iterator[None]:
     "--only",
     multiple=True,
     metavar="NAME",
-    help="Run these rows instead of the default ten; may be repeated.",
+    help="Run these rows instead of the default ones; may be repeated.",
 )
 @click.option("--minutes", type=click.FloatRange(0), default=DURATION_DEFAULT_MINUTES, show_default=True)
 @click.option("--baseline", type=click.Path(path_type=Path), required=True, hidden=True)
@@ -110,7 +133,7 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
         )
     except ValueError as exc:
         raise UnknownBenchmarkError(str(exc)) from exc
-    benchmarks = [benchmark for benchmark in chosen if isinstance(benchmark, ClosedLoop | RequestLoad)]
+    benchmarks = list(filter(is_supported, chosen))
     if len(benchmarks) < len(chosen):
         raise click.BadParameter("--guard supports only closed-loop throughput rows", param_hint="--only")
     start_ms = clock.monotonic_ms()
@@ -132,9 +155,11 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
         raise click.ClickException(str(exc)) from exc
     slower = []
     for row in rows:
-        click.echo(format_result(row, baseline_name))
-        if percent_change(row, COST).low > LIMITS_PERCENT.get(row.work.name, DEFAULT_LIMIT_PERCENT):
-            slower.append(row.work.name)
+        limit = LIMITS_PERCENT.get(row.work.name, DEFAULT_LIMIT_PERCENT)
+        for port in PORT_KINDS if isinstance(row.work, PortsLoad) else (None,):
+            click.echo(format_result(row, baseline_name, port))
+            if percent_change(row, COST, port).low > limit:
+                slower.append(_label(row, port))
     if slower:
         raise click.ClickException(f"rows that regressed beyond their limit: {', '.join(slower)}")
 

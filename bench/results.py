@@ -101,12 +101,12 @@ class Comparison:
 def judge(
     value: float, floor: float | None, target: float | None, *, lower_is_better: bool = True
 ) -> Verdict:
-    """Return the best limit that ``value`` meets, or an empty string if there is no floor."""
-    if floor is None:
-        return ""
+    """Return the best limit that ``value`` meets, or an empty string if there is no limit."""
     sign = 1 if lower_is_better else -1
     if target is not None and sign * value <= sign * target:
         return "target"
+    if floor is None:
+        return "" if target is None else "missed"
     return "floor" if sign * value <= sign * floor else "missed"
 
 

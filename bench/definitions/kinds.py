@@ -11,6 +11,7 @@ Structure: TypeAlias = Literal["hash", "set", "sorted-set", "list"]
 
 # Key count of closed-loop benchmarks: too large for the inner CPU caches, but quick to fill.
 KEY_RANGE = 100_000
+ROUNDS_DEFAULT = 9
 
 FLOOR_SERVER = "floor server"
 COMMIT_PREFIX = "commit "
@@ -71,7 +72,8 @@ class Benchmark:
     """Base class of all benchmarks. ``extra`` benchmarks run only when named, or with ``--all``.
 
     A load benchmark runs ``laps`` short laps per server in each round. The others measure once per round, and
-    run at most ``fresh_rounds_max`` rounds, because filling the servers is slow.
+    run at most ``fresh_rounds_max`` rounds, because filling the servers is slow. ``rounds`` is the default of
+    ``--rounds``.
     """
 
     name: str
@@ -80,6 +82,7 @@ class Benchmark:
     extra: bool = False
     fresh_rounds_max: int = 3
     laps: int = 4
+    rounds: int = ROUNDS_DEFAULT
 
 
 @attrs.frozen(kw_only=True)
@@ -587,6 +590,61 @@ class ProxyFailover(ProxyBenchmark):
 
     times: int = 100
     times_quick: int = 6
+
+
+PORT_KINDS = ("node port", "Redis port", "cache port")
+
+
+def port_metric_name(name: str, port_kind: str) -> str:
+    """Return the name of a metric that is measured at one of the `PORT_KINDS`."""
+    return f"{name}, {port_kind}"
+
+
+@attrs.frozen(kw_only=True)
+class PortsLoad(Benchmark):
+    """A load at each kind of port of the README's cluster. The peer has one replica, and nothing is pinned.
+
+    Attributes:
+        client: The load generator, or a Python client that reads one key: redis-py, or a raw socket that
+            reconnects for each GET.
+        rate: Operations per second of an open loop. None selects a closed loop.
+    """
+
+    extra: bool = True
+    laps: int = 1
+    rounds: int = 7
+    client: Literal["loadgen", "redis-py", "reconnecting"] = "loadgen"
+    rate: float | None = None
+    connections: int = 1
+    pipeline: int = 1
+    keys: int = 1
+    key_size: int = 16
+    value_size: int = 100
+    reads: int = 1
+    writes: int = 0
+    lap_s: float = 0.15
+
+
+@attrs.frozen(kw_only=True)
+class PortsIdle(Benchmark):
+    """Total CPU usage and PSS of the README's cluster without clients. The peer has one replica."""
+
+    extra: bool = True
+    fresh_rounds_max: int = 1
+    idle_s: float = 5.0
+    idle_quick_s: float = 1.0
+
+
+@attrs.frozen(kw_only=True)
+class PortsMemory(Benchmark):
+    """Payload per GB of PSS after a fill at each kind of port of the README's cluster, including replicas."""
+
+    extra: bool = True
+    fresh_rounds_max: int = 1
+    keys: int = 1_000_000
+    keys_quick: int = 20_000
+    key_size: int = 50
+    value_size: int = 1_024
 
 
 SteadyLoad: TypeAlias = ClosedLoop | OpenLoop | RequestLoad

@@ -45,6 +45,7 @@ from pycluster.bench.definitions.kinds import (
 )
 from pycluster.bench.definitions.memcached import MEMCACHED_BENCHMARKS
 from pycluster.bench.definitions.monitoring import MONITORING_BENCHMARKS
+from pycluster.bench.definitions.ports import PORTS_BENCHMARKS
 from pycluster.bench.definitions.proxy import PROXY_BENCHMARKS
 from pycluster.bench.definitions.scripts import SCRIPT_BENCHMARKS
 from pycluster.bench.definitions.structures import COLLECTION_BENCHMARKS
@@ -407,6 +408,7 @@ BENCHMARKS: tuple[Benchmark, ...] = (
     *MONITORING_BENCHMARKS,
     *MEMCACHED_BENCHMARKS,
     *PROXY_BENCHMARKS,
+    *PORTS_BENCHMARKS,
 )
 
 

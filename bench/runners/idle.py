@@ -25,10 +25,10 @@ IDLE_SETTLE_S = 1.0
 
 def measure_idle_node(benchmark: IdleNode, setup: Setup) -> Measurements:
     with setup.server() as server:
-        return _idle_cost([server.pid], idle_s=benchmark.idle_quick_s if setup.quick else benchmark.idle_s)
+        return idle_cost([server.pid], idle_s=benchmark.idle_quick_s if setup.quick else benchmark.idle_s)
 
 
-def _idle_cost(pids: list[int], *, idle_s: float) -> dict[str, float]:
+def idle_cost(pids: list[int], *, idle_s: float) -> dict[str, float]:
     """Return the mean memory and CPU usage of idle processes over ``idle_s`` seconds."""
     time.sleep(IDLE_SETTLE_S)
     before_ns, start_ns = sum(map(processes.cpu_ns, pids)), time.monotonic_ns()
@@ -71,7 +71,7 @@ def measure_cluster_start(benchmark: ClusterStart, setup: Setup) -> Measurements
     with running_process("the cluster", argv, all_serve, core=None):
         started_s = (clock.monotonic_ms() - start_ms) / 1000
         idle_s = benchmark.idle_quick_s if setup.quick else benchmark.idle_s
-        idle = _idle_cost(list(map(server_pid, ports)), idle_s=idle_s)
+        idle = idle_cost(list(map(server_pid, ports)), idle_s=idle_s)
     return {
         "time to ready": started_s,
         "idle node PSS": idle["PSS"],

@@ -17,11 +17,13 @@ Lap: TypeAlias = Callable[[int], Measurements]
 LAP_S = 0.1
 
 
-def run_laps(laps: Sequence[Lap], *, count: int, first_turn: int) -> list[list[Measurements]]:
+def run_laps(
+    laps: Sequence[Lap], *, count: int, first_turn: int, warm_up_turns: int = 1
+) -> list[list[Measurements]]:
     """Run each lap ``count`` times after a discarded warm-up, and return one list of results per lap."""
-    turns = range(first_turn - 1, first_turn + count)
-    _warm_up, *results = (alternate(turn, *(partial(lap, turn) for lap in laps)) for turn in turns)
-    return [list(column) for column in zip(*results, strict=True)]
+    turns = range(first_turn - warm_up_turns, first_turn + count)
+    results = [alternate(turn, *(partial(lap, turn) for lap in laps)) for turn in turns]
+    return [list(column) for column in zip(*results[warm_up_turns:], strict=True)]
 
 
 def alternate(turn: int, *sides: Callable[[], Result]) -> list[Result]:

@@ -2,7 +2,7 @@ from typing import get_type_hints
 
 import pytest
 
-from pycluster.bench.definitions.kinds import ClosedLoop, SteadyLoad
+from pycluster.bench.definitions.kinds import ClosedLoop, PortsLoad, SteadyLoad
 from pycluster.bench.definitions.report import REPORT_STAGES
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 from pycluster.bench.runners.measure import LAP_RUNNERS, PINNED_RUNNERS, UNPINNED_RUNNERS
@@ -59,7 +59,7 @@ def test_report_lists_existing_benchmarks_once() -> None:
 
 
 def test_every_benchmark_type_has_one_runner() -> None:
-    fresh = {type(benchmark) for benchmark in BENCHMARKS if not isinstance(benchmark, SteadyLoad)}
+    fresh = {type(benchmark) for benchmark in BENCHMARKS if not isinstance(benchmark, SteadyLoad | PortsLoad)}
     assert fresh == LAP_RUNNERS.keys() ^ PINNED_RUNNERS.keys() ^ UNPINNED_RUNNERS.keys()
     for benchmark_type, runner in (*LAP_RUNNERS.items(), *(PINNED_RUNNERS | UNPINNED_RUNNERS).items()):
         assert get_type_hints(runner)["benchmark"] is benchmark_type

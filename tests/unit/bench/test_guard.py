@@ -1,12 +1,24 @@
 import pytest
 
 from pycluster.bench.definitions.table import BENCHMARKS
-from pycluster.bench.guard import COST, LIMITS_PERCENT, THROUGHPUT, format_result
+from pycluster.bench.guard import COST, LIMITS_PERCENT, THROUGHPUT, format_result, is_supported
 from pycluster.bench.results import build_row_result
 
 
 def test_all_regression_guard_benchmarks_exist() -> None:
-    assert LIMITS_PERCENT.keys() <= {work.name for work in BENCHMARKS}
+    assert LIMITS_PERCENT.keys() <= {work.name for work in BENCHMARKS if is_supported(work)}
+
+
+def test_ports_row_is_summarized_for_each_port() -> None:
+    work = next(each for each in BENCHMARKS if each.name == "ports-get-50")
+    baseline = {metric.name: 1.0 for metric in work.figures}
+    row = build_row_result(work, [{**baseline, f"{COST}, cache port": 1.2}] * 6, [baseline] * 6)
+    assert format_result(row, "1a2b3c4", "cache port").startswith(
+        "ports-get-50 at the cache port: 20.0 % slower"
+    )
+    assert format_result(row, "1a2b3c4", "Redis port").startswith(
+        "ports-get-50 at the Redis port: as fast as"
+    )
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,9 @@ from click.testing import CliRunner
 
 from pycluster.bench import results_file
 from pycluster.bench.compare import main
-from pycluster.bench.definitions.table import BENCHMARKS
+from pycluster.bench.definitions.kinds import PORT_KINDS
+from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
+from pycluster.bench.runners.cluster.ports import Deployment
 from pycluster.bench.runners.laps import Lap, run_laps
 from pycluster.bench.runners.rounds import batch_by_server_config, can_run
 from pycluster.bench.servers import ServerKind
@@ -31,6 +33,29 @@ def test_only_rows_with_the_same_server_settings_share_processes() -> None:
     names = ("get-100-p16", "lock", "evicting-lru", "plain-get", "plain-set")
     batches = batch_by_server_config([BY_NAME[name] for name in names])
     assert [len(batch) for batch in batches] == [2, 1, 1, 1]
+
+
+def test_all_port_loads_share_one_cluster() -> None:
+    batches = batch_by_server_config(select_benchmarks(("ports",)))
+    assert [len(batch) for batch in batches] == [7, 1, 1]
+
+
+def test_peer_is_measured_once_for_all_kinds_of_port() -> None:
+    measured: list[int] = []
+
+    def measure(port: int) -> dict[str, float]:
+        measured.append(port)
+        return {"time": port}
+
+    peer = Deployment(ports=dict.fromkeys(PORT_KINDS, 1), node_ports=(), members=())
+    assert peer.per_port(measure) == {"time, node port": 1, "time, Redis port": 1, "time, cache port": 1}
+    cluster = Deployment(ports=dict(zip(PORT_KINDS, (2, 3, 4), strict=True)), node_ports=(), members=())
+    assert cluster.per_port(measure, 1) == {
+        "time, node port": 2,
+        "time, Redis port": 3,
+        "time, cache port": 4,
+    }
+    assert measured == [1, 4, 3, 2]
 
 
 def test_peers_run_only_the_rows_that_they_support() -> None:

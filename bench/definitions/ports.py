@@ -1,0 +1,108 @@
+"""Benchmarks of the README's cluster at each kind of port, compared with a server that has one replica."""
+
+import attrs
+
+from pycluster.bench.definitions.kinds import (
+    PORT_KINDS,
+    Benchmark,
+    Metric,
+    PortsIdle,
+    PortsLoad,
+    PortsMemory,
+    absolute,
+    cpu_per_op,
+    port_metric_name,
+    throughput,
+)
+
+
+def _per_port(
+    metric: Metric, floors: tuple[float | None, float | None] = (None, None), target: float | None = None
+) -> tuple[Metric, ...]:
+    """Repeat a metric for each kind of port. The limits apply to the Redis port and to the cache port."""
+    limits = ((None, None), *((floor, target) for floor in floors))
+    return tuple(
+        attrs.evolve(metric, name=port_metric_name(metric.name, port), floor=floor, target=port_target)
+        for port, (floor, port_target) in zip(PORT_KINDS, limits, strict=True)
+    )
+
+
+def _microseconds(name: str) -> Metric:
+    return Metric(name=name, unit="us", is_documented=True)
+
+
+_KEYS = 20_000
+_RATE = attrs.evolve(throughput(), is_documented=True)
+
+PORTS_BENCHMARKS: tuple[Benchmark, ...] = (
+    PortsLoad(
+        name="ports-redis-py",
+        title="GET 100 B with redis-py, one client",
+        figures=_per_port(_microseconds("time"), (1.2, 1.4), 1.0),
+        client="redis-py",
+    ),
+    PortsLoad(
+        name="ports-get-one",
+        title="GET 100 B, pipeline 1, one client",
+        figures=(*_per_port(cpu_per_op(), (1.5, 2.0), 1.0), *_per_port(throughput())),
+    ),
+    PortsLoad(
+        name="ports-get-50",
+        title="GET 100 B, pipeline 1, 50 clients",
+        figures=(*_per_port(cpu_per_op(), (1.3, 1.5), 1.0), *_per_port(throughput())),
+        connections=50,
+        keys=_KEYS,
+    ),
+    PortsLoad(
+        name="ports-set-p16",
+        title="SET 100 B, pipeline 16, 50 clients",
+        figures=(*_per_port(_RATE, (1.2, 1.0), 1.5), *_per_port(cpu_per_op())),
+        connections=50,
+        keys=_KEYS,
+        pipeline=16,
+        reads=0,
+        writes=1,
+    ),
+    PortsLoad(
+        name="ports-connect",
+        title="connect, GET 100 B and close, one client",
+        figures=_per_port(cpu_per_op(), (2.5, 2.0), 1.3),
+        client="reconnecting",
+    ),
+    PortsLoad(
+        name="ports-set-500k",
+        title="SET 500 kB, pipeline 1, one client",
+        figures=_per_port(_RATE, (0.7, 0.7), 0.9),
+        value_size=500_000,
+        reads=0,
+        writes=1,
+    ),
+    PortsLoad(
+        name="ports-latency",
+        title="open loop 100,000/s, 12 connections, 50 B keys, 1 KiB values, 10 reads per write",
+        figures=(
+            *_per_port(attrs.evolve(_microseconds("p50"), limits="value"), (300, 300)),
+            *_per_port(_microseconds("p99"), target=1.0),
+            *_per_port(_RATE),
+        ),
+        rate=100_000,
+        # With 50 connections, each request needs its own system calls, which saturate the load generator.
+        connections=12,
+        keys=_KEYS,
+        key_size=50,
+        value_size=1_024,
+        reads=10,
+        writes=1,
+        lap_s=0.5,
+    ),
+    PortsIdle(
+        name="ports-idle",
+        title="all processes without clients",
+        figures=(absolute("CPU", "%", 2.5, 1.5), Metric(name="PSS", unit="MB", is_documented=True)),
+    ),
+    PortsMemory(
+        name="ports-memory",
+        title="keys and values per GB of PSS of all processes, 1,000,000 keys of 50 B + 1 KiB, one replica",
+        figures=_per_port(Metric(name="data per GB", unit="MB", better="higher", is_documented=True)),
+    ),
+)

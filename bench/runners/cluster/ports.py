@@ -1,0 +1,250 @@
+"""Runners for the README's cluster at each kind of port. No process is pinned to a core."""
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+
+import attrs
+import psutil
+
+from pycluster.bench import processes
+from pycluster.bench.definitions.kinds import (
+    PORT_KINDS,
+    PortsIdle,
+    PortsLoad,
+    PortsMemory,
+    port_metric_name,
+)
+from pycluster.bench.errors import BenchError
+from pycluster.bench.fill import fill
+from pycluster.bench.runners.durability import (
+    MEGABYTE,
+    NO_SYNC_DELAY_OPTIONS,
+    UNLIMITED_REPLICA_BUFFER,
+    start_replication,
+)
+from pycluster.bench.runners.idle import IDLE_SETTLE_S, idle_cost
+from pycluster.bench.runners.laps import Lap, alternate, connect_load
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import (
+    Server,
+    ServerKind,
+    info,
+    running_process,
+    running_server,
+    send_inline,
+    server_pid,
+    wait_for,
+)
+from pycluster.bench.wire import Connection, encode, execute
+from pycluster.supervisor.provisioning.ports import find_free_port_range
+
+SHARDED_NODES, REDIS_PORT_NODES = 6, 2
+LEAD_IN_S = 0.3
+"""Unmeasured load before each lap, during which the scheduler and the proxy adapt to the load."""
+LAG_MAX_S = 60.0
+"""Long enough that a server which cannot sustain the rate gets a lower throughput, and sheds nothing."""
+KEY = "key:000000000000"
+"""The first key of `fill`."""
+
+
+@attrs.frozen(kw_only=True)
+class Deployment:
+    """The README's cluster, or a peer with one replica.
+
+    Attributes:
+        ports: The port number of each kind of port. A peer has the same number for all kinds.
+        node_ports: The ports of all primaries and replicas.
+        members: All server processes.
+    """
+
+    ports: Mapping[str, int]
+    node_ports: Sequence[int]
+    members: Sequence[Server]
+
+    def needs_cluster_client(self, port: int) -> bool:
+        """Return whether ``port`` serves only some of the slots."""
+        return port in self.node_ports and self.members[0].kind.name == "pycluster"
+
+    def per_port(self, measure: Callable[[int], Measurements], turn: int = 0) -> Measurements:
+        """Measure each distinct port number once, and name the results after the kinds of port."""
+        ports = list(dict.fromkeys(self.ports.values()))
+        results = dict(zip(ports, alternate(turn, *(partial(measure, port) for port in ports)), strict=True))
+        return {
+            port_metric_name(name, kind): value
+            for kind, port in self.ports.items()
+            for name, value in results[port].items()
+        }
+
+    def wait_until_idle(self) -> None:
+        """Wait until the replicas have applied their backlog, so that it does not delay the next lap."""
+        for member in self.members:
+            processes.wait_until_idle(member.pid)
+
+
+def running_deployment(kind: ServerKind) -> contextlib.AbstractContextManager[Deployment]:
+    """Run the README's cluster with default settings, or a peer with one replica."""
+    return _running_cluster(kind) if kind.name == "pycluster" else _running_peer(kind)
+
+
+@contextlib.contextmanager
+def ports_laps(benchmark: PortsLoad, deployment: Deployment) -> Iterator[Lap]:
+    """Write the benchmark's keys, and yield a lap that loads each port in turn."""
+    with contextlib.ExitStack() as stack:
+        loads = {
+            port: _connect(stack, benchmark, deployment, port) for port in set(deployment.ports.values())
+        }
+        deployment.wait_until_idle()
+
+        def measure(port: int) -> Measurements:
+            lead_in_end = time.monotonic() + LEAD_IN_S
+            while time.monotonic() < lead_in_end:
+                loads[port]()
+            measurements = loads[port]()
+            deployment.wait_until_idle()
+            return measurements
+
+        yield partial(deployment.per_port, measure)
+
+
+def measure_ports_idle(benchmark: PortsIdle, setup: Setup) -> Measurements:
+    """Measure the total CPU usage and PSS of all processes."""
+    with running_deployment(setup.kind) as deployment:
+        deployment.wait_until_idle()
+        pids = [member.pid for member in deployment.members]
+        mean = idle_cost(pids, idle_s=benchmark.idle_quick_s if setup.quick else benchmark.idle_s)
+    return {name: value * len(pids) for name, value in mean.items()}
+
+
+def measure_ports_memory(benchmark: PortsMemory, setup: Setup) -> Measurements:
+    """Fill a new deployment through each port, and divide the payload by the PSS of all processes."""
+    keys = benchmark.keys_quick if setup.quick else benchmark.keys
+
+    def measure(kind: str) -> float:
+        with running_deployment(setup.kind) as deployment:
+            port = deployment.ports[kind]
+            _fill(benchmark, deployment, port, keys)
+            wait_for(lambda: sum(map(_key_count, deployment.node_ports)) == 2 * keys, what="the replicas")
+            time.sleep(IDLE_SETTLE_S)
+            pss_bytes = sum(processes.memory_use(member.pid).pss_bytes for member in deployment.members)
+        return keys * (benchmark.key_size + benchmark.value_size) / MEGABYTE / (pss_bytes / 1e9)
+
+    if setup.kind.name == "pycluster":
+        results = [measure(kind) for kind in PORT_KINDS]
+    else:
+        results = [measure(PORT_KINDS[0])] * len(PORT_KINDS)
+    return {port_metric_name("data per GB", kind): results[index] for index, kind in enumerate(PORT_KINDS)}
+
+
+def _fill(benchmark: PortsLoad | PortsMemory, deployment: Deployment, port: int, keys: int) -> None:
+    cluster = deployment.needs_cluster_client(port)
+    fill(port, keys=keys, key_size=benchmark.key_size, value_size=benchmark.value_size, cluster=cluster)
+
+
+def _connect(
+    stack: contextlib.ExitStack, benchmark: PortsLoad, deployment: Deployment, port: int
+) -> Callable[[], Measurements]:
+    """Write the keys, and return a function that runs the load on ``port`` for ``lap_s``."""
+    _fill(benchmark, deployment, port, benchmark.keys)
+    cluster = deployment.needs_cluster_client(port)
+    if cluster and benchmark.keys == 1:
+        # A cluster client would open a connection to every primary.
+        port, cluster = _primary_port(port), False
+    if benchmark.client == "redis-py":
+        # A test dependency, which `scripts/bench --list` does not install.
+        import redis
+
+        client = stack.enter_context(redis.Redis("127.0.0.1", port))
+        return partial(_repeat, partial(client.get, KEY), deployment, benchmark.lap_s)
+    if benchmark.client == "reconnecting":
+        return partial(_repeat, partial(_connect_and_get, port), deployment, benchmark.lap_s)
+    return connect_load(
+        port,
+        deployment.members,
+        cluster=cluster,
+        rate=benchmark.rate,
+        connections=benchmark.connections,
+        pipeline=benchmark.pipeline,
+        keys=benchmark.keys,
+        key_size=benchmark.key_size,
+        value_size=benchmark.value_size,
+        reads=benchmark.reads,
+        writes=benchmark.writes,
+        duration_s=benchmark.lap_s,
+        lag_max_s=LAG_MAX_S,
+        spin=benchmark.rate is not None,
+    )
+
+
+def _repeat(get: Callable[[], object], deployment: Deployment, duration_s: float) -> Measurements:
+    """Call ``get`` for ``duration_s``. Return the mean time and server CPU time per call, in microseconds."""
+    before_ns = sum(processes.cpu_ns(member.pid) for member in deployment.members)
+    start, calls, elapsed_s = time.monotonic(), 0, 0.0
+    while elapsed_s < duration_s:
+        if not isinstance(reply := get(), bytes):
+            raise BenchError(f"GET {KEY} returned {reply!r} instead of the value")
+        calls, elapsed_s = calls + 1, time.monotonic() - start
+    used_ns = sum(processes.cpu_ns(member.pid) for member in deployment.members) - before_ns
+    return {"time": elapsed_s / calls * 1e6, "cpu per op": used_ns / calls / 1_000}
+
+
+def _connect_and_get(port: int) -> object:
+    with Connection(port) as connection:
+        return connection.call(encode(("GET", KEY)))
+
+
+def _primary_port(node_port: int) -> int:
+    """Return the port of the primary that owns `KEY`."""
+    reply = send_inline(node_port, b"EXISTS", KEY.encode())
+    return int(reply.rpartition(b":")[2]) if reply.startswith(b"-MOVED") else node_port
+
+
+def _key_count(port: int) -> int:
+    return int(info(port, "keyspace").get("db0", "keys=0").partition(",")[0].removeprefix("keys="))
+
+
+@contextlib.contextmanager
+def _running_cluster(kind: ServerKind) -> Iterator[Deployment]:
+    nodes = SHARDED_NODES + REDIS_PORT_NODES
+    base = find_free_port_range(nodes + 2)
+    node_ports, redis_port, cache_port = range(base, base + nodes), base + nodes, base + nodes + 1
+    argv = [kind.argv[0], "up", "--dir", "cluster", "--port", str(base), "--nodes", str(SHARDED_NODES)]
+    argv += ["--replicas", "1", "--redis-port", str(redis_port), "--cache-port", str(cache_port)]
+
+    def is_ready() -> bool:
+        if any(send_inline(port, b"DBSIZE") != b":0" for port in (redis_port, cache_port)):
+            return False
+        links = [info(port, "replication").get("master_link_status") for port in node_ports]
+        return links.count("up") == nodes // 2
+
+    with running_process("the cluster", argv, is_ready, core=None) as supervisor_pid:
+        pids = {
+            supervisor_pid,
+            *(each.pid for each in psutil.Process(supervisor_pid).children(recursive=True)),
+        }
+        if not pids.issuperset(map(server_pid, node_ports)):
+            raise BenchError("a node does not descend from the supervisor, so its usage would be omitted")
+        yield Deployment(
+            ports=dict(zip(PORT_KINDS, (base, redis_port, cache_port), strict=True)),
+            node_ports=node_ports,
+            members=[Server(kind=kind, port=base, pid=pid) for pid in pids],
+        )
+        # An empty cluster stops without writing large snapshots.
+        for port in (redis_port, cache_port):
+            execute(port, ("FLUSHALL",))
+
+
+@contextlib.contextmanager
+def _running_peer(kind: ServerKind) -> Iterator[Deployment]:
+    options = (*NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER)
+    with (
+        running_server(kind, core=None, options=options) as primary,
+        running_server(kind, core=None) as replica,
+    ):
+        start_replication(replica.port, primary.port)
+        yield Deployment(
+            ports=dict.fromkeys(PORT_KINDS, primary.port),
+            node_ports=(primary.port, replica.port),
+            members=(primary, replica),
+        )
