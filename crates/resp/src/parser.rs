@@ -21,9 +21,11 @@ const ARGS_RESERVED_MAX: usize = 64;
 /// Bulk strings of at least this size are received into their own allocation, which the keyspace can take
 /// over without copying.
 const LARGE_BULK_BYTES: u64 = 32 << 10;
-/// The minimum growth step for a large bulk string. The allocation doubles as data arrives, so a declared
-/// length alone costs no memory.
+/// The minimum growth step for a large bulk string. The allocation grows as data arrives, so a declared
+/// length alone costs little memory.
 const LARGE_BULK_FIRST_BYTES: usize = 256 << 10;
+/// A growth step is this multiple of the received size, so that most values are never moved by a reallocation.
+const LARGE_BULK_GROWTH: usize = 32;
 /// The maximum growth step for a large bulk string, so that keys are evicted gradually.
 const LARGE_BULK_STEP_BYTES: usize = 1 << 20;
 
@@ -170,11 +172,20 @@ impl Parser {
         let total = self.bulk_bytes? as usize;
         let large = self.large.as_mut()?;
         if large.capacity() == large.len() {
-            let step = large.len().clamp(LARGE_BULK_FIRST_BYTES, LARGE_BULK_STEP_BYTES);
+            let step = large
+                .len()
+                .saturating_mul(LARGE_BULK_GROWTH)
+                .clamp(LARGE_BULK_FIRST_BYTES, LARGE_BULK_STEP_BYTES);
             large.reserve_exact(step.min(total - large.len()));
         }
         let missing = total - large.len();
         Some((large, missing))
+    }
+
+    /// Returns the size that the caller's buffer will have at the end of the current bulk string, if that string is
+    /// received in the buffer.
+    pub fn buffered_bulk_end(&self) -> Option<u64> {
+        Some(self.bulk_bytes.filter(|_| self.large.is_none())?.saturating_add(self.cursor as u64))
     }
 
     /// Returns whether a large bulk string is being received.

@@ -1,6 +1,7 @@
 //! The replica's side of the replication link: reads and applies the data from the primary.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::OwnedFd;
 
 use pycluster_commands::dispatch;
@@ -22,6 +23,8 @@ use super::{READ_BYTES_MAX, Reactor};
 const READS_PER_EVENT_MAX: usize = 8;
 /// The maximum size of one command, because offsets within a command are 32-bit.
 const COMMAND_BYTES_MAX: usize = u32::MAX as usize;
+/// The sizes of a command for which the input buffer is allocated at once.
+const RESERVED_BYTES: Range<u64> = ZERO_COPY_BYTES_MIN as u64..8 << 20;
 
 impl Reactor {
     /// Takes over the connection to the primary. `received` holds the bytes that followed its PSYNC reply.
@@ -277,6 +280,12 @@ impl Reactor {
             } else {
                 bytes[at..].to_vec()
             };
+            // Growing by doubling would copy a large value several times.
+            if let Some(end) = client.parser.buffered_bulk_end().filter(|end| RESERVED_BYTES.contains(end)) {
+                client
+                    .input
+                    .reserve_exact((end as usize + READ_BYTES_MAX).saturating_sub(client.input.len()));
+            }
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ const BLOCK_BYTES: usize = 64 << 10;
 /// A completed block with more unused capacity than this is shrunk.
 const UNUSED_BYTES_MAX: usize = BLOCK_BYTES / 8;
 /// Buffers of at least this size are moved into the log instead of being copied.
-pub const ZERO_COPY_BYTES_MIN: usize = 1 << 20;
+pub const ZERO_COPY_BYTES_MIN: usize = 2 * BLOCK_BYTES;
 /// If the needed tail of a block is this many times shorter than the rest of the block, the tail is copied
 /// and the block is freed.
 const TAIL_COPY_RATIO: u64 = 16;

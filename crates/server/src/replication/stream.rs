@@ -191,11 +191,10 @@ impl Stream {
         for range in self.extended_ranges.drain(..) {
             self.log.extended_commands.add((start + range.start) as u64..(start + range.end) as u64);
         }
-        self.log.append(&self.buffer);
+        self.log.append_from(&mut self.buffer);
         if needs_multi {
             self.log.append(b"*1\r\n$4\r\nEXEC\r\n");
         }
-        self.buffer.clear();
         self.buffer.shrink_to(BUFFER_RETAINED_BYTES_MAX);
         self.buffered_count = 0;
     }
@@ -239,6 +238,10 @@ pub(crate) fn write_array_header(out: &mut Vec<u8>, count: usize) {
 #[inline]
 pub(crate) fn write_bulk(out: &mut Vec<u8>, arg: &[u8]) {
     write_number(out, b'$', arg.len());
+    if out.capacity() - out.len() < arg.len() {
+        // Without a margin, the bytes after a large value would double the buffer and copy the value.
+        out.reserve(arg.len() + arg.len() / 64);
+    }
     out.extend_from_slice(arg);
     out.extend_from_slice(b"\r\n");
 }
