@@ -790,6 +790,14 @@ class Proxy:
         """
 
     @property
+    def requests(self) -> int:
+        """The number of requests so far."""
+
+    @property
+    def thread_ids(self) -> list[int]:
+        """The kernel's IDs of the threads that have started."""
+
+    @property
     def is_stalled(self) -> bool:
         """Whether a thread has missed its heartbeats for a second."""
 

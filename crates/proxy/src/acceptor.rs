@@ -15,18 +15,25 @@ use rustix::io::Errno;
 use rustix::net::{self, SocketFlags};
 
 use super::handoff::{self, Channel};
-use super::shared::{Settings, Shared, lock};
+use super::shared::{Settings, Shared, WorkerHandle, lock};
 
 /// The interval of the workers' periodic tasks.
 pub(crate) const TICK_US: u64 = 100_000;
+/// The interval while no worker has a client or a link. Only the heartbeats need it.
+const UNUSED_TICK_US: u64 = 500_000;
+/// A predecessor passes its clients within this time.
+const HANDOFF_US_MAX: u64 = 15_000_000;
 const ACCEPTS_PER_EVENT_MAX: usize = 128;
 
 /// Accepts connections, and the predecessor's clients, until the proxy drains. Then passes the clients to the
 /// successor, if there is one.
 pub(crate) fn run(shared: &Shared, listeners: Vec<OwnedFd>, predecessor: Option<&Channel>) -> io::Result<()> {
     match predecessor {
-        Some(channel) => handoff::while_receiving(shared, channel, || listen(shared, &listeners))?,
-        None => listen(shared, &listeners)?,
+        Some(channel) => {
+            let until_us = monotonic_us() + HANDOFF_US_MAX;
+            handoff::while_receiving(shared, channel, || listen(shared, &listeners, until_us))?
+        }
+        None => listen(shared, &listeners, 0)?,
     }
     drop(listeners);
     let successor = lock(&shared.successor).take();
@@ -37,7 +44,7 @@ pub(crate) fn run(shared: &Shared, listeners: Vec<OwnedFd>, predecessor: Option<
     Ok(())
 }
 
-fn listen(shared: &Shared, listeners: &[OwnedFd]) -> io::Result<()> {
+fn listen(shared: &Shared, listeners: &[OwnedFd], handoff_until_us: u64) -> io::Result<()> {
     let mut spare = SpareFd::default();
     spare.reserve();
     let mut polled = vec![PollFd::new(&shared.acceptor_waker, PollFlags::IN)];
@@ -45,21 +52,24 @@ fn listen(shared: &Shared, listeners: &[OwnedFd]) -> io::Result<()> {
         rustix::io::ioctl_fionbio(listener, true)?;
         polled.push(PollFd::new(listener, PollFlags::IN));
     }
-    let mut next_tick_us = 0;
+    let mut tick_us = 0;
     loop {
         let now_us = monotonic_us();
-        if now_us >= next_tick_us {
-            next_tick_us = now_us + TICK_US;
+        // A client that arrives in a handoff does not wake this thread.
+        let is_used = shared.workers.iter().any(WorkerHandle::is_used) || now_us < handoff_until_us;
+        let interval_us = if is_used { TICK_US } else { UNUSED_TICK_US };
+        if now_us >= tick_us + interval_us {
+            tick_us = now_us;
             reload_certificates(shared, now_us);
             for worker in &shared.workers {
-                if worker.clients.load(Ordering::Relaxed) + worker.links.load(Ordering::Relaxed) > 0 {
+                if worker.is_used() {
                     worker.waker.wake();
                 } else {
                     worker.heartbeat_us.store(now_us, Ordering::Relaxed);
                 }
             }
         }
-        let timeout = Timespec { tv_sec: 0, tv_nsec: 1_000 * (next_tick_us - now_us) as i64 };
+        let timeout = Timespec { tv_sec: 0, tv_nsec: 1_000 * (tick_us + interval_us - now_us) as i64 };
         match poll(&mut polled, Some(&timeout)) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),

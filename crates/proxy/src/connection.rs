@@ -84,6 +84,11 @@ impl Connection {
         }
     }
 
+    /// Receives into the spare capacity of `target` instead of the input, which saves a copy of a large value.
+    pub(crate) fn receive_plaintext_into(&self, target: &mut Vec<u8>) -> Result<usize, Errno> {
+        Ok(net::recv(&self.socket, spare_capacity(target), RecvFlags::DONTWAIT)?.0)
+    }
+
     /// Gives up the input buffer if it is empty.
     #[inline]
     pub(crate) fn release_input(&mut self, spare: &mut Vec<u8>) {

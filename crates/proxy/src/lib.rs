@@ -106,6 +106,16 @@ impl Proxy {
         self.shared.stats()
     }
 
+    /// Returns the number of requests so far.
+    pub fn requests(&self) -> u64 {
+        self.shared.sum(|worker| &worker.requests)
+    }
+
+    /// Returns the kernel's IDs of the threads that have started.
+    pub fn thread_ids(&self) -> Vec<i32> {
+        lock(&self.shared.thread_ids).clone()
+    }
+
     /// Returns the clients that recently sent a command that needs a Redis port, or `None` if this is no cache port.
     pub fn refused_clients(&self) -> Option<Vec<RefusedClient>> {
         (self.shared.options.purpose == Purpose::Cache)
@@ -144,6 +154,7 @@ impl Proxy {
     ) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
         let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
+            lock(&shared.thread_ids).push(rustix::thread::gettid().as_raw_pid());
             let failure = match catch_unwind(AssertUnwindSafe(|| run(Arc::clone(&shared)))) {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) => error.to_string(),

@@ -87,6 +87,13 @@ pub(crate) struct WorkerHandle {
     pub(crate) client_list: Mutex<(u64, Vec<ClientLine>)>,
 }
 
+impl WorkerHandle {
+    /// Returns whether the worker has a client or a link, and therefore periodic tasks.
+    pub(crate) fn is_used(&self) -> bool {
+        self.clients.load(Ordering::Relaxed) + self.links.load(Ordering::Relaxed) > 0
+    }
+}
+
 /// A client's line in the reply to CLIENT LIST.
 #[derive(Clone)]
 pub(crate) struct ClientLine {
@@ -106,6 +113,8 @@ pub(crate) struct Shared {
     pub consumers: Consumers,
     pub workers: Vec<WorkerHandle>,
     pub(crate) acceptor_waker: Waker,
+    /// The kernel's IDs of the workers and the acceptor that have started.
+    pub(crate) thread_ids: Mutex<Vec<i32>>,
     /// The time at which a drain closes the remaining clients, or `u64::MAX` while the proxy is not draining.
     pub(crate) drain_deadline_us: AtomicU64,
     /// The acceptor has stopped, so the workers drain their clients.
@@ -153,6 +162,7 @@ impl Shared {
             consumers: Consumers::new()?,
             workers: (0..options.workers.max(1)).map(handle).collect::<io::Result<_>>()?,
             acceptor_waker: Waker::new()?,
+            thread_ids: Mutex::default(),
             drain_deadline_us: AtomicU64::new(u64::MAX),
             is_draining: AtomicBool::new(false),
             successor: Mutex::default(),
@@ -206,7 +216,7 @@ impl Shared {
         ]
     }
 
-    fn sum(&self, counter: impl Fn(&WorkerHandle) -> &AtomicU64) -> u64 {
+    pub(crate) fn sum(&self, counter: impl Fn(&WorkerHandle) -> &AtomicU64) -> u64 {
         self.workers.iter().map(|worker| counter(worker).load(Ordering::Relaxed)).sum()
     }
 }

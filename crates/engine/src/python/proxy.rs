@@ -96,6 +96,16 @@ impl Proxy {
     }
 
     #[getter]
+    fn requests(&self) -> u64 {
+        self.0.requests()
+    }
+
+    #[getter]
+    fn thread_ids(&self) -> Vec<i32> {
+        self.0.thread_ids()
+    }
+
+    #[getter]
     fn is_stalled(&self) -> bool {
         self.0.is_stalled()
     }

@@ -28,6 +28,8 @@ use crate::table::Key;
 /// node keeps its receive window closed for this long, and its operations are then retried.
 const UNACKNOWLEDGED_TIMEOUT_MS: u32 = 1_500;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// A Unix socket's buffer does not grow as TCP's does, and a large value would wait for the node several times.
+const UNIX_SEND_BUFFER_BYTES: usize = 512 << 10;
 /// The most scripts that a link remembers having loaded.
 const LINK_SCRIPTS_MAX: usize = 4_096;
 
@@ -191,6 +193,7 @@ pub(super) fn connect(node: &NodeRoute, settings: &Settings) -> Result<(OwnedFd,
             .and_then(|path| net::connect(&socket, &path))
             .is_ok()
         {
+            sockopt::set_socket_send_buffer_size(&socket, UNIX_SEND_BUFFER_BYTES)?;
             return Ok((socket, Transport::Plaintext));
         }
     }

@@ -9,10 +9,10 @@ use pycluster_resp::frames::split_header;
 use pycluster_system::sockets::{format_address, unknown_address};
 use rustix::io::Errno;
 
-use super::Client;
 use super::operation::{Encoding, Operation, State};
 use super::schedule::Schedule;
 use super::session_state::{SessionState, name_of};
+use super::{Access, Client};
 use crate::backend::{Backend, Lane, parse_digest};
 use crate::redis::Forecast;
 use crate::routes::{Destination, Route};
@@ -64,15 +64,15 @@ impl Dedicated {
 }
 
 impl Client {
-    /// Returns the lane for the next attempt of an operation, if the client has a dedicated link.
+    /// Returns the lane for the next attempt of an operation, if the client has a dedicated link. The operation
+    /// waits for those in flight on another lane. A client that never pauses would otherwise stay on its dedicated link.
     #[inline]
     pub(super) fn lane_at_redis_port(&self, operation: &Operation, now_us: u64) -> Option<Lane> {
         let (dedicated, schedule) = (self.dedicated.as_deref()?, &self.schedule);
         let may_share = operation.lane == Lane::Shared
             && operation.deadline_us.is_none()
             && now_us < dedicated.shared_until_us
-            && now_us >= schedule.isolated_until_us.max(self.pool.unshared_until_us.get())
-            && (schedule.in_flight == 0 || schedule.lane == Lane::Shared);
+            && now_us >= schedule.isolated_until_us.max(self.pool.unshared_until_us.get());
         Some(if may_share { Lane::Shared } else { Lane::Dedicated })
     }
 
@@ -153,6 +153,9 @@ impl Client {
         if reply.is_empty() {
             self.schedule.in_flight -= 1;
             return self.batch.complete(index, reply);
+        }
+        if reply.starts_with(b"-NOAUTH") {
+            self.access = Access::Unknown;
         }
         let retries = backend.counters.retries;
         self.receive_reply(backend, index, reply);

@@ -163,7 +163,20 @@ impl Client {
         }
         backend.has_disconnected_consumer.take();
         let was_handshaking = self.connection.transport.is_handshake_pending();
-        match self.connection.receive(spare) {
+        let received = match self.parser.pending_large_bulk() {
+            // The parser has consumed all earlier input, and a read cannot go beyond the argument.
+            Some((large, missing))
+                if self.needs_input
+                    && !self.is_closing
+                    && !self.output.protocol.is_memcached()
+                    && self.connection.transport.is_plaintext()
+                    && (1..=missing).contains(&(large.capacity() - large.len())) =>
+            {
+                self.connection.receive_plaintext_into(large)
+            }
+            _ => self.connection.receive(spare),
+        };
+        match received {
             Ok(1..) => (self.needs_input, self.active_us) = (false, backend.now_us()),
             Err(Errno::AGAIN | Errno::INTR) => {}
             Err(error) if Transport::is_plaintext_error(error) => self.reject(TLS_REQUIRED_ERROR.as_bytes()),
@@ -325,7 +338,7 @@ impl Client {
                 self.output.protocol = Protocol::MemcachedBinary;
             }
             if self.access == Access::Unknown {
-                self.probe_access(backend);
+                self.probe_access(backend, bytes);
                 continue;
             }
             let (config, protocol) = (&backend.settings.config, self.output.protocol);
@@ -379,16 +392,17 @@ impl Client {
         (self.connection.input, self.parser) = (input, parser);
     }
 
-    /// Finds out whether the client must log in, from a recent answer or by querying a node.
+    /// Finds out whether the client must log in, from a recent answer or by querying a node. `bytes` is the input.
     #[cold]
-    fn probe_access(&mut self, backend: &mut Backend) {
+    fn probe_access(&mut self, backend: &mut Backend, bytes: &[u8]) {
         let is_dedicated = self.dedicated.is_some();
-        match self
-            .pool
-            .access
-            .get()
-            .filter(|(_, at_us)| !is_dedicated && backend.now_us() < at_us + ACCESS_CACHE_US)
-        {
+        // At a Redis port, an outdated answer must not show. The node rejects a small first request with NOAUTH,
+        // exactly as the proxy would have done.
+        let is_usable = |(is_allowed, at_us): &(bool, u64)| {
+            backend.now_us() < at_us + ACCESS_CACHE_US
+                && (!is_dedicated || (*is_allowed && self.is_before_first_request && is_small_request(bytes)))
+        };
+        match self.pool.access.get().filter(is_usable) {
             Some((is_allowed, _)) => self.set_access(backend, is_allowed),
             None => {
                 let first = self.batch.operations.len();
@@ -416,4 +430,11 @@ impl Client {
             self.set_profile(backend, Profile { certificate_users, ..self.pool.profile.clone() });
         }
     }
+}
+
+/// Returns whether `bytes` is exactly one request, which a client may send before it has logged in.
+fn is_small_request(bytes: &[u8]) -> bool {
+    let limits = RequestLimits { unauthenticated: true, ..RequestLimits::default() };
+    let progress = Parser::default().advance(bytes, &limits);
+    matches!(progress, Ok(Progress::Complete { consumed }) if consumed == bytes.len())
 }

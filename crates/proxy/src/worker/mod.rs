@@ -218,6 +218,8 @@ impl Worker {
             Ok::<_, Errno>(Client::new(backend, key, id, connection))
         })?;
         self.register_client(key);
+        // The first request has usually arrived, and can then reach the node together with a link's handshake.
+        self.serve_client(key, true);
         Ok(())
     }
 
