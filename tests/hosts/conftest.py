@@ -1,14 +1,27 @@
 """Fixtures for clusters whose hosts share only a network."""
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
+from hosts.logs import log_excerpt
 from hosts.machines import Host, wait_for_replicas
 from hosts.runbook import PORTS_AND_CACHE, Runbook
 from support.command_line import CommandLine
 
 from pycluster.chaos.namespaces import Lan
+
+LOG_FOLDER = pytest.StashKey[Path]()
+"""The folder that contains the directories of a test's hosts."""
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Add an excerpt of the hosts' logs to the report of a failed test."""
+    report = yield
+    if report.failed and LOG_FOLDER in item.stash:
+        report.sections.append(("Logs of the hosts", log_excerpt(item.stash[LOG_FOLDER])))
+    return report
 
 
 @pytest.fixture(scope="session")
@@ -23,8 +36,9 @@ def lan() -> Iterator[Lan]:
 
 
 @pytest.fixture
-def hosts(lan: Lan, tmp_path: Path) -> Iterator[tuple[Host, ...]]:
+def hosts(lan: Lan, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[tuple[Host, ...]]:
     """Three hosts that have not been started. Their remaining processes are killed after the test."""
+    request.node.stash[LOG_FOLDER] = tmp_path
     yield tuple(
         Host(machine, CommandLine(tmp_path / f"host-{number}", tuple(machine.command_prefix)))
         for number, machine in enumerate(lan.machines[:3])
@@ -34,10 +48,13 @@ def hosts(lan: Lan, tmp_path: Path) -> Iterator[tuple[Host, ...]]:
 
 
 @pytest.fixture
-def runbook(lan: Lan, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Runbook]:
+def runbook(
+    lan: Lan, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
+) -> Iterator[Runbook]:
     """Four hosts that have not been started, for the procedures of the guides."""
     # With the name of the test, the paths would be too long for Unix sockets.
-    yield Runbook(lan, tmp_path_factory.mktemp("runbook"))
+    folder = request.node.stash[LOG_FOLDER] = tmp_path_factory.mktemp("runbook")
+    yield Runbook(lan, folder)
     for machine in lan.machines:
         machine.kill_all()
 

@@ -4,7 +4,7 @@ import itertools
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractContextManager, closing, contextmanager
 
 import pymemcache
@@ -22,6 +22,7 @@ Workload = AbstractContextManager[Step]
 def running_workloads(workloads: Mapping[str, Workload]) -> Iterator[Callable[[], None]]:
     """Run each workload in a thread, from before the block until after it, and raise the first failure.
 
+    The notes of that exception list the failures of all workloads.
     Yields a function that waits until every workload has started and completed another round.
     """
     stopping = threading.Event()
@@ -48,16 +49,24 @@ def running_workloads(workloads: Mapping[str, Workload]) -> Iterator[Callable[[]
             if future.done():
                 future.result()
 
-    with ThreadPoolExecutor(len(workloads)) as pool:
-        futures = [pool.submit(run, name) for name in workloads]
-        try:
-            wait_for_progress()
-            yield wait_for_progress
-            wait_for_progress()
-        finally:
-            stopping.set()
-    for future in futures:
-        future.result()
+    futures: list[Future[None]] = []
+    try:
+        with ThreadPoolExecutor(len(workloads)) as pool:
+            futures += [pool.submit(run, name) for name in workloads]
+            try:
+                wait_for_progress()
+                yield wait_for_progress
+                wait_for_progress()
+            finally:
+                stopping.set()
+        for future in futures:
+            future.result()
+    except Exception as exc:
+        for name, future in zip(workloads, futures, strict=False):
+            if (failure := future.exception()) is not None:
+                cause = f"{type(failure).__name__}: {failure}"
+                exc.add_note(f"workload {name!r} failed after {rounds[name]} rounds: {cause}")
+        raise
 
 
 @contextmanager
