@@ -2,6 +2,7 @@
 
 import os
 import socket
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -13,6 +14,8 @@ from proxy.load import Workload, running_workloads
 from proxy.messages import message_workloads
 from proxy.redis_port import call, send
 from support.waiting import wait_until
+
+from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS
 
 SETTINGS = {"notify-keyspace-events": "E$x"}
 READ_GROUP = "XREADGROUP GROUP g c BLOCK 0 STREAMS {q} >"
@@ -88,6 +91,23 @@ def test_switchovers_lose_no_message(cluster: ProxiedCluster, ports: dict[str, i
         for primary in cluster.primaries():
             cluster.switch_over(primary)
             wait_for_progress()
+
+
+def test_switchover_with_a_slow_commit_loses_no_message(
+    cluster: ProxiedCluster, ports: dict[str, int]
+) -> None:
+    home = cluster.primary_of("b")
+    replica = cluster.wait_for_replica(home)
+    state_file = cluster.cli.path / "bus.state"
+    with running_workloads(workloads_at(cache=ports["cache"])), Wire(replica.port) as wire:
+        # The bus retries the write of the promotion for as long as the file is missing.
+        hidden = state_file.rename(state_file.with_suffix(".hidden"))
+        try:
+            send(wire, "CLUSTER FAILOVER")
+            time.sleep(SWITCHOVER_TIMEOUT_MS / 1_000 + 1)
+        finally:
+            hidden.rename(state_file)
+        cluster.wait_for_replica(replica)
 
 
 def test_rolling_restart_loses_no_message(cluster: ProxiedCluster, ports: dict[str, int]) -> None:

@@ -30,8 +30,12 @@ use crate::server::Server;
 const SUBSCRIBE_FLAGS: Flags = Flags::PUBSUB.union(Flags::NOSCRIPT);
 /// How long a node waits for a proxy, which may be dead.
 const WAIT_US_MAX: u64 = 2_000_000;
-/// How long a record stays valid. The coordinator abandons a switchover after this time.
+/// How long a record stays valid. The coordinator abandons a switchover after this time, unless it has chosen a replica.
 const RECORD_TTL_US: u64 = 5_000_000;
+/// How long a candidate keeps its record. The promotion cannot be abandoned while it waits for the voters' fsyncs.
+const CANDIDATE_TTL_US: u64 = 15_000_000;
+/// The longest move. A node that published again before the end of a move would cause a gap that no check detects.
+const MOVE_US_MAX: u64 = RECORD_TTL_US + CANDIDATE_TTL_US + WAIT_US_MAX;
 const CLOSING: SessionFlags = SessionFlags::KILLED.union(SessionFlags::CLOSE_AFTER_REPLY);
 const HOLDS: WritePause = WritePause::MESSAGES.union(WritePause::EVENTS);
 
@@ -39,7 +43,7 @@ impl Server {
     /// Sends the record to the replicas. Call this just before the pause of a switchover.
     pub fn send_subscriptions(&mut self) {
         if self.ownership.is_member && self.stream.is_enabled() {
-            self.pubsub.moves.departing_until_us = monotonic_us() + RECORD_TTL_US;
+            self.pubsub.moves.departing_until_us = monotonic_us() + MOVE_US_MAX;
             if let Some(record) = self.encode_subscriptions(None) {
                 self.send_to_replicas(&[b"ECHO", record.as_bytes()]);
             }
@@ -151,6 +155,9 @@ impl Server {
         for each in &mut self.pubsub.moves.incoming {
             if (each.cause, each.phase) == (Cause::Promotion, Phase::Expected) {
                 each.pauses_peers = is_candidate && is_home;
+                if is_candidate {
+                    each.deadline_us = monotonic_us() + CANDIDATE_TTL_US;
+                }
             }
         }
         self.update_marker();
@@ -200,7 +207,7 @@ impl Server {
         *deadline_us = self
             .peers
             .announces_channel(MOVE_MARKER)
-            .then(|| deadline_us.unwrap_or_else(|| monotonic_us() + RECORD_TTL_US));
+            .then(|| deadline_us.unwrap_or_else(|| monotonic_us() + MOVE_US_MAX));
         self.update_moves(keyspace);
     }
 
