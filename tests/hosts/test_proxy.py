@@ -110,6 +110,8 @@ def test_planned_steps_lose_no_message_between_hosts(hosts: tuple[Host, ...], tm
     first.up(
         *("--nodes", "2", "--replicas", "0", "--notify-keyspace-events", "E$x", "--protected-mode", "no"),
         *("--redis-port", f"{PROXY_PORT},timeout=60", "--cache-port", f"{CACHE_PORT},timeout=60"),
+        # A stalled bus must not turn the switchovers into failovers, which drop an interrupted PUBLISH.
+        *("--cluster-node-timeout", "60000"),
         *options(first),
     )
     for host in (second, third):
