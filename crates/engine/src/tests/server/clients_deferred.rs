@@ -8,17 +8,22 @@ use crate::testing::TestServer;
 fn unconfirmed_write_times_out_with_noack_and_keeps_reply_order() {
     let mut host = TestServer::standalone();
     let mut wire = host.connect();
-    host.core.server.config.replication.ack_timeout_ms = 5;
+    let noack = |timeout_ms| {
+        format!(
+            "-NOACK the write is confirmed by 0 of 2 replicas within {timeout_ms} ms; it may still happen\r\n"
+        )
+    };
+    host.core.server.config.replication.ack_timeout_ms = 60_000;
     assert_eq!(host.run(&mut wire, "CLIENT CONSISTENCY ACKNOWLEDGED 2\nPING"), "+OK\r\n+PONG\r\n");
     assert_eq!(host.run(&mut wire, "GET k\nSET k v\nGET k\nINCR n\nPING"), "$-1\r\n");
-    let error = "-NOACK the write is confirmed by 0 of 2 replicas within 5 ms; it may still happen\r\n";
-    let expected = format!("{error}$1\r\nv\r\n{error}+PONG\r\n");
-    // The two errors may have different deadlines.
-    let mut received = host.wait_for_output(&mut wire);
-    if received.len() < expected.len() {
-        received += &host.wait_for_output(&mut wire);
-    }
-    assert_eq!(received, expected);
+    host.core.server.now.monotonic_us += 60_001_000;
+    host.core.server.release_deferred_replies();
+    let error = noack(60_000);
+    assert_eq!(host.run(&mut wire, ""), format!("{error}$1\r\nv\r\n{error}+PONG\r\n"));
+    // The deadline also wakes an idle event loop.
+    host.core.server.config.replication.ack_timeout_ms = 5;
+    wire.send("SET k v");
+    assert_eq!(host.wait_for_output(&mut wire), noack(5));
     assert_eq!(host.run(&mut wire, "CLIENT CONSISTENCY EVENTUAL\nSET k w"), "+OK\r\n+OK\r\n");
 }
 
