@@ -13,12 +13,14 @@ from pycluster.cli.slots.host_drain import balance_warning, drain_hosts, preview
 from pycluster.cli.slots.remote_placement import remote_client
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.placement.messages import DrainHosts
+from pycluster.node.settings.layers import Source
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.backups.host_removal import check_backups_continue
 from pycluster.supervisor.connections.placement_requests import local_client
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.host_names import find_host, matching_hosts
+from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
@@ -72,13 +74,16 @@ def remove_host(
     if via is None:
         if secret_file or any(tls.values()):
             raise InputError("--secret-file and the TLS options require --via")
-        directory, _config = open_running_cluster(path)
+        directory, config = open_running_cluster(path)
+        # Joining hosts inherit `--cache`, so this host stands for all of them.
+        shares_cache = shard_settings(config, 0).source("maxmemory") is Source.CACHE
         client, known_map = local_client(directory), partial(load_cluster_map, directory)
     elif secret_file is None:
         raise InputError("--via requires --secret-file; use a copy of `secret` in the cluster's directory")
     else:
         target = JoinTarget.parse(via, read_secret(secret_file), settings_from_options(tls))
         client, known_map = remote_client(target), None
+        shares_cache = False
     cluster_map = client.query().cluster_map
     if not cluster_map.placement.is_auto:
         command = format_command("up --placement auto --replicas N", path)
@@ -92,7 +97,7 @@ def remove_host(
         click.echo("cancelled the drain; the data is balanced again in the background")
     else:
         state = complete_state(client)
-        preview = preview_drain(state, hosts, is_forced=force)
+        preview = preview_drain(state, hosts, is_forced=force, shares_cache=shares_cache)
         for warning in check_backups_continue(client, state.cluster_map, hosts):
             click.echo(escape_line(warning), err=True)
         if warning := quorum_warning(state.cluster_map, hosts):

@@ -2,18 +2,22 @@
 
 from collections.abc import Callable, Collection
 
+import attrs
+
 from pycluster.cli.slots.auto_placement import follow_plan
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.voters import ZONES_MIN, desired_voter_count
 from pycluster.cluster.placement.assessment import lost_redundancy
 from pycluster.cluster.placement.messages import DrainHosts, PlacementState
-from pycluster.cluster.placement.preview import Preview, preview_plan
+from pycluster.cluster.placement.preview import Preview, preview_plan, with_shared_port_replicas
 from pycluster.supervisor.connections.placement_requests import PlacementClient
 from pycluster.supervisor.errors import InputError, SupervisorError
 
 
-def preview_drain(state: PlacementState, host_ids: Collection[HostId], *, is_forced: bool) -> Preview:
-    """Return the plan that drains these hosts.
+def preview_drain(
+    state: PlacementState, host_ids: Collection[HostId], *, is_forced: bool, shares_cache: bool = False
+) -> Preview:
+    """Return the plan that drains these hosts. `shares_cache` means that all hosts use `--cache`.
 
     Raises:
         InputError: the data does not fit on the other hosts or, unless `is_forced`, would be less protected
@@ -31,6 +35,13 @@ def preview_drain(state: PlacementState, host_ids: Collection[HostId], *, is_for
         raise InputError(f"{weaker}; join another host first, or pass --force")
     if not is_forced and preview.obstacle:
         raise InputError(f"nothing was moved, because {balance_warning(preview)}; --force drains anyway")
+    if shares_cache and not is_forced:
+        smaller = with_shared_port_replicas(attrs.evolve(layout, refused=()))
+        if smaller is None or preview_plan(smaller).obstacle:
+            raise InputError(
+                "nothing was moved, because a port needs a new replica, and the data would not fit in the "
+                "smaller shares of --cache; raise --cache on the other hosts, or pass --force"
+            )
     return preview
 
 

@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 import attrs
 
+from pycluster.cluster.map.cluster_map import HostId
 from pycluster.cluster.map.placement import Goals, PortReplica
-from pycluster.cluster.placement.goals import choose_goals
+from pycluster.cluster.placement.goals import choose_goals, choose_port_replicas
 from pycluster.cluster.placement.layout import Layout, Node, Shard, has_room
 from pycluster.cluster.placement.scheduler import schedule_steps
 from pycluster.cluster.placement.steps import Disband, MoveSlots, Promote, Release, Replicate, Step
@@ -52,6 +53,23 @@ def preview_plan(layout: Layout, goals: Goals | None = None) -> Preview:
         goals, is_fresh = choose_goals(layout), True
 
 
+def with_shared_port_replicas(layout: Layout) -> Layout | None:
+    """Return the layout after hosts that divide a budget among their nodes have started the missing replicas
+    of ports. Return None if all hosts would refuse a replica, because their smaller nodes would lose data.
+    """
+    while replica := next(choose_port_replicas(layout), None):
+        if replica in layout.refused:
+            return None
+        after = _with_port_replica(_with_smaller_shares(layout, replica.host_id), replica)
+        nodes = (node for node in after.nodes_by_id.values() if node.host_id == replica.host_id)
+        shards = layout.shards_by_node
+        if all(has_room(node, shards[node.node_id]) for node in nodes if node.node_id in shards):
+            layout = after
+        else:
+            layout = attrs.evolve(layout, refused=(*layout.refused, replica))
+    return layout
+
+
 def apply_step(layout: Layout, step: Step) -> Layout:
     """Return the layout after a step has succeeded."""
     shards = dict(layout.shards_by_id)
@@ -92,6 +110,18 @@ def _size_of(move: MoveSlots) -> int:
 def _after_sync(shard: Shard) -> Shard:
     """Return the shard as it is once its running nodes are up to date."""
     return attrs.evolve(shard, nodes=tuple(attrs.evolve(node, is_synced=node.is_up) for node in shard.nodes))
+
+
+def _with_smaller_shares(layout: Layout, host_id: HostId) -> Layout:
+    """Return the layout after the nodes of a host have given up an equal share for one more node."""
+    count = sum(node.host_id == host_id for node in layout.nodes_by_id.values())
+
+    def shrink(node: Node) -> Node:
+        share_bytes = node.capacity_bytes * count // (count + 1)
+        return attrs.evolve(node, capacity_bytes=share_bytes) if node.host_id == host_id else node
+
+    shards = (attrs.evolve(shard, nodes=tuple(map(shrink, shard.nodes))) for shard in layout.shards)
+    return attrs.evolve(layout, shards=tuple(shards))
 
 
 def _with_port_replica(layout: Layout, replica: PortReplica) -> Layout:

@@ -74,8 +74,9 @@ def test_host_is_removed_and_joins_again(runbook: Runbook) -> None:
     first, *_others, fourth = hosts = runbook.create(4)
     remove, raise_limit = guide_commands("hosts.md#remove-a-host")
     assert "nothing was moved" in runbook.run(first, remove, status=2)
+    # Slots move while a host starts a new replica of the port. Its smaller shares must still hold them.
     for host in hosts[:3]:
-        runbook.run(host, raise_limit.replace("SIZE", "128mb"))
+        runbook.run(host, raise_limit.replace("SIZE", "256mb"))
     runbook.run(first, f"{remove} --dry-run")
     assert not first.cluster_map.draining_hosts
     assert "has left the cluster" in runbook.run(first, remove)

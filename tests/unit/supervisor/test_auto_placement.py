@@ -11,7 +11,7 @@ from pycluster.cli.slots.auto_placement import describe_effect, describe_steps
 from pycluster.cli.slots.host_drain import preview_drain
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
 from pycluster.cluster.placement.assessment import describe_weaknesses, missing_replicas
-from pycluster.cluster.placement.layout import Layout
+from pycluster.cluster.placement.layout import Layout, Shard
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.cluster.placement.steps import MoveSlots
 from pycluster.supervisor.diagnostics.auto_placement import PlacementReport, check_replica_counts
@@ -57,6 +57,28 @@ def test_drain_whose_plan_stops_before_the_slots_are_balanced_needs_force() -> N
     with pytest.raises(InputError, match=r"nothing was moved, .* stop after the drain: .* lacks the room"):
         preview_drain(state, ["3"], is_forced=False)
     assert preview_drain(state, ["3"], is_forced=True).steps
+
+
+def cluster_with_a_port(fill: float) -> PlacementState:
+    """Return four hosts with two equal nodes each. Hosts 0 and 3 also have a node of a port."""
+    layout = even_cluster(4, 2, nodes=2, fill=fill)
+    port = Shard(shard_id="port", plain_port=6379, nodes=(host_nodes(0, 3)[2], host_nodes(3, 3)[2]))
+    port = attrs.evolve(port, nodes=tuple(attrs.evolve(node, zone="z0") for node in port.nodes))
+    return state_of(attrs.evolve(layout, shards=(*layout.shards, port)))
+
+
+@pytest.mark.parametrize("fill", [0.6, 0.67], ids=["the slots do not fit", "all hosts refuse the replica"])
+def test_drain_needs_force_if_a_new_port_replica_leaves_too_little_of_the_cache(fill: float) -> None:
+    state = cluster_with_a_port(fill)
+    assert preview_drain(state, ["3"], is_forced=False).steps
+    with pytest.raises(InputError, match="would not fit in the smaller shares of --cache"):
+        preview_drain(state, ["3"], is_forced=False, shares_cache=True)
+    assert preview_drain(state, ["3"], is_forced=True, shares_cache=True).steps
+
+
+@pytest.mark.parametrize(("host", "fill"), [("3", 0.4), ("2", 0.6)], ids=["new replica", "no new replica"])
+def test_drain_is_accepted_if_the_data_fits_in_the_shares_of_the_cache(host: str, fill: float) -> None:
+    assert preview_drain(cluster_with_a_port(fill), [host], is_forced=False, shares_cache=True).steps
 
 
 def test_replicas_on_a_draining_host_are_not_reported_as_missing() -> None:
