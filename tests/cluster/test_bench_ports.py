@@ -2,13 +2,24 @@
 
 import psutil
 
+from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.ports import running_deployment
-from pycluster.bench.servers import server_kind
+from pycluster.bench.servers import info, server_kind, wait_for
 
 
-def test_deployment_includes_every_process_that_serves_a_port() -> None:
+def test_deployment_includes_every_process_and_counts_its_memory_once() -> None:
     with running_deployment(server_kind("pycluster")) as deployment:
         processes = [psutil.Process(member.pid) for member in deployment.members]
         sockets = [each for process in processes for each in process.net_connections()]
         listening = {each.laddr.port for each in sockets if each.status == psutil.CONN_LISTEN}
         assert listening >= {*deployment.ports.values(), *deployment.node_ports}
+
+        before_bytes, payload_bytes = deployment.pss_bytes(), 100_000_000
+        fill(deployment.ports["Redis port"], keys=payload_bytes // 10_000, value_size=10_000)
+        replicas = [port for port in deployment.node_ports if info(port, "replication")["role"] == "slave"]
+        wait_for(
+            lambda: any("keys=10000," in info(port, "keyspace").get("db0", "") for port in replicas),
+            what="the replica",
+        )
+        # The primary and its replica hold one copy each. Their memory holders would make it four.
+        assert 1.8 < (deployment.pss_bytes() - before_bytes) / payload_bytes < 3.9

@@ -45,6 +45,7 @@ LEAD_IN_S = 0.3
 """Unmeasured load before each lap, during which the scheduler and the proxy adapt to the load."""
 LAG_MAX_S = 60.0
 """Long enough that a server which cannot sustain the rate gets a lower throughput, and sheds nothing."""
+MEMORY_HOLDER_NAME = "memory-keeper"
 KEY = "key:000000000000"
 """The first key of `fill`."""
 
@@ -76,6 +77,11 @@ class Deployment:
             for kind, port in self.ports.items()
             for name, value in results[port].items()
         }
+
+    def pss_bytes(self) -> int:
+        """Return the total PSS. A memory holder is skipped, because it reports its node's memory."""
+        pids = (each.pid for each in self.members if psutil.Process(each.pid).name() != MEMORY_HOLDER_NAME)
+        return sum(processes.memory_use(pid).pss_bytes for pid in pids)
 
     def wait_until_idle(self) -> None:
         """Wait until the replicas have applied their backlog, so that it does not delay the next lap."""
@@ -114,7 +120,7 @@ def measure_ports_idle(benchmark: PortsIdle, setup: Setup) -> Measurements:
         deployment.wait_until_idle()
         pids = [member.pid for member in deployment.members]
         mean = idle_cost(pids, idle_s=benchmark.idle_quick_s if setup.quick else benchmark.idle_s)
-    return {name: value * len(pids) for name, value in mean.items()}
+        return {"CPU": mean["CPU"] * len(pids), "PSS": deployment.pss_bytes() / MEGABYTE}
 
 
 def measure_ports_memory(benchmark: PortsMemory, setup: Setup) -> Measurements:
@@ -127,7 +133,7 @@ def measure_ports_memory(benchmark: PortsMemory, setup: Setup) -> Measurements:
             _fill(benchmark, deployment, port, keys)
             wait_for(lambda: sum(map(_key_count, deployment.node_ports)) == 2 * keys, what="the replicas")
             time.sleep(IDLE_SETTLE_S)
-            pss_bytes = sum(processes.memory_use(member.pid).pss_bytes for member in deployment.members)
+            pss_bytes = deployment.pss_bytes()
         return keys * (benchmark.key_size + benchmark.value_size) / MEGABYTE / (pss_bytes / 1e9)
 
     if setup.kind.name == "pycluster":
