@@ -9,7 +9,7 @@ import click
 from pycluster.bench import results, servers
 from pycluster.bench.comparison_run import ComparisonRun
 from pycluster.bench.definitions.kinds import ROUNDS_DEFAULT, Benchmark
-from pycluster.bench.definitions.report import REPORT_STAGES, Stage
+from pycluster.bench.definitions.report import REPORT_STAGES, SUMMARY_STAGES, Stage
 from pycluster.bench.definitions.table import select_benchmarks
 from pycluster.bench.entry_point import check_output_path, run_command
 from pycluster.bench.errors import BenchError
@@ -20,6 +20,7 @@ from pycluster.runtime import clock
 
 ROUNDS_QUICK = 2
 EXIT_INTERRUPTED = 130
+PLANS = {"report": REPORT_STAGES, "summary": SUMMARY_STAGES}
 
 
 class UnknownBenchmarkError(click.ClickException):
@@ -66,7 +67,8 @@ class UnknownBenchmarkError(click.ClickException):
 @click.option(
     "--minutes", type=click.FloatRange(0, min_open=True), help="Start no further round after this time."
 )
-@click.option("--report", "is_report", is_flag=True, hidden=True, help="Run the stages of the report.")
+@click.option("--report", "plan", flag_value="report", hidden=True, help="Run the stages of the report.")
+@click.option("--summary", "plan", flag_value="summary", hidden=True, help="Run the stages of the summary.")
 @click.option("--server-core", type=int, help="CPU core for the servers [default: the first].")
 @click.option("--load-core", type=int, help="CPU core for the load generator [default: the second].")
 @click.option(
@@ -96,7 +98,7 @@ def main(
     peers: tuple[str, ...],
     checkouts: tuple[str, ...],
     minutes: float | None,
-    is_report: bool,
+    plan: str | None,
     server_core: int | None,
     load_core: int | None,
     json_path: Path | None,
@@ -115,19 +117,19 @@ def main(
       scripts/bench --only get --quick
       scripts/bench --only get-100 --peer valkey --peer floor --commit HEAD~1
       scripts/bench --all --json results.json
-      scripts/bench report --minutes 22 --json results.json
+      scripts/bench summary --json results.json
       scripts/bench publish results.json
     """
     try:
-        selected = select_benchmarks(only, extra=extra or ((is_report or list_rows) and not only))
+        selected = select_benchmarks(only, extra=extra or ((plan is not None or list_rows) and not only))
     except ValueError as exc:
         raise UnknownBenchmarkError(str(exc)) from exc
-    stages = REPORT_STAGES if is_report else (Stage(rows=tuple(each.name for each in selected)),)
+    stages = PLANS[plan] if plan else (Stage(rows=tuple(each.name for each in selected)),)
     batches = list(_batches(stages, selected))
     planned = [benchmark for _, batch in batches for benchmark in batch]
     for name in only:
         if not any(benchmark.name.startswith(name) for benchmark in planned):
-            raise UnknownBenchmarkError(f"the report has no row {name}: run `scripts/bench --only {name}`")
+            raise UnknownBenchmarkError(f"the {plan} has no row {name}: run `scripts/bench --only {name}`")
     if is_check:
         return
     if list_rows:
@@ -194,7 +196,8 @@ def _batches(
 ) -> Iterator[tuple[Stage, list[Benchmark]]]:
     by_name = {benchmark.name: benchmark for benchmark in selected}
     for stage in stages:
-        for batch in batch_by_server_config([by_name[name] for name in stage.rows if name in by_name]):
+        rows = [stage.adjust(by_name[name]) for name in stage.rows if name in by_name]
+        for batch in batch_by_server_config(rows):
             yield stage, batch
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import attrs
 
 from pycluster.bench.chart import draw_chart
+from pycluster.bench.definitions.kinds import PORT_KINDS, port_metric_name
 from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import Estimate
 from pycluster.bench.published_runs import Published, PublishedMetric, PublishedRun
@@ -27,7 +28,20 @@ class Summary:
     rows: Mapping[str, str]
 
 
-CPU = "cpu-per-operation"
+PORTS, CPU = "ports", "cpu-per-operation"
+PORTS_ROWS = {
+    "ports-redis-py: time": "Time of a redis-py GET",
+    "ports-get-one: cpu per op": "CPU per GET, one client",
+    "ports-get-50: cpu per op": "CPU per GET, 50 clients",
+    "ports-connect: cpu per op": "CPU to connect, GET and close",
+    "ports-set-p16: throughput": "SET throughput, pipeline of 16",
+    "ports-set-500k: throughput": "SET throughput, 500 kB values",
+    "ports-latency: throughput": "Fixed load: achieved rate",
+    "ports-latency: p50": "Fixed load: median latency",
+    "ports-latency: p99": "Fixed load: p99 latency",
+    "ports-memory: data per GB": "Data per GB of RAM",
+}
+"""The label of each metric that is measured at every kind of port, by ``NAME: METRIC``."""
 # Keyed by the name of the generated block, which is also the name of the chart's file.
 SUMMARIES = {
     CPU: Summary(
@@ -65,12 +79,13 @@ SUMMARIES = {
             "slot-move": "5,000 slots migrate",
             "save-load: longest stall": "Snapshot of 2 GB",
             "expiry-storm": "1,000,000 keys expire at once",
-            "stall-hash": "Hash grows to 10,000,000 fields",
         },
     ),
     "costs": Summary(
         None,
         {
+            "ports-idle: CPU": "CPU of the idle cluster, in percent of a core",
+            "ports-idle: PSS": "Memory (PSS) of the idle cluster",
             "idle": "Memory (RSS) of an idle server",
             "server-start": "Time from start to the first reply",
             "set-always: cpu per op": "CPU per SET with `appendfsync always`",
@@ -89,8 +104,9 @@ def render(published: Published, sections: str, page: str) -> dict[str, str]:
         page: The summary page, whose generated blocks are replaced.
     """
     files = {RESULTS: _report(published, sections)}
+    page = replace_block(PAGE, page, PORTS, _ports_table(published.runs))
     for name, summary in SUMMARIES.items():
-        found = list(_select((published.headline,) if name == CPU else published.runs, summary))
+        found = list(_select((published.headline,) if name == CPU else published.runs, summary.rows))
         table = _cpu_table(published.headline, found) if name == CPU else _summary_table(found)
         page = replace_block(PAGE, page, name, table)
         if summary.chart_title:
@@ -135,9 +151,9 @@ def _run_table(run: PublishedRun) -> str:
 _Selected = tuple[str, PublishedRun, PublishedMetric]
 
 
-def _select(runs: Sequence[PublishedRun], summary: Summary) -> Iterator[_Selected]:
+def _select(runs: Sequence[PublishedRun], rows: Mapping[str, str]) -> Iterator[_Selected]:
     """Yield each label with the latest run that has its metric, preferring runs that include Valkey."""
-    for key, label in summary.rows.items():
+    for key, label in rows.items():
         name, _, metric_name = key.partition(": ")
         candidates = [
             (label, run, metric)
@@ -162,11 +178,30 @@ def _cpu_table(run: PublishedRun, found: Sequence[_Selected]) -> str:
 
 
 def _summary_table(found: Sequence[_Selected]) -> str:
-    lines = [
-        [label, _value(metric), _median(metric.ratio_to(VALKEY)), run.subject.removeprefix("pycluster ")]
-        for label, run, metric in found
+    lines = [[label, _value(metric), _median(metric.ratio_to(VALKEY))] for label, _, metric in found]
+    table = markdown_table(["Case", "pycluster", "Ratio to Valkey"], lines, text_columns=1)
+    return f"{table}\n\n{_captions(found)}"
+
+
+def _ports_table(runs: Sequence[PublishedRun]) -> str:
+    """Render one column for each kind of port, from the runs whose first peer is Valkey."""
+    runs = [run for run in runs if run.peers and run.peers[0].startswith(VALKEY)]
+    columns = [
+        list(_select(runs, {port_metric_name(key, port): label for key, label in PORTS_ROWS.items()}))
+        for port in PORT_KINDS
     ]
-    return markdown_table(["Case", "pycluster", "Ratio to Valkey", "Version"], lines, text_columns=1)
+    lines = []
+    for selected in zip(*columns, strict=True):
+        label, _, first = selected[0]
+        cells = (f"{_value(metric)} ({_median(metric.ratio_to(VALKEY))})" for _, _, metric in selected)
+        lines.append([label, f"{format_number(first.peer_value)} {first.unit}", *cells])
+    headings = ["Measurement", "Valkey", *(port.capitalize() for port in PORT_KINDS)]
+    return f"{markdown_table(headings, lines, text_columns=1)}\n\n{_captions(columns[0])}"
+
+
+def _captions(found: Sequence[_Selected]) -> str:
+    """Name the version, the date and the machine of each run that a table uses."""
+    return "\n\n".join(dict.fromkeys(f"{run.subject}. {run.caption}" for _, run, _ in found))
 
 
 def _value(metric: PublishedMetric) -> str:

@@ -9,7 +9,7 @@ import attrs
 import click
 
 from pycluster.bench import pages, published_runs, results_file
-from pycluster.bench.definitions.kinds import COMMIT_PREFIX
+from pycluster.bench.definitions.kinds import COMMIT_PREFIX, FLOOR_SERVER
 from pycluster.bench.definitions.report import HEADLINE_ROWS, RELEASE_RATIO_MAX
 from pycluster.bench.entry_point import run_command
 from pycluster.bench.errors import BenchError
@@ -31,8 +31,8 @@ def main(paths: tuple[Path, ...], root: Path) -> None:
     """Write the results of `scripts/bench --json FILE` into the documentation.
 
     Each file gets its own table, even if files have rows in common. Rows that no file has keep their
-    published values. Goals are judged from the first file that can judge them. The CPU table, its chart and
-    the comparison with the last release come from the first file that has all headline rows.
+    published values. Goals are judged from the first file that can judge them. The CPU table and its chart
+    come from the first file that has all headline rows. The speed goals also need the floor server.
 
     Without FILE, only regenerates the pages from bench/published/.
     """
@@ -46,8 +46,9 @@ def main(paths: tuple[Path, ...], root: Path) -> None:
         goals = files[GOALS]
         for comparison in reversed(comparisons):
             goals = update_goals(goals, comparison)
-        if headline is not None:
-            goals = pages.replace_block(GOALS, goals, "speed", _peer_goals(headline, peer_names))
+        reports = (each for each in comparisons if _has_headline(each) and FLOOR_SERVER in each.peers)
+        if (report := next(reports, None)) is not None:
+            goals = pages.replace_block(GOALS, goals, "speed", _peer_goals(report, peer_names))
         generated = pages.render(published, files[SECTIONS], files[pages.PAGE])
         for name, text in {**generated, RUNS: published_runs.to_json(published), GOALS: goals}.items():
             (root / name).write_text(text, encoding="utf-8")

@@ -7,18 +7,23 @@ from typing import Any
 
 import attrs
 
+from pycluster.bench.definitions.ports import PORTS_BENCHMARKS
 from pycluster.bench.intervals import Estimate
 from pycluster.bench.results import Comparison, RowResult
 
 
 @attrs.frozen(kw_only=True)
 class PublishedMetric:
-    """The subject's result for one metric, and its ratio to each peer that ran the benchmark."""
+    """The subject's result for one metric, and its ratio to each peer that ran the benchmark.
+
+    ``peer_value`` is the first peer's own median. It is recorded only for the ``ports-*`` rows.
+    """
 
     name: str
     unit: str
     value: Estimate
     ratios: dict[str, Estimate]
+    peer_value: float | None = None
 
     def ratio_to(self, peer: str) -> Estimate | None:
         """Return the ratio to the peer whose name starts with ``peer``."""
@@ -63,12 +68,14 @@ def summarize(comparison: Comparison, peer_names: Mapping[str, str]) -> Publishe
 
     def summarize_row(row: RowResult) -> PublishedRow:
         shown = [each for each in row.figures if each.figure.floor is not None or each.figure.is_documented]
+        has_peer_value = row.work in PORTS_BENCHMARKS
         metrics = tuple(
             PublishedMetric(
                 name=each.figure.name,
                 unit=each.figure.unit,
                 value=each.value,
                 ratios={peer_names.get(name, name): ratio for name, ratio in comparison.ratios(each).items()},
+                peer_value=each.summarize(each.peers[0]).median if has_peer_value and each.peers[0] else None,
             )
             for each in shown or row.figures
         )
@@ -88,7 +95,7 @@ def to_json(published: Published) -> str:
     def encode(value: Any) -> Any:
         if isinstance(value, Estimate):
             return attrs.astuple(value)
-        return attrs.asdict(value, recurse=False)
+        return attrs.asdict(value, recurse=False, filter=lambda field, each: each is not field.default)
 
     text = json.dumps(published, default=encode, indent=1)
     return re.sub(r"\[\s+([-\d.e,\s]+?)\s+\]", lambda found: f"[{' '.join(found[1].split())}]", text) + "\n"

@@ -612,7 +612,7 @@ class PortsLoad(Benchmark):
 
     extra: bool = True
     laps: int = 1
-    rounds: int = 7
+    rounds: int = 6
     client: Literal["loadgen", "redis-py", "reconnecting"] = "loadgen"
     rate: float | None = None
     connections: int = 1

@@ -1,6 +1,12 @@
-"""The rows of ``scripts/bench report``, in order of importance, so that a time budget omits the last ones."""
+"""The rows of ``scripts/bench summary`` and ``scripts/bench report``.
+
+They are in order of importance, so that a time budget omits the last ones.
+"""
 
 import attrs
+
+from pycluster.bench.definitions.kinds import Benchmark, Failover
+from pycluster.bench.definitions.ports import PORTS_BENCHMARKS
 
 HEADLINE_ROWS = ("get-100-p16", "set-100-p16", "get-100-p1", "get-100-p1-c500", "set-100-p1")
 RELEASE_RATIO_MAX = 1.02
@@ -15,16 +21,35 @@ class Stage:
         rounds: None means the default number.
         products_max: Other commits always take part. Of the remaining peers that can run a row, only this
             many do, or all of them if it is None.
+        faults: The number of faults per round of a `Failover` row. None means the row's own number.
     """
 
     rows: tuple[str, ...]
     rounds: int | None = None
     products_max: int | None = None
+    faults: int | None = None
+
+    def adjust(self, benchmark: Benchmark) -> Benchmark:
+        """Return the benchmark with this stage's number of faults."""
+        if self.faults is not None and isinstance(benchmark, Failover):
+            return attrs.evolve(benchmark, times=self.faults)
+        return benchmark
 
 
 def _stage(rows: str, *, rounds: int | None = None, products_max: int = 1) -> Stage:
     return Stage(rows=tuple(rows.split()), rounds=rounds, products_max=products_max)
 
+
+SUMMARY_STAGES = (
+    Stage(rows=tuple(benchmark.name for benchmark in PORTS_BENCHMARKS), rounds=6),
+    Stage(rows=HEADLINE_ROWS, rounds=6),
+    _stage("memory-16-8 memory-32-100-expiry memory-50-1k", rounds=1),
+    Stage(rows=("failover-kill", "failover-stop", "failover-handover"), rounds=1, faults=3),
+    _stage("hset-p16 zadd-p16 evalsha-p16 tracking evicting-s3fifo set-always server-start", rounds=6),
+    _stage("idle memory-hash memory-sorted-set memory-set memory-list", rounds=1),
+    _stage("slot-move expiry-storm save-load", rounds=1),
+)
+"""The rows of the generated tables in docs/benchmarks.md, with few enough rounds to take 15 minutes."""
 
 REPORT_STAGES = (
     Stage(rows=HEADLINE_ROWS, rounds=12),

@@ -3,8 +3,9 @@ from typing import get_type_hints
 import pytest
 
 from pycluster.bench.definitions.kinds import ClosedLoop, PortsLoad, SteadyLoad
-from pycluster.bench.definitions.report import REPORT_STAGES
+from pycluster.bench.definitions.report import REPORT_STAGES, SUMMARY_STAGES
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
+from pycluster.bench.pages import PORTS_ROWS, SUMMARIES
 from pycluster.bench.runners.measure import LAP_RUNNERS, PINNED_RUNNERS, UNPINNED_RUNNERS
 
 
@@ -56,6 +57,12 @@ def test_report_lists_existing_benchmarks_once() -> None:
     names = [name for stage in REPORT_STAGES for name in stage.rows]
     assert len(set(names)) == len(names)
     assert {benchmark.name for benchmark in BENCHMARKS}.issuperset(names)
+
+
+def test_summary_measures_exactly_the_rows_of_the_generated_tables() -> None:
+    keys = [*PORTS_ROWS, *(key for summary in SUMMARIES.values() for key in summary.rows)]
+    measured = sorted(name for stage in SUMMARY_STAGES for name in stage.rows)
+    assert measured == sorted({key.partition(":")[0] for key in keys})
 
 
 def test_every_benchmark_type_has_one_runner() -> None:

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from pycluster.bench import results_file
-from pycluster.bench.definitions.report import HEADLINE_ROWS, REPORT_STAGES
+from pycluster.bench.definitions.report import HEADLINE_ROWS, REPORT_STAGES, SUMMARY_STAGES
 from pycluster.bench.definitions.table import BENCHMARKS
 from pycluster.bench.pages import PAGE, RESULTS, SUMMARIES
 from pycluster.bench.publish import GOALS, INPUTS, main
@@ -86,6 +86,21 @@ def test_headline_rows_update_the_goals_and_the_chart(tmp_path: Path) -> None:
     assert list(ElementTree.parse(tmp_path / CHARTS[0]).getroot().itertext()).count("0.50") == len(
         HEADLINE_ROWS
     )
+
+
+def test_summary_replaces_every_generated_table_but_not_the_speed_goals(tmp_path: Path) -> None:
+    names = tuple(name for stage in SUMMARY_STAGES for name in stage.rows)
+    path = save_run(tmp_path / "summary.json", names, machine="new machine", further_peers=())
+    assert run_publish(tmp_path, path).exit_code == 0
+    page = (tmp_path / PAGE).read_text()
+    assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 1
+    assert (
+        "| CPU per GET, one client | 2.00 us | 1.00 us (0.50x) | 1.00 us (0.50x) | 1.00 us (0.50x) |" in page
+    )
+    speed_goals = {
+        (root / GOALS).read_text().partition("<!-- end: speed")[0] for root in (tmp_path, REPOSITORY_ROOT)
+    }
+    assert len(speed_goals) == 1
 
 
 def test_rows_that_a_run_lacks_stay_under_their_own_machine(tmp_path: Path) -> None:
