@@ -1,8 +1,7 @@
 """The bus's connections to the other hosts of the cluster."""
 
 import logging
-from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -143,17 +142,9 @@ class Peers:
 
     async def _serve(self, stream: PeerStream) -> None:
         """Handle another host's messages until it disconnects."""
-        peer, is_link = stream.peer, False
-        backlog: deque[dict[str, Any]] = deque()
-        while (frame := backlog.popleft() if backlog else await stream.receive()) is not None:
-            if is_link and (buffered := stream.take_buffered()):
-                backlog.extend(drop_superseded([frame, *buffered]))
-                continue
-            try:
-                message = decode(frame)
-            except MessageError as exc:
-                # A host running a newer version may send unknown message types.
-                self._limited_log.warning("ignored a message from host %.8s: %s", peer.host_id, exc)
+        peer = stream.peer
+        while (frame := await stream.receive()) is not None:
+            if (message := self._decode(peer, frame)) is None:
                 continue
             if isinstance(message, JoinRequest) and self.probation.problem:
                 await stream.send(encode(JoinReply(problem=JOIN_REFUSAL)))
@@ -168,14 +159,27 @@ class Peers:
                 await self._pubsub.serve(stream, message)
                 return
             else:
-                if not is_link:
-                    is_link = True
-                    stream.set_probes(is_relaxed=True)
-                    self._addresses.learn_own(peer.dialed_host)
-                self._listener.record_activity(peer)
+                stream.set_probes(is_relaxed=True)
+                self._addresses.learn_own(peer.dialed_host)
+                self._handle_message(peer, message)
+                await stream.receive_batches(partial(self._handle_link_frames, peer))
+                return
+
+    def _decode(self, peer: PeerIdentity, frame: dict[str, Any]) -> object | None:
+        try:
+            return decode(frame)
+        except MessageError as exc:
+            # A host running a newer version may send unknown message types.
+            self._limited_log.warning("ignored a message from host %.8s: %s", peer.host_id, exc)
+            return None
+
+    def _handle_link_frames(self, peer: PeerIdentity, frames: Sequence[dict[str, Any]]) -> None:
+        for frame in drop_superseded(frames) if len(frames) > 1 else frames:
+            if (message := self._decode(peer, frame)) is not None:
                 self._handle_message(peer, message)
 
     def _handle_message(self, peer: PeerIdentity, message: object) -> None:
+        self._listener.record_activity(peer)
         hosts = self._runner.host.cluster_map.hosts_by_id
         if peer.host_id in hosts:
             self.versions[peer.host_id] = peer.version

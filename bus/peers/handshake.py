@@ -48,6 +48,10 @@ class PeerError(Exception):
     """The peer failed authentication, rejected this host or violated the protocol."""
 
 
+class InterruptedHandshakeError(PeerError):
+    """The handshake timed out or lost its connection, so another attempt may succeed."""
+
+
 class OtherClusterError(PeerError):
     """The client claims to be a bus of the cluster `cluster_id`, which is not the server's."""
 
@@ -166,14 +170,16 @@ class FrameSigner:
     """Computes sequence-numbered MACs for one direction of a connection."""
 
     def __init__(self, key: bytes) -> None:
-        self._key = key
+        # Copying a keyed context costs less than setting up a new one for each frame.
+        self._keyed = hmac.new(key, digestmod="sha256")
         self._sequence = 0
 
     def next_mac(self, body: bytes) -> bytes:
         """Return the MAC for `body` and advance the sequence number."""
-        numbered = self._sequence.to_bytes(8, "big") + body
+        mac = self._keyed.copy()
+        mac.update(self._sequence.to_bytes(8, "big") + body)
         self._sequence += 1
-        return hmac.digest(self._key, numbered, "sha256")[:MAC_BYTES]
+        return mac.digest()[:MAC_BYTES]
 
 
 class _Handshake:

@@ -15,6 +15,7 @@ from pycluster.bus.peers.handshake import (
     WRONG_SECRET,
     ClientHandshake,
     Exchange,
+    InterruptedHandshakeError,
     PeerError,
     PeerIdentity,
     ServerHandshake,
@@ -143,8 +144,24 @@ class PeerStream:
             return frame
         raise PeerError(f"a frame was still incomplete after {FRAME_TIMEOUT_S:.0f} s")
 
-    def take_buffered(self) -> list[dict[str, Any]]:
-        """Return the complete frames that have already been read. Raises the errors of :meth:`receive`."""
+    async def receive_batches(self, handle: Callable[[list[dict[str, Any]]], None]) -> None:
+        """Pass the frames of each read to `handle`, until the peer closes the connection. Nothing may be sent
+        meanwhile. Raises the errors of :meth:`receive`.
+        """
+        while True:
+            if isinstance(self._stream, trio.SocketStream) and not self._handshake.buffered_bytes:
+                # Without sends and partial frames no timeout applies, whose setup would cost as much as a
+                # small frame.
+                if not (data := await _receive_when_readable(self._stream.socket)):
+                    return
+                self._handshake.receive(data)
+                handle(self._take_buffered())
+            elif (frame := await self.receive()) is not None:
+                handle([frame, *self._take_buffered()])
+            else:
+                return
+
+    def _take_buffered(self) -> list[dict[str, Any]]:
         return list(iter(self._handshake.next_frame, None)) if self._handshake.buffered_bytes else []
 
     async def _receive_some(self) -> bytes:
@@ -217,10 +234,10 @@ async def _connect(
                 if reply := handshake.feed(await _receive_some(stream)):
                     await stream.send_all(reply)
             return PeerStream(stream, handshake, handshake.peer)
-        raise PeerError("the bus handshake timed out: check that this is the host's bus port")
+        raise InterruptedHandshakeError("the bus handshake timed out: check that this is the host's bus port")
     except trio.BrokenResourceError as exc:
         await trio.aclose_forcefully(connected)
-        raise PeerError("the connection was lost") from exc
+        raise InterruptedHandshakeError("the connection was lost") from exc
     except PeerError as exc:
         await trio.aclose_forcefully(connected)
         if reason := _REFUSALS_BY_WIRE_NAME.get(str(exc)):
@@ -313,7 +330,7 @@ async def _receive_some(stream: Connection) -> bytes:
     try:
         data = bytes(await stream.receive_some(RECEIVE_BYTES))
     except trio.BrokenResourceError as exc:
-        raise PeerError("the connection was lost") from exc
+        raise InterruptedHandshakeError("the connection was lost") from exc
     if not data:
-        raise PeerError("the peer closed the connection")
+        raise InterruptedHandshakeError("the peer closed the connection")
     return data

@@ -12,7 +12,7 @@ from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.consensus.persistent_state import add_member_changes
-from pycluster.cluster.map.changes import AddHost, AtomicChanges, Change
+from pycluster.cluster.map.changes import AddHost, AtomicChanges, Change, JoinHost, has_joined
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.map.host_changes import ChangeHostAddress
 from pycluster.cluster.map.slot_changes import AssignSlots
@@ -109,7 +109,11 @@ class JoinHandler:
             )
 
     async def _join(self, peer: PeerIdentity, request: JoinRequest) -> JoinReply:
+        """Add a host. This is idempotent, because a host retries a join whose outcome is unknown."""
         cluster_map = self._runner.host.cluster_map
+        node_ids = frozenset(node.node_id for node in request.nodes)
+        if has_joined(cluster_map, peer.host_id, node_ids):
+            return JoinReply(cluster_map=cluster_map)
         record = HostRecord(host_id=peer.host_id, bus_host=peer.bus_host, bus_port=peer.bus_port)
         admissions = add_member_changes(cluster_map, request.nodes, peer.host_id, new_id=clock.new_node_id)
         shards = {admission.member.node_id: admission.member.shard_id for admission in admissions}
@@ -120,9 +124,10 @@ class JoinHandler:
             ]
         except KeyError as exc:
             return JoinReply(problem=f"slots were given for node {exc}, which is not among the joining nodes")
-        change = AtomicChanges(
+        changes = AtomicChanges(
             (*self._own_address_change(cluster_map, request), AddHost(host=record), *admissions, *slots)
         )
+        change = JoinHost(host_id=peer.host_id, node_ids=node_ids, changes=changes)
         if not await self._runner.wait_until_coordinator():
             return JoinReply(problem=self._runner.commit_error)
         with self._runner.handling_events() as host:

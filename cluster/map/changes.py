@@ -190,6 +190,24 @@ class AddHost:
 
 
 @attrs.frozen(kw_only=True)
+class JoinHost:
+    """Apply the `changes` that add a host and its nodes, unless an earlier attempt has added them."""
+
+    host_id: HostId
+    node_ids: frozenset[NodeId]
+    changes: AtomicChanges
+
+    def apply(self, draft: ClusterMap) -> ClusterMap:
+        return draft if has_joined(draft, self.host_id, self.node_ids) else self.changes.apply(draft)
+
+
+def has_joined(cluster_map: ClusterMap, host_id: HostId, node_ids: frozenset[NodeId]) -> bool:
+    """Return whether the map has this host with exactly these nodes."""
+    members = {member.node_id for member in cluster_map.members if member.host_id == host_id}
+    return host_id in cluster_map.hosts_by_id and members == node_ids
+
+
+@attrs.frozen(kw_only=True)
 class ChangeVoter:
     """Add one host to the voters, or remove one."""
 

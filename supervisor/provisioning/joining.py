@@ -13,6 +13,7 @@ import attrs
 
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime import clock
+from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.bind import PORT_MAX, is_loopback, main_host
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.runtime.setting_scopes import (
@@ -31,11 +32,18 @@ from pycluster.supervisor.errors import InputError, file_error
 if TYPE_CHECKING:
     from pycluster.bus.peers.handshake import PeerIdentity
     from pycluster.cluster.map.cluster_map import ClusterMap
-    from pycluster.cluster.messages.join import ClusterInfoReply, ClusterSecrets, NodeSlots
+    from pycluster.cluster.messages.join import (
+        ClusterInfoReply,
+        ClusterSecrets,
+        JoinReply,
+        JoinRequest,
+        NodeSlots,
+    )
 
 REPLY_TIMEOUT_S = 10
-ELECTION_TIMEOUT_MS, POLL_INTERVAL_S = 15_000, 0.5
-"""How long to wait for a new coordinator after the current one is lost, and how often to poll."""
+JOIN_TIMEOUT_MS = 60_000
+"""How long a join is retried while the cluster is busy or has no coordinator."""
+RETRY_DELAY_MIN_S, RETRY_DELAY_MAX_S = 0.5, 4.0
 _LOCAL_FILE_SETTINGS = {*PATH_SETTINGS, *PER_NODE_SETTINGS} | set(PASSWORD_SETTINGS) & set(PER_HOST_SETTINGS)
 """The settings that name or decrypt local files, and so are not copied from other hosts."""
 
@@ -52,6 +60,10 @@ class TlsRejectedError(InputError):
 
 class UnreachableError(InputError):
     """The connection failed, so no request was sent."""
+
+
+class UndecidedError(InputError):
+    """A request got no reply or was not committed in time, so it may still take effect."""
 
 
 @attrs.frozen(kw_only=True)
@@ -250,55 +262,67 @@ class JoiningHost:
         )
 
     def join(
-        self, config: ClusterConfig, slots: Iterable["NodeSlots"] = ()
+        self, config: ClusterConfig, slots: Iterable["NodeSlots"] = (), *, timeout_ms: int = JOIN_TIMEOUT_MS
     ) -> tuple["ClusterMap", ClusterConfig]:
         """Join the cluster with the nodes of `config` and the slots that they own.
 
         Returns the first cluster map that includes this host, and the updated config. Call
-        `write_joined_state` next.
+        `write_joined_state` next. The request is idempotent, and is retried for `timeout_ms`.
 
         Raises:
-            InputError: the cluster rejected this host. Nothing was changed.
+            InputError: the cluster rejected this host, or did not decide in time.
         """
-        from pycluster.cluster.messages.constants import NOT_COMMITTED_ERROR
-        from pycluster.cluster.messages.join import JoinReply, JoinRequest
+        from pycluster.cluster.messages.join import JoinRequest
         from pycluster.supervisor.directory.bus_state import to_planned_nodes
 
         request = JoinRequest(nodes=tuple(to_planned_nodes(config, config.nodes)), slots=tuple(slots))
-        deadline_ms = clock.monotonic_ms() + ELECTION_TIMEOUT_MS
-        while True:
-            peer = self._coordinator()
-            try:
-                addressed_request = attrs.evolve(request, contacted_address=peer.host)
-                reply, secrets, _ = query_remote_bus(peer, self.identity, addressed_request, JoinReply)
-            except UnreachableError:
-                if peer == self.target or clock.monotonic_ms() > deadline_ms:
-                    raise
-                # The coordinator may be the dead host that this host replaces; the other hosts will soon
-                # elect a new coordinator.
-                time.sleep(POLL_INTERVAL_S)
-                self._refresh_coordinator()
-                continue
-            # Hosts that have just started or lost their coordinator may have elected a new coordinator in the
-            # meantime.
-            is_undecided = (
-                reply.problem.startswith(NOT_COMMITTED_ERROR) and clock.monotonic_ms() <= deadline_ms
-            )
-            if not (is_undecided and self._refresh_coordinator()):
-                break
+        reply, secrets = self._send_with_retries(request, clock.monotonic_ms() + timeout_ms)
         if reply.cluster_map is None:
             raise InputError(f"the cluster rejected this host: {reply.problem}")
         if secrets is not None:
             config = attrs.evolve(config, secret=secrets.secret, bus_secret=secrets.bus_secret)
         return reply.cluster_map, attrs.evolve(config, cluster_id=reply.cluster_map.cluster_id)
 
-    def _refresh_coordinator(self) -> bool:
-        """Look up the current coordinator. Return True if it has changed."""
+    def _send_with_retries(
+        self, request: "JoinRequest", deadline_ms: int
+    ) -> tuple["JoinReply", "ClusterSecrets | None"]:
+        backoff, rng = ExponentialBackoff(RETRY_DELAY_MIN_S, RETRY_DELAY_MAX_S), clock.new_rng()
+        hint = ""
+        while True:
+            try:
+                if backoff.retries:
+                    # The coordinator may be the dead host that this host replaces, or have lost an election.
+                    self._refresh_coordinator()
+                return self._send(request)
+            except (UnreachableError, UndecidedError) as exc:
+                if isinstance(exc, UndecidedError):
+                    hint = (
+                        "; if `pycluster status` on another host lists this host, run "
+                        f"`pycluster recover --lost {self.identity.host_id:.8}` there before you retry"
+                    )
+                if clock.monotonic_ms() >= deadline_ms:
+                    raise InputError(f"{exc}{hint}") from exc
+            time.sleep(jittered(backoff.next_delay(), rng))
+
+    def _send(self, request: "JoinRequest") -> tuple["JoinReply", "ClusterSecrets | None"]:
+        from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
+        from pycluster.cluster.messages.constants import NOT_COMMITTED_ERROR
+        from pycluster.cluster.messages.join import JoinReply
+
+        peer = self._coordinator()
+        request = attrs.evolve(request, contacted_address=peer.host)
+        reply, secrets, _ = query_remote_bus(peer, self.identity, request, JoinReply)
+        if reply.problem.startswith((NOT_COMMITTED_ERROR, COORDINATOR_CHANGED_ERROR)):
+            raise UndecidedError(f"the join has not completed: {reply.problem}")
+        return reply, secrets
+
+    def _refresh_coordinator(self) -> None:
         from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
 
         newer, _, _ = query_remote_bus(self.target, self.identity, ClusterInfoRequest(), ClusterInfoReply)
-        before, self.cluster = self.cluster, attrs.evolve(self.cluster, coordinator=newer.coordinator)
-        return newer.coordinator != before.coordinator
+        self.cluster = attrs.evolve(
+            self.cluster, cluster_map=newer.cluster_map, coordinator=newer.coordinator
+        )
 
     def _coordinator(self) -> JoinTarget:
         """Return where to send the join request: the coordinator if it has an address, otherwise the `--join`
@@ -365,7 +389,7 @@ def query_remote_bus(
 
     import trio
 
-    from pycluster.bus.peers.handshake import PeerError
+    from pycluster.bus.peers.handshake import InterruptedHandshakeError, PeerError
     from pycluster.bus.peers.stream import call, call_as_guest, reason_of
     from pycluster.bus.peers.tls import ONLY_TLS, HostTls
     from pycluster.cluster.messages.join import ClusterSecrets
@@ -399,10 +423,14 @@ def query_remote_bus(
         error_type = TlsRequiredError if str(exc) == ONLY_TLS else InputError
         if isinstance(exc, PeerError) and isinstance(exc.__cause__, ssl.SSLError):
             error_type = TlsRejectedError
+        elif isinstance(exc, InterruptedHandshakeError):
+            error_type = UnreachableError
+        elif is_connected and not isinstance(exc, FrameError | MessageError):
+            error_type = UndecidedError
         raise error_type(f"the request to the cluster at {peer} failed: {exc}") from exc
     except (OSError, trio.TooSlowError) as exc:
         reason = "timed out" if isinstance(exc, trio.TooSlowError) else reason_of(exc)
-        error_type = InputError if is_connected else UnreachableError
+        error_type = UndecidedError if is_connected else UnreachableError
         raise error_type(f"cannot reach a cluster bus at {peer}: {reason}") from exc
 
 

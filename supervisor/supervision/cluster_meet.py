@@ -14,6 +14,9 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.supervision.join_password import current_join_password
 
+JOIN_TIMEOUT_MS = 15_000
+"""Shorter than for `up --join`, because a client waits for the reply."""
+
 
 @attrs.frozen
 class JoinResult:
@@ -67,7 +70,7 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
             f"cluster-databases must be the same on all hosts, and the other cluster uses {databases}"
         )
     with_secret = attrs.evolve(config, secret=joiner.cluster.secret or config.secret)
-    cluster_map, joined = joiner.join(with_secret, _owned_slots(own_map))
+    cluster_map, joined = joiner.join(with_secret, _owned_slots(own_map), timeout_ms=JOIN_TIMEOUT_MS)
     return JoinResult(cluster_map, joiner.identity.host_id, joined)
 
 

@@ -1,5 +1,6 @@
 """Buses of several hosts over real sockets: they reach consensus and reject outsiders."""
 
+import json
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -20,10 +21,11 @@ from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
-from pycluster.cluster.messages.join import JoinRequest
-from pycluster.cluster.messages.local import encode
+from pycluster.cluster.messages.join import JoinReply, JoinRequest
+from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
+from pycluster.cluster.plan import PlannedNode
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.join_files import end_probation, read_probation, write_probation, write_seed
@@ -102,6 +104,36 @@ async def test_buses_reach_consensus_and_tolerate_the_loss_of_one_host(specs: tu
             await until(
                 lambda: have_converged(specs) and not cluster_map_in(specs[0]).hosts_by_id[HOSTS[0]].is_fenced
             )
+
+
+async def test_repeated_join_adds_the_host_once(tmp_path: Path, no_fsync: None) -> None:
+    spec, before = spec_of(tmp_path, find_free_port_range(1)), planned_cluster_map()
+    StateFile(tmp_path / STATE_FILE_NAME).save(initial_state(before, before.voters[0]))
+    config = {"secret": SECRET, "bus_secret": SECRET, "settings": {}}
+    await trio.Path(tmp_path / "cluster.json").write_text(json.dumps(config))
+    joiner = PeerIdentity(host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port)
+    replies: list[JoinReply] = []
+
+    async def join(node_id: str) -> None:
+        request = JoinRequest(nodes=(PlannedNode(node_id=node_id, name="7000", host="127.0.0.2", port=7000),))
+        async with await call("127.0.0.1", spec.bus_port, joiner, SECRET, NO_TLS) as stream:
+            await stream.send(encode(request))
+            reply = decode(await stream.receive() or {})
+            assert isinstance(reply, JoinReply)
+            replies.append(reply)
+
+    async with running_bus(spec):
+        async with trio.open_nursery() as concurrent:
+            for _ in range(3):
+                concurrent.start_soon(join, "e" * 40)
+        await join("e" * 40)
+        await join("d" * 40)
+    *repeated, other_nodes = replies
+    for reply in repeated:
+        assert reply.cluster_map is not None, reply.problem
+        assert len(reply.cluster_map.hosts) == len(before.hosts) + 1
+        assert len(reply.cluster_map.members) == len(before.members) + 1
+    assert "already part of the cluster" in other_nodes.problem
 
 
 async def test_bus_reports_the_versions_of_the_other_hosts(specs: tuple[BusSpec, ...]) -> None:

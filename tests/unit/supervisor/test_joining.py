@@ -9,17 +9,28 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.runner.runner import NO_QUORUM_ERROR
+from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.join import ClusterInfoReply, JoinReply, JoinRequest
 from pycluster.supervisor.diagnostics.hosts import format_host_lines, is_needed_for_quorum
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning import host_options
 from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
-from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget, UnreachableError
+from pycluster.supervisor.provisioning.joining import (
+    JoiningHost,
+    JoinTarget,
+    UndecidedError,
+    UnreachableError,
+)
 from pycluster.supervisor.provisioning.up_options import UpOptions
 
 SECRET = "known to all of them"
 SETTINGS = {"maxmemory": "100mb", "aclfile": "/etc/users.acl", "consistency": "acknowledged"}
+
+
+@pytest.fixture(autouse=True)
+def no_retry_delay(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.RETRY_DELAY_MIN_S", 0.0)
 
 
 def joining_host() -> JoiningHost:
@@ -206,7 +217,6 @@ def test_join_retries_at_new_coordinator_if_old_one_is_unreachable(
         return attrs.evolve(joiner.cluster, coordinator=other), None, ""
 
     monkeypatch.setattr("pycluster.supervisor.provisioning.joining.query_remote_bus", fake_query_bus)
-    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.POLL_INTERVAL_S", 0)
     joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
     assert requests == [
         ("10.0.0.9", "JoinRequest"),
@@ -240,9 +250,61 @@ def test_join_retries_at_new_coordinator_after_no_quorum(
         if not isinstance(request, JoinRequest):
             return attrs.evolve(joiner.cluster, coordinator=other), None, ""
         requests.append(target.host)
+        if target.host == "10.0.0.3":
+            return JoinReply(cluster_map=joiner.cluster.cluster_map), None, ""
         return JoinReply(problem=NO_QUORUM_ERROR), None, ""
 
     monkeypatch.setattr("pycluster.supervisor.provisioning.joining.query_remote_bus", fake_query_bus)
-    with pytest.raises(InputError, match="could not decide"):
-        joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
+    joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
     assert requests == ["10.0.0.1", "10.0.0.3"]
+
+
+def script_join_replies(
+    monkeypatch: pytest.MonkeyPatch, joiner: JoiningHost, *outcomes: JoinReply | InputError
+) -> list[JoinRequest]:
+    """Answer the join requests with `outcomes` in turn. Return the list that receives the requests."""
+    requests: list[JoinRequest] = []
+
+    def fake_query_bus(_target: object, _me: object, request: object, _kind: object) -> tuple[Any, None, str]:
+        if not isinstance(request, JoinRequest):
+            return joiner.cluster, None, ""
+        requests.append(request)
+        if isinstance(outcome := outcomes[len(requests) - 1], InputError):
+            raise outcome
+        return outcome, None, ""
+
+    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.query_remote_bus", fake_query_bus)
+    return requests
+
+
+def test_join_repeats_the_same_request_while_the_cluster_is_busy(monkeypatch: pytest.MonkeyPatch) -> None:
+    joiner = joining_host()
+    requests = script_join_replies(
+        monkeypatch,
+        joiner,
+        JoinReply(problem=NO_QUORUM_ERROR),
+        JoinReply(problem=COORDINATOR_CHANGED_ERROR),
+        UndecidedError("timed out"),
+        UnreachableError("timed out"),
+        JoinReply(cluster_map=joiner.cluster.cluster_map),
+    )
+    cluster_map, _ = joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
+    assert cluster_map == joiner.cluster.cluster_map
+    assert requests == [requests[0]] * 5
+
+
+@pytest.mark.parametrize(
+    ("problem", "timeout_ms", "message"),
+    [
+        (NO_QUORUM_ERROR, 0, "could not decide.*recover --lost bbbbbbbb"),
+        ("Slot 1 is already busy", 60_000, "rejected this host: Slot 1"),
+    ],
+)
+def test_join_ends_at_its_timeout_or_at_a_rejection(
+    monkeypatch: pytest.MonkeyPatch, problem: str, timeout_ms: int, message: str
+) -> None:
+    joiner = joining_host()
+    requests = script_join_replies(monkeypatch, joiner, JoinReply(problem=problem))
+    with pytest.raises(InputError, match=message):
+        joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner), timeout_ms=timeout_ms)
+    assert len(requests) == 1
