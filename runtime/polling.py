@@ -1,5 +1,6 @@
 """Blocking loops that poll or retry until a timeout."""
 
+import math
 import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
@@ -28,3 +29,9 @@ def retry_on(
         except errors as exc:
             last_error = exc
     raise last_error
+
+
+def next_tick_s(now_s: float, interval_s: float) -> float:
+    """Return the next multiple of `interval_s`. Periodic tasks that sleep until then share one wakeup."""
+    # The margin prevents rounding from returning the tick that has just passed.
+    return (math.floor(now_s / interval_s + 0.001) + 1) * interval_s

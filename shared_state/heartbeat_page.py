@@ -1,12 +1,12 @@
 """Reads the heartbeat page that a node writes to shared memory; see `Engine.heartbeat_page`."""
 
 import os
-import sys
+import struct
 from contextlib import suppress
 
 import attrs
 
-_FIELD_COUNT, _FIELD_BYTES, _NAMES_OFFSET = 5, 8, 64
+_FIELDS, _NAMES_OFFSET = struct.Struct("=5Q"), 64
 
 
 @attrs.frozen(kw_only=True)
@@ -51,10 +51,8 @@ class HeartbeatPage:
 
     def read(self) -> HeartbeatSample:
         """Read the current heartbeat."""
-        data = os.pread(self._file, _FIELD_COUNT * _FIELD_BYTES, 0)
-        loop_counter, command, replication_offset, up_to_date_offset, is_command_finished = (
-            int.from_bytes(data[start : start + _FIELD_BYTES], sys.byteorder)
-            for start in range(0, _FIELD_COUNT * _FIELD_BYTES, _FIELD_BYTES)
+        loop_counter, command, replication_offset, up_to_date_offset, is_command_finished = _FIELDS.unpack(
+            os.pread(self._file, _FIELDS.size, 0)
         )
         name = self._command_names[command - 1] if 0 < command <= len(self._command_names) else ""
         return HeartbeatSample(

@@ -13,6 +13,10 @@ import attrs
 
 # The polling interval when pidfds are unavailable.
 POLL_INTERVAL_S = 0.05
+PROC_FILE_BYTES_MAX = 2_048
+_EPOLL_WAITS = (b"ep_poll", b"do_epoll_wait")
+_POLL_WAITS = (*_EPOLL_WAITS, b"do_poll", b"do_sys_poll", b"poll_schedule_timeout")
+"""The kernel functions in which a thread waits for file descriptors. They depend on the kernel's build."""
 
 
 def _has_pidfds() -> bool:
@@ -103,6 +107,22 @@ class ProcessIdentity:
             return False
         return any(_stat_fields(f"{self.pid}/task/{thread}")[:1] == [b"D"] for thread in threads)
 
+    def is_idle(self) -> bool:
+        """Return whether the main thread waits in epoll, and all other threads in epoll or poll.
+
+        Such a process is neither suspended nor hung. The result is False if the kernel does not report it.
+        """
+        try:
+            threads = os.listdir(f"/proc/{self.pid}/task")  # noqa: PTH208 - pathlib would double the cost
+            return bool(threads) and all(
+                _read_proc_file(f"{self.pid}/task/{thread}/wchan").startswith(
+                    _EPOLL_WAITS if int(thread) == self.pid else _POLL_WAITS
+                )
+                for thread in threads
+            )
+        except (FileNotFoundError, ProcessLookupError, PermissionError):
+            return False
+
     def is_runnable(self) -> bool:
         """Return whether the process is running or runnable (state R)."""
         return _state_and_start_ticks(self.pid)[0] == b"R"
@@ -187,11 +207,19 @@ def _state_and_start_ticks(pid: int) -> tuple[bytes, int]:
 
 def _stat_fields(task: int | str) -> list[bytes]:
     """Return the fields of ``/proc/TASK/stat`` after the command name, or [] if the task does not exist."""
-    try:
-        # Avoid pathlib, which would double the cost: the bus checks every node several times per second.
-        with open(f"/proc/{task}/stat", "rb") as file:  # noqa: PTH123
-            stat = file.read()
-    except (FileNotFoundError, ProcessLookupError):
-        return []
+    stat = _read_proc_file(f"{task}/stat")
     # The second field, the command name in parentheses, may itself contain spaces and parentheses.
-    return stat[stat.rindex(b")") + 2 :].split()
+    return stat[stat.rindex(b")") + 2 :].split() if stat else []
+
+
+def _read_proc_file(name: str) -> bytes:
+    """Return a short file of a task in ``/proc``, or b"" if the task does not exist."""
+    try:
+        # A file object would triple the system calls: the bus checks every node several times per second.
+        descriptor = os.open(f"/proc/{name}", os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            return os.read(descriptor, PROC_FILE_BYTES_MAX)
+        finally:
+            os.close(descriptor)
+    except (FileNotFoundError, ProcessLookupError):
+        return b""

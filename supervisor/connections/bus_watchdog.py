@@ -15,7 +15,8 @@ from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections.hang_detection import CHECK_INTERVAL_MS, HangDetector, StarvationMeter
+from pycluster.runtime.polling import next_tick_s
+from pycluster.supervisor.connections.hang_detection import CHECK_INTERVAL_MS, HangDetector, HealthChecker
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
 
@@ -42,33 +43,34 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
         unresponsive_ms_max=UNRESPONSIVE_MS_MAX,
         now_ms=clock.monotonic_ms(),
     )
-    # Monitor this process too: if it is starved, it reads a timely reply too late.
-    watched = (identity, ProcessIdentity.from_pid(os.getpid()))
-    meters = [StarvationMeter(each, now_ms=clock.monotonic_ms()) for each in watched if each is not None]
     has_answered = False
-    while True:
-        next_check = trio.current_time() + CHECK_INTERVAL_MS / 1_000
+
+    async def probe() -> bool:
+        nonlocal has_answered
         try:
             await ping_bus(socket)
         except BusUnresponsiveError:
             # Moving or deleting the directory removes the socket, but the nodes stay connected to the bus. If
             # only the socket was deleted, the next bus recreates it.
-            directory_moved = not await trio.Path(socket.with_name(BUS_PID_NAME)).exists()
-            is_responsive = has_answered and directory_moved
-        else:
-            is_responsive = has_answered = True
-        now_ms = clock.monotonic_ms()
+            return has_answered and not await trio.Path(socket.with_name(BUS_PID_NAME)).exists()
+        has_answered = True
+        return True
+
+    checker = HealthChecker(identity, probe)
+    while True:
+        next_check_s = next_tick_s(trio.current_time(), CHECK_INTERVAL_MS / 1_000)
+        health = await checker.check(must_probe=not os.access(socket, os.F_OK))
         problem = detector.check(
-            is_responsive=is_responsive,
-            is_stopped=identity.is_suspended(),
-            now_ms=now_ms,
-            starved_ms=sum(each.measure(now_ms=now_ms) for each in meters),
+            is_responsive=health.is_responsive,
+            is_stopped=health.is_stopped,
+            now_ms=clock.monotonic_ms(),
+            starved_ms=health.starved_ms,
         )
         if problem:
             log.warning("the bus %s; killing pid %d", problem, identity.pid)
             identity.send_signal(signal.SIGKILL)
             return
-        await trio.sleep_until(next_check)
+        await trio.sleep_until(next_check_s)
 
 
 async def ping_bus(socket: Path) -> None:

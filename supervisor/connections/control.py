@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pycluster.runtime.frames import FrameDecoder, FrameError, FrameStream, encode_frame
+from pycluster.runtime.polling import next_tick_s
 from pycluster.runtime.sockets.private_socket import listen_privately
 from pycluster.supervisor.errors import (
     InputError,
@@ -100,7 +101,7 @@ class ControlServer:
         import trio
 
         while True:
-            await trio.sleep(SOCKET_CHECK_INTERVAL_S)
+            await trio.sleep_until(next_tick_s(trio.current_time(), SOCKET_CHECK_INTERVAL_S))
             if not self._is_stopping and not self._path.exists() and self._marker_file.exists():
                 return
 

@@ -1,11 +1,59 @@
 """Decides whether a supervised process is hung, without blaming it for a loaded machine."""
 
+from collections.abc import Awaitable, Callable
+
+import attrs
+
+from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 CHECK_INTERVAL_MS = 500
 """Interval between health checks of a process, and the timeout of each check."""
 STARTING_MS_MAX = 30_000
 """How long a process may take to send its first reply."""
+IDLE_PROBE_INTERVAL_MS = 10_000
+"""Interval between the probes of a process that is idle at every health check."""
+
+
+@attrs.frozen(kw_only=True)
+class ProcessHealth:
+    """The result of one health check. `starved_ms` is the CPU starvation since the previous check."""
+
+    is_responsive: bool
+    is_stopped: bool = False
+    starved_ms: int = 0
+
+
+class HealthChecker:
+    """Checks a process's health. `probe` sends it a request, and returns whether it is responsive.
+
+    A process that has replied and now waits for events is healthy, so most checks do not wake it.
+    """
+
+    def __init__(self, identity: ProcessIdentity, probe: Callable[[], Awaitable[bool]]) -> None:
+        self._identity = identity
+        self._probe = probe
+        self._next_probe_ms = 0
+        self._meters: list[StarvationMeter] = []
+
+    async def check(self, *, must_probe: bool = False) -> ProcessHealth:
+        """Run one health check."""
+        now_ms = clock.monotonic_ms()
+        if not must_probe and now_ms < self._next_probe_ms and self._identity.is_idle():
+            self._meters = []
+            return ProcessHealth(is_responsive=True)
+        # Monitor this process too: if it is starved, it reads a timely reply too late.
+        self._meters = self._meters or [
+            StarvationMeter(each, now_ms=now_ms) for each in (self._identity, ProcessIdentity.current())
+        ]
+        is_responsive = await self._probe()
+        now_ms = clock.monotonic_ms()
+        self._next_probe_ms = now_ms + IDLE_PROBE_INTERVAL_MS if is_responsive else 0
+        return ProcessHealth(
+            is_responsive=is_responsive,
+            is_stopped=self._identity.is_suspended(),
+            starved_ms=sum(each.measure(now_ms=now_ms) for each in self._meters),
+        )
 
 
 class HangDetector:

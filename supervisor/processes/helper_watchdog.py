@@ -8,11 +8,8 @@ import trio
 
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections.hang_detection import (
-    CHECK_INTERVAL_MS,
-    HangDetector,
-    StarvationMeter,
-)
+from pycluster.runtime.polling import next_tick_s
+from pycluster.supervisor.connections.hang_detection import CHECK_INTERVAL_MS, HangDetector, HealthChecker
 
 log = logging.getLogger(__name__)
 
@@ -28,9 +25,7 @@ async def watch_helper(
     A process that is suspended for `timeout_ms` is resumed first, because it may hold the replies to commands
     that have run. `probe` returns whether the process is responsive.
     """
-    meters = [
-        StarvationMeter(each, now_ms=clock.monotonic_ms()) for each in (identity, ProcessIdentity.current())
-    ]
+    checker = HealthChecker(identity, probe)
 
     def new_detector() -> HangDetector:
         return HangDetector(
@@ -41,15 +36,16 @@ async def watch_helper(
 
     detector, is_resuming = new_detector(), False
     while True:
-        next_check = trio.current_time() + CHECK_INTERVAL_MS / 1_000
-        is_responsive = await probe()
-        is_stopped, now_ms = identity.is_suspended(), clock.monotonic_ms()
-        is_resuming &= is_stopped
-        starved_ms = sum(each.measure(now_ms=now_ms) for each in meters)
+        next_check_s = next_tick_s(trio.current_time(), CHECK_INTERVAL_MS / 1_000)
+        health = await checker.check()
+        is_resuming &= health.is_stopped
         problem = detector.check(
-            is_responsive=is_responsive, is_stopped=is_stopped, now_ms=now_ms, starved_ms=starved_ms
+            is_responsive=health.is_responsive,
+            is_stopped=health.is_stopped,
+            now_ms=clock.monotonic_ms(),
+            starved_ms=health.starved_ms,
         )
-        if problem and is_stopped and not is_resuming:
+        if problem and health.is_stopped and not is_resuming:
             log.warning("the %s is suspended; resuming pid %d", name, identity.pid)
             identity.send_signal(signal.SIGCONT)
             # A debugger can keep the process stopped.
@@ -58,4 +54,4 @@ async def watch_helper(
             log.warning("the %s %s; killing pid %d", name, problem, identity.pid)
             identity.send_signal(signal.SIGKILL)
             return
-        await trio.sleep_until(next_check)
+        await trio.sleep_until(next_check_s)

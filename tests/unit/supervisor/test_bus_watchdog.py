@@ -2,6 +2,7 @@
 
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import cast
@@ -10,7 +11,7 @@ import attrs
 import pytest
 import trio
 import trio.testing
-from support.waiting import WAIT_TIMEOUT_S
+from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
@@ -28,6 +29,7 @@ from pycluster.supervisor.connections.hang_detection import (
     CHECK_INTERVAL_MS,
     STARTING_MS_MAX,
     HangDetector,
+    HealthChecker,
     StarvationMeter,
 )
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
@@ -120,6 +122,44 @@ def sleeping() -> Iterator[subprocess.Popen[bytes]]:
 def stopped(sleeping: subprocess.Popen[bytes]) -> subprocess.Popen[bytes]:
     sleeping.send_signal(signal.SIGSTOP)
     return sleeping
+
+
+@pytest.fixture
+def idle() -> Iterator[ProcessIdentity]:
+    """A process that waits in epoll until it receives SIGUSR1, and then blocks elsewhere."""
+    code = (
+        "import select, signal, time\n"
+        "signal.signal(signal.SIGUSR1, lambda *_: time.sleep(600))\n"
+        "select.epoll().poll()"
+    )
+    with subprocess.Popen([sys.executable, "-c", code]) as process:
+        try:
+            identity = ProcessIdentity.from_pid(process.pid)
+            assert identity is not None
+            if not Path(f"/proc/{process.pid}/wchan").exists():
+                pytest.skip("the kernel does not report where a process waits")
+            wait_until(identity.is_idle, "the process to wait for events")
+            yield identity
+        finally:
+            process.kill()
+
+
+@pytest.mark.parametrize("signum", [signal.SIGUSR1, signal.SIGSTOP])
+async def test_process_is_probed_again_only_when_it_stops_waiting_for_events(
+    idle: ProcessIdentity, signum: signal.Signals, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(hang_detection, "IDLE_PROBE_INTERVAL_MS", 10**9)
+    replies = [False, True, False, False]
+
+    async def probe() -> bool:
+        return replies.pop(0)
+
+    checker = HealthChecker(idle, probe)
+    assert [(await checker.check()).is_responsive for _ in range(5)] == [False, True, True, True, True]
+    assert len(replies) == 2
+    idle.send_signal(signum)
+    wait_until(lambda: not idle.is_idle(), "the signal to arrive")
+    assert [(await checker.check()).is_responsive for _ in range(2)] == [False, False]
 
 
 async def test_bus_survives_its_directory_being_moved(
