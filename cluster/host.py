@@ -301,6 +301,7 @@ class Host:
         """Run a health check (:meth:`NodeHealth.check`), and schedule hung nodes to be killed unless
         spared.
         """
+        change_count = self.nodes.change_count
         hung = self.nodes.check(responsive, now_ms=now_ms, unix_ms=unix_ms)
         spared = [
             incarnation
@@ -312,7 +313,10 @@ class Host:
         self.nodes.set_kill_deferred(spared)
         self._steps.add_kills(incarnation for incarnation in hung if incarnation not in spared)
         self._replication.check(self.nodes, self.cluster_map, self.node_states, now_ms=now_ms)
-        self.handle_time(now_ms=now_ms)
+        # With peers, each lease renewal runs the timers too.
+        is_timer_due = self._expected_wake_ms is None or now_ms >= self._expected_wake_ms
+        if is_timer_due or not self._has_peers or self.nodes.change_count != change_count:
+            self.handle_time(now_ms=now_ms)
 
     def handle_time(self, *, now_ms: int) -> None:
         """Run all work that is due. Must also be called at :meth:`next_deadline_ms`."""

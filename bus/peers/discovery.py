@@ -79,9 +79,12 @@ class Discovery:
         """Run until cancelled. Sends nothing while all hosts are reachable."""
         host = self._runner.host
         while True:
-            await trio.sleep(INTERVAL_S)
-            if not self._links.problems and not any(each.is_fenced for each in host.cluster_map.hosts):
+            if not self._misses_hosts():
                 self.seed_problem = ""
+                # Lease renewals are events too, so a failed link is noticed within one renewal interval.
+                await self._runner.wait_until(self._misses_hosts)
+            await trio.sleep(INTERVAL_S)
+            if not self._misses_hosts():
                 continue
             problem = await self._contact_seed()
             if problem and problem != self.seed_problem:
@@ -113,6 +116,9 @@ class Discovery:
             # Any message announces this host's address. This one also fetches a newer map.
             request = MapRequest(version=self._runner.host.cluster_map.version)
             self._links.send(Envelope(to=host_id, message=request))
+
+    def _misses_hosts(self) -> bool:
+        return bool(self._links.problems or self._runner.host.cluster_map.fenced_hosts)
 
     async def _contact_seed(self) -> str:
         """Identify the host at the seed, unless it is connected. Return the error, or an empty string."""

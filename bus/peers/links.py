@@ -39,12 +39,22 @@ RECONNECT_DELAY_MIN_MS = 20
 RECONNECT_DELAY_MAX_MS = 500
 REMEMBERED_REASONS_MAX = 8
 
-BROADCAST_MESSAGES = Accept | AcceptDelta | CommittedDelta | CommittedMap
+BROADCAST_MESSAGES = Accept | AcceptDelta | CommittedDelta | CommittedMap | LeaseRequest
 """Messages that are broadcast unchanged to several hosts. Their encoding is cached because a large cluster
 map takes milliseconds to encode.
 """
 
+PROMPT_RECONNECTS_MAX = 4
+DELAY_PER_UNREACHABLE_HOST_S = 1.0
+
 Address = tuple[str, int]
+
+
+def mass_outage_delay_s(unreachable_count: int, rng: random.Random) -> float:
+    """Return the additional delay before an idle connection is retried. It bounds the rate of connection
+    attempts when many hosts are unreachable, which would otherwise compete with their failovers for CPU time.
+    """
+    return jittered(max(unreachable_count - PROMPT_RECONNECTS_MAX, 0) * DELAY_PER_UNREACHABLE_HOST_S, rng)
 
 
 class PeerLinks:
@@ -151,6 +161,7 @@ class PeerLinks:
             except (PeerError, FrameError, OSError, trio.BrokenResourceError) as exc:
                 reason = reason_of(exc)
                 self.problems[host_id] = f"unreachable at {name}: {reason}"
+            link.queue.drop_expired(now_ms=clock.monotonic_ms())
             self.connected.pop(host_id, None)
             # Warn only once about each error. In a partition, timeouts alternate with routing errors.
             log.log(
@@ -164,6 +175,10 @@ class PeerLinks:
                 reasons.append(reason)
             # An attempt that timed out has already used up the delay.
             await trio.sleep_until(attempted_at + jittered(backoff.next_delay(), self._rng) / 1_000)
+            if not link.queue:
+                link.wakeup = trio.Event()
+                with trio.move_on_after(mass_outage_delay_s(len(self.problems), self._rng)):
+                    await link.wakeup.wait()
         del self._links[host_id]
         self.problems.pop(host_id, None)
 

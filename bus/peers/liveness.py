@@ -19,6 +19,8 @@ T = TypeVar("T")
 
 RELAXED_PROBE_IDLE_S = 30
 """The idle time before a TCP keepalive probe, on connections that exist between all pairs of hosts."""
+POSTPONE_WITHIN_S = 0.6
+"""Exceeds the interval between the lease requests to one voter."""
 
 _QUEUED_BYTES = struct.Struct("i")
 
@@ -33,8 +35,10 @@ class StallDetector:
 
     def record_send(self) -> None:
         """Schedule a check, unless one is pending. Call this before and after each send."""
-        if self._check_s == inf:
-            self._check_s = self._receiving.deadline = trio.current_time() + SILENCE_MAX_S
+        now_s = trio.current_time()
+        # If all earlier data is acknowledged, a check that is nearly due would wake the task for nothing.
+        if self._check_s == inf or (self._check_s - now_s < POSTPONE_WITHIN_S and self._is_acknowledged()):
+            self._check_s = self._receiving.deadline = now_s + SILENCE_MAX_S
 
     async def receive(self, receive: Callable[[], Awaitable[T]]) -> T:
         """Return the result of `receive`, which must be safe to cancel and repeat.
@@ -50,5 +54,9 @@ class StallDetector:
 
     def _check(self) -> None:
         delay_s = check_not_stalled(self._connection)
-        queued = fcntl.ioctl(self._connection.fileno(), termios.TIOCOUTQ, bytes(_QUEUED_BYTES.size))
-        self._check_s = trio.current_time() + delay_s if _QUEUED_BYTES.unpack(queued)[0] else inf
+        self._check_s = inf if self._is_acknowledged() else trio.current_time() + delay_s
+
+    def _is_acknowledged(self) -> bool:
+        if (descriptor := self._connection.fileno()) < 0:
+            return False
+        return not any(fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(_QUEUED_BYTES.size)))

@@ -38,6 +38,14 @@ class PeerQueue:
         if len(self._pending) > MESSAGES_MAX:
             del self._pending[next(iter(self._pending))]
 
+    def drop_expired(self, *, now_ms: int) -> None:
+        """Drop the messages that :meth:`take` would skip."""
+        self._pending = {
+            subject: each
+            for subject, each in self._pending.items()
+            if now_ms - each.queued_at_ms <= MESSAGE_TTL_MS
+        }
+
     def take(self, *, now_ms: int) -> object | None:
         """Dequeue the next unexpired message, or return None if there is none."""
         while self._pending:

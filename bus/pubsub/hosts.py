@@ -20,6 +20,7 @@ import attrs
 import trio
 
 from pycluster.bus.peers.handshake import PeerError
+from pycluster.bus.peers.links import mass_outage_delay_s
 from pycluster.bus.peers.stream import PeerStream, reason_of
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.pubsub.queue import CHUNK_BYTES, MessageQueue
@@ -131,9 +132,9 @@ class PubSubBridge:
         """The send queue of each connected host."""
         self._probers: dict[HostId, _Prober] = {}
         self._streams: dict[PeerStream, HostId] = {}
-        self._fenced: set[HostId] = set()
+        self._fenced: frozenset[HostId] = frozenset()
         self._reconnect_events: dict[HostId, trio.Event] = {}
-        """For each unreachable host, an event that is set when that host connects to this one."""
+        """For each unreachable host, an event that is set when that host connects or is unfenced."""
 
     async def run(self) -> None:
         """Maintain connections to all other hosts that have nodes, until cancelled."""
@@ -147,12 +148,14 @@ class PubSubBridge:
                 for host_id in hosts - self._scopes.keys():
                     self._scopes[host_id] = scope = trio.CancelScope()
                     tasks.start_soon(self._maintain_connection, host_id, scope)
-                self._set_fenced({host.host_id for host in cluster_map.hosts if host.is_fenced})
+                self._set_fenced(cluster_map.fenced_hosts)
                 await self._wait_for_change(cluster_map)
 
-    def _set_fenced(self, fenced: set[HostId]) -> None:
+    def _set_fenced(self, fenced: frozenset[HostId]) -> None:
         """Probe fenced hosts every second, so that subscribers and publishers do not wait for a dead host."""
         changed, self._fenced = fenced ^ self._fenced, fenced
+        for host_id in (changed - fenced) & self._reconnect_events.keys():
+            self._reconnect_events[host_id].set()
         for stream, host_id in self._streams.items():
             if host_id in changed:
                 stream.set_probes(is_relaxed=host_id not in fenced)
@@ -257,7 +260,10 @@ class PubSubBridge:
                 await trio.sleep(RECONNECT_DELAY_MIN_S * jitter)
                 # Cut the backoff short if the host comes back: its clients' subscriptions are only confirmed
                 # once this host has received those subscriptions.
-                with trio.move_on_at(attempted_at + backoff.next_delay() * jitter):
+                delay_s = backoff.next_delay() * jitter
+                if host_id in self._fenced:
+                    delay_s += mass_outage_delay_s(len(self._fenced), self._rng)
+                with trio.move_on_at(attempted_at + delay_s):
                     await reconnected.wait()
 
     async def _run_connection(self, host_id: HostId, stream: PeerStream) -> None:

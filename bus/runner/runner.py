@@ -162,12 +162,14 @@ class HostRunner:
         """Handle a message if it only renews a lease, which is too cheap to batch. Return False otherwise."""
         is_handled = self.host.handle_routine_renewal(sender, message, now_ms=clock.boottime_ms())
         if is_handled:
-            self._apply_effects()
+            # A renewal changes neither the cluster map nor the view nor the timer.
+            self._update_lease()
+            self._execute_steps(holds_accepts=False)
+            self._wake_waiters()
         return is_handled
 
     def _apply_effects(self) -> None:
-        if self.lease is not None:
-            self.lease.update(self.host, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
+        self._update_lease()
         added_count = self._proposals.added_count
         self._record_proposals()
         self._execute_steps(holds_accepts=self._proposals.added_count > added_count)
@@ -175,6 +177,13 @@ class HostRunner:
         self._record_commits()
         if self.host.wake_ms != self._timer_ms:
             self._set_timer()
+        self._wake_waiters()
+
+    def _update_lease(self) -> None:
+        if self.lease is not None:
+            self.lease.update(self.host, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
+
+    def _wake_waiters(self) -> None:
         # Check here, because waking each waiting task would cost more than most events.
         for is_satisfied, predicate in self._waiters.items():
             if not is_satisfied.is_set() and predicate():
@@ -498,19 +507,18 @@ class HostRunner:
         while True:
             await trio.sleep(self._node_timeout_ms / CHECKS_PER_TIMEOUT / 1_000)
             responsive = {run.node_id for run, watched in self._processes.items() if watched.is_responsive()}
-            with self.handling_events() as host:
-                host.check_nodes(responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
-                # Report only waits that span two checks, so that a normal failover is never shown as an
-                # outage.
-                waits = host.shard_wait_reasons
-                self._waits = {
-                    shard_id: text for shard_id, text in waits.items() if shard_id in previously_waiting
-                }
-                previously_waiting = waits.keys()
-                for shard_id, text in self._waits.items() - logged.items():
-                    shard = host.cluster_map.shards_by_id[shard_id]
-                    log.warning("the shard of %s is waiting for %s", shard.display_name, text)
-                logged = self._waits
+            self.host.check_nodes(responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
+            # Report only waits that span two checks, so that a normal failover is never shown as an outage.
+            waits = self.host.shard_wait_reasons
+            self._waits = {
+                shard_id: text for shard_id, text in waits.items() if shard_id in previously_waiting
+            }
+            previously_waiting = waits.keys()
+            for shard_id, text in self._waits.items() - logged.items():
+                shard = self.host.cluster_map.shards_by_id[shard_id]
+                log.warning("the shard of %s is waiting for %s", shard.display_name, text)
+            logged = self._waits
+            self._apply_effects()
             self._hangs.record_left_running(self.host.nodes.node_states.values(), self.host.cluster_map)
 
     def _build_view(self, version: int) -> ClusterView:

@@ -75,17 +75,20 @@ class LeaseHolder:
         self._round += 1
         self._pending_rounds[self._round] = (now_ms, set())
         self._pending_rounds.pop(self._round - PENDING_ROUNDS_MAX, None)
+        # The voters share a request, so that it is encoded only once.
+        request: LeaseRequest | None = None
         for voter in self._choose_voters(cluster_map, ballot.host_id, now_ms):
             self._awaited_rounds[voter] = self._round
             got_recent_reply = (
                 self._round - self._last_reply_round.get(voter, -PENDING_ROUNDS_MAX) <= PENDING_ROUNDS_MAX
             )
-            request = LeaseRequest(
-                round=self._round,
-                version=cluster_map.version,
-                got_recent_reply=got_recent_reply,
-                ballot_fingerprint=ballot.fingerprint,
-            )
+            if request is None or request.got_recent_reply != got_recent_reply:
+                request = LeaseRequest(
+                    round=self._round,
+                    version=cluster_map.version,
+                    got_recent_reply=got_recent_reply,
+                    ballot_fingerprint=ballot.fingerprint,
+                )
             self._outbox.send(voter, request)
 
     def _choose_voters(self, cluster_map: ClusterMap, coordinator: HostId, now_ms: int) -> Sequence[HostId]:

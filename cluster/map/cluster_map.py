@@ -285,10 +285,14 @@ class ClusterMap:
         return frozenset(self.placement.draining).intersection(self.hosts_by_id)
 
     @cached_property
+    def fenced_hosts(self) -> frozenset[HostId]:
+        """The hosts that are denied a lease."""
+        return frozenset(host.host_id for host in self.hosts if host.is_fenced)
+
+    @cached_property
     def lost_hosts(self) -> frozenset[HostId]:
         """The draining hosts that have been declared lost and have not returned."""
-        fenced = (host.host_id for host in self.hosts if host.is_fenced)
-        return frozenset(self.placement.lost).intersection(fenced)
+        return self.fenced_hosts.intersection(self.placement.lost)
 
     @cached_property
     def hosts_by_id(self) -> Mapping[HostId, HostRecord]:

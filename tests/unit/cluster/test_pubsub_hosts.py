@@ -39,7 +39,7 @@ class FakeRunner:
         self.host.cluster_map = SimpleNamespace(
             members=tuple(members.values()),
             members_by_id=members,
-            hosts=[SimpleNamespace(host_id=REMOTE_HOST, is_fenced=is_fenced)],
+            fenced_hosts=frozenset([REMOTE_HOST] if is_fenced else []),
         )
         self._changed.set()
         self._changed = trio.Event()
