@@ -15,7 +15,6 @@ from pycluster.bench.scale.growth import measure_client_errors, measure_data_mov
 from pycluster.bench.scale.idle import compare_idle, count_failovers, observe_idle
 from pycluster.bench.scale.network import ZONES
 from pycluster.bench.scale.results import Result
-from pycluster.bench.scale.time_dilation import dilate_time
 from pycluster.bench.scale.zone_loss import measure_zone_loss
 from pycluster.cluster.map.cluster_map import VOTERS_MAX
 from pycluster.supervisor.errors import SupervisorError
@@ -25,7 +24,6 @@ STEPS = ("moved", "resize", *LARGE_CLUSTER_STEPS)
 HOSTS_MIN = VOTERS_MAX + 1
 """The smallest cluster that has a host which is not a voter."""
 HOSTS_MAX = 250
-TIME_DILATION_MAX = 100
 MEDIUM_HOSTS, RESIZE_HOSTS = 21, 12
 SMALL_MAXMEMORY, LARGE_MAXMEMORY = "12mb", "64mb"
 
@@ -37,7 +35,6 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     status = 0
     try:
-        dilate_time(options.time_dilation)
         for result in chain(_run_small_clusters(steps, options), _run_large_cluster(steps, options)):
             print(result, flush=True)
             status |= not result.meets_floor
@@ -119,13 +116,6 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--stability-seconds", type=float, default=600, help="length of `stability` (default: 600)"
     )
-    parser.add_argument(
-        "--time-dilation",
-        type=int,
-        default=1,
-        metavar="N",
-        help="slow all clocks N times; all durations and rates are then in dilated time (default: 1)",
-    )
     parser.add_argument("--logs", type=Path, help="folder that receives the hosts' logs")
     options = parser.parse_args()
     if unknown := set(options.steps).difference(STEPS):
@@ -134,8 +124,6 @@ def _parse_arguments() -> argparse.Namespace:
         parser.error(f"--hosts must be between {HOSTS_MIN} and {HOSTS_MAX}")
     if min(options.nodes, options.crashes, options.idle_seconds, options.stability_seconds) <= 0:
         parser.error("--nodes, --crashes and the durations must be positive")
-    if not 1 <= options.time_dilation <= TIME_DILATION_MAX:
-        parser.error(f"--time-dilation must be between 1 and {TIME_DILATION_MAX}")
     return options
 
 

@@ -1,5 +1,6 @@
 """A cluster with automatic placement that grows and shrinks on a `ZonedNetwork`."""
 
+import os
 import shutil
 import signal
 import tempfile
@@ -25,6 +26,7 @@ from pycluster.supervisor.processes.lifeline import last_error_line
 NODES_PER_HOST = 2
 NODE_TIMEOUT_MS = 2_000
 SETTLE_TIMEOUT_S = 900
+JOINS_PER_PROGRESS_LINE, POLLS_PER_PROGRESS_LINE = 10, 40
 TMPFS = "/dev/shm"
 """Holds the hosts' directories. On a shared disk, each fsync would wait for those of all other hosts."""
 
@@ -108,11 +110,22 @@ class Fleet:
     def wait_until_settled(self) -> None:
         """Wait until no plan is pending and every shard has its copies. Raises `BenchError` on a timeout."""
         problem = ""
-        for _ in poll(SETTLE_TIMEOUT_S, 0.5):
+        for count, _ in enumerate(poll(SETTLE_TIMEOUT_S, 0.5), 1):
             self._prioritize_voters(cluster_map := self.cluster_map)
             if not (problem := self._unsettled(cluster_map)):
                 return
+            if count % POLLS_PER_PROGRESS_LINE == 0:
+                self._log_progress(problem)
         raise BenchError(f"the cluster has not settled after {SETTLE_TIMEOUT_S} s: {problem}")
+
+    def _log_progress(self, state: str) -> None:
+        cluster_map = self.cluster_map
+        log(
+            f"{state}: map version {cluster_map.version}, {len(cluster_map.hosts)} hosts "
+            f"({len(cluster_map.fenced_hosts)} fenced), "
+            f"{sum(bool(shard.slots) for shard in cluster_map.shards)} shards with slots; "
+            f"load average {os.getloadavg()[0]:.1f}"
+        )
 
     def _prioritize_voters(self, cluster_map: ClusterMap) -> None:
         """Exempt the voters' buses from fair scheduling. They serve all hosts, so an equal share of a busy
@@ -161,6 +174,8 @@ class Fleet:
             *("--join", f"{first.machine.address}:{BUS_PORT}", "--zone", self.zone_of(host)),
             *("--secret-file", str(first.directory.path / "secret"), "--nodes", str(self.nodes_per_host)),
         )
+        if (number := self.hosts.index(host) + 1) % JOINS_PER_PROGRESS_LINE == 0:
+            self._log_progress(f"host {number} has joined")
 
 
 @contextmanager
