@@ -20,7 +20,7 @@ from pycluster.cli.options.parser import parse_options
 from pycluster.cli.options.process import ProcessOptions
 from pycluster.cli.options.settings_command import USED_CONFIG_FILE_KEY, SettingsCommand
 from pycluster.cluster.view import NODE_COUNT_MAX
-from pycluster.node.proxy.spec import WORKERS_DEFAULT, WORKERS_MAX
+from pycluster.node.proxy.spec import DERIVED_WORKERS_MAX, WORKERS_MAX
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
@@ -159,7 +159,8 @@ OPTION_GROUPS = {
     "--proxy-workers",
     metavar="N",
     type=click.IntRange(1, WORKERS_MAX),
-    help=f"Proxy threads per Redis, cache or proxy port.  [default: {WORKERS_DEFAULT}]",
+    help="Proxy threads per Redis, cache or proxy port.  "
+    f"[default: half of the cores, at most {DERIVED_WORKERS_MAX}]",
 )
 @click.option(
     "--plain-port",

@@ -12,6 +12,8 @@ import attrs
 import trio
 
 from pycluster.node._engine import Proxy
+from pycluster.node.proxy.affinity import LocalNode
+from pycluster.node.proxy.load_monitor import LoadMonitor
 from pycluster.node.proxy.routes import Routes
 from pycluster.node.proxy.spec import ProxyConfig, ProxyPort
 from pycluster.node.proxy.takeover import Channels, service_of
@@ -34,6 +36,7 @@ class _Running:
     port: ProxyPort
     workers: int
     proxy: Proxy
+    load: LoadMonitor
 
 
 class ProxyPorts:
@@ -47,6 +50,8 @@ class ProxyPorts:
         self._config = ProxyConfig()
         self._running: dict[int, _Running] = {}
         self._draining: list[_Running] = []
+        self._primaries: dict[int, list[LocalNode]] = {}
+        """The local primaries by plain port, once they have been read for the current routes."""
         self._change_lock = trio.StrictFIFOLock()
         self.is_stopping = False
         self.successors = NO_CHANNELS
@@ -67,6 +72,8 @@ class ProxyPorts:
         async with self._change_lock:
             for each in self._sockets:
                 each.close()
+            if not self._running:
+                self.routes.release_abandoned_nodes(config.local_nodes)
             self._sockets, self._config = sockets, config
             self.descriptors[:] = [each.fileno() for each in sockets]
             if self.is_stopping:
@@ -103,7 +110,18 @@ class ProxyPorts:
 
     def stats(self) -> dict[int, dict[str, Any]]:
         """Return the stats of each port."""
-        return {number: each.proxy.stats() for number, each in self._running.items()}
+        return {
+            number: {**each.proxy.stats(), "utilization": round(each.load.utilization, 3)}
+            for number, each in self._running.items()
+        }
+
+    def update_load(self) -> bool:
+        """Measure the load of each port, and choose its core. Return whether a port is in use."""
+        for each in self._running.values():
+            if (target := each.port.plain_port) not in self._primaries:
+                self._primaries[target] = self.routes.primaries(target, self._config.local_nodes)
+            each.load.update(self._primaries[target], now_s=trio.current_time())
+        return any(each.load.is_in_use for each in self._running.values())
 
     @property
     def is_stalled(self) -> bool:
@@ -135,10 +153,11 @@ class ProxyPorts:
         proxy.configure(config.settings[port.plain_port], secret=config.secret)
         proxy.set_nodes(self.routes.to_target(port.plain_port, config.local_nodes))
         proxy.start(None if predecessor is None else predecessor.fileno())
-        self._running[port.port] = _Running(port, config.workers, proxy)
+        self._running[port.port] = _Running(port, config.workers, proxy, LoadMonitor(proxy))
         log.info("serving port %d", port.port)
 
     def _update_routes(self) -> None:
+        self._primaries = {}
         for each in (*self._running.values(), *self._draining):
             each.proxy.set_nodes(self.routes.to_target(each.port.plain_port, self._config.local_nodes))
 
@@ -151,6 +170,7 @@ class ProxyPorts:
 
 async def _drain_port(running: _Running, successor: socket.socket | None) -> None:
     number = running.port.port
+    running.load.release()
     if successor is None:
         log.info("draining the clients of port %d", number)
         await trio.to_thread.run_sync(running.proxy.drain, DRAIN_TIMEOUT_S, None)

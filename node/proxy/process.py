@@ -34,7 +34,9 @@ from pycluster.runtime.sockets.shared_sockets import DESCRIPTORS_MAX, offer_sock
 log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S = 0.25
-"""How often the worker threads and their log lines are checked."""
+"""How often the worker threads, their load and their log lines are checked."""
+BUSY_CHECK_INTERVAL_S = 0.1
+"""The interval while a port is in use, so that a rising load soon gets more than one core."""
 REQUEST_TIMEOUT_S = 5.0
 VIEW_TIMEOUT_S = 5.0
 """How long a configuration waits for the bus's first view. The supervisor then sends it again."""
@@ -73,7 +75,7 @@ async def _serve(directory: Path, inherited: Sequence[int]) -> str | None:
                 tasks.start_soon(offer_sockets, offer_socket_path(directory, "proxy"), ports.descriptors)
                 tasks.start_soon(trio.serve_listeners, partial(_serve_request, ports), [listener])
             while not ports.is_stopping and (failure := failure or ports.failure) is None:
-                with trio.move_on_after(CHECK_INTERVAL_S):
+                with trio.move_on_after(BUSY_CHECK_INTERVAL_S if ports.update_load() else CHECK_INTERVAL_S):
                     log.info("stopping on %s", signal.Signals(await anext(signals)).name)
                     break
                 flush_engine_log()

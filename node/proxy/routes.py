@@ -21,6 +21,7 @@ from pycluster.cluster.messages.local import (
     encode,
 )
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeId, NodeRecord, Role
+from pycluster.node.proxy.affinity import LocalNode, release_abandoned_node
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.limited_log import LimitedLog
@@ -63,6 +64,21 @@ class Routes:
             for node in self._nodes
             if node.plain_port == plain_port
         ]
+
+    def primaries(self, plain_port: int, local_nodes: Container[NodeId]) -> list[LocalNode]:
+        """Return the processes of the primaries on this host that `to_target` leads to."""
+        return [
+            process
+            for node in self._nodes
+            if node.plain_port == plain_port and node.node_id in local_nodes and node.role is Role.PRIMARY
+            if (process := LocalNode.find(self._directory, node.port))
+        ]
+
+    def release_abandoned_nodes(self, local_nodes: Container[NodeId]) -> None:
+        """Restore the affinity of this host's nodes if an earlier proxy has left it changed."""
+        for node in self._nodes:
+            if node.node_id in local_nodes and (process := LocalNode.find(self._directory, node.port)):
+                release_abandoned_node(process)
 
     def _route(self, node: NodeRecord, *, is_local: bool) -> dict[str, object]:
         host = _host_of(node)

@@ -9,9 +9,15 @@ CONTROL_SOCKET_NAME = "proxy.sock"
 """The socket in the cluster directory on which the proxy receives its configuration and reports its stats."""
 TIMEOUT_MS_DEFAULT = 5_000
 WORKERS_DEFAULT = 1
+DERIVED_WORKERS_MAX = 8
 WORKERS_MAX = 256
 
 Purpose = Literal["general", "redis", "cache"]
+
+
+def default_workers(cores_count: int) -> int:
+    """Return the threads per port for a host with this many cores. The nodes need the other half of them."""
+    return min(max(cores_count // 2, WORKERS_DEFAULT), DERIVED_WORKERS_MAX)
 
 
 @attrs.frozen(kw_only=True)

@@ -44,6 +44,7 @@ from pycluster.supervisor.diagnostics.process_checks import (
     check_proxy,
     recovery_remedies,
 )
+from pycluster.supervisor.diagnostics.proxy_load import check_proxy_load
 from pycluster.supervisor.diagnostics.refused_clients import check_refused_clients
 from pycluster.supervisor.diagnostics.rejected_settings import hosts_rejecting_settings
 from pycluster.supervisor.diagnostics.rejoining import check_addresses, check_probation
@@ -72,6 +73,7 @@ from pycluster.supervisor.directory.node_settings import settings_at_startup
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.following.lag import followed_databases
 from pycluster.supervisor.hints import program_name
+from pycluster.supervisor.settings.cgroups import usable_cores_count
 from pycluster.supervisor.settings.settings import trial_engine
 from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS, certificate_warnings
 from pycluster.supervisor.shutdown.nodes import disk_problem
@@ -120,6 +122,7 @@ def run_checks(
     if files.is_up:
         findings += _check_running_cluster(host, cluster, supervisor)
         findings += check_proxy(host, format_cmd, supervisor)
+        findings += check_proxy_load(host.proxy_stats, usable_cores_count(), format_cmd)
         findings += check_refused_clients(host.proxy_stats, format_cmd)
         findings += check_backups(directory.path, config.cluster_id, format_cmd)
         findings += check_followers(followed_databases(host), format_cmd)

@@ -8,6 +8,7 @@ from pycluster.supervisor.state.sample import Sample
 GAUGES = {
     "connected_clients": "Number of clients connected to the proxy port",
     "node_connections": "Number of connections from the proxy port to nodes",
+    "utilization": "Recent CPU time of the proxy port's busiest thread, in cores",
     "workers": "Number of threads that serve the proxy port",
 }
 COUNTERS = {

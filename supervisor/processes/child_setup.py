@@ -30,7 +30,9 @@ def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPo
     if not lock.acquire():
         print(f"{lock.path} is locked by a running process", file=sys.stderr)
         return STATUS_PID_FILE_LOCKED
-    lock.write({**request["fields"], **pid_record()})
+    claim = pin_to_core(request["cores"])
+    # The proxy moves a primary to its own core for a while, and restores these cores afterwards.
+    lock.write({**request["fields"], **pid_record(), "cores": sorted(os.sched_getaffinity(0))})
     set_process_title(_describe(request["kind"], request["spec"]), short_name=request["name"])
     _disable_core_dumps()
     if request["kind"] == "relay":
@@ -42,7 +44,6 @@ def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPo
     if request["kind"] == "metrics":
         # The lock must survive if the process restarts in a new interpreter.
         os.set_inheritable(lock.descriptor, True)
-    claim = pin_to_core(request["cores"])
     spec = {**request["spec"], "plain_sockets": tuple(sockets)}
     entry_points[request["kind"]](spec, Path(request["log"]), claim.core if claim else None)
     return 0

@@ -16,7 +16,7 @@ from typing import Any
 
 import trio
 
-from pycluster.node.proxy.spec import WORKERS_DEFAULT, ProxyConfig
+from pycluster.node.proxy.spec import ProxyConfig, default_workers
 from pycluster.node.proxy.takeover import SUCCESSOR_RECORD_NAME
 from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.backoff import ExponentialBackoff
@@ -32,6 +32,7 @@ from pycluster.supervisor.errors import NoAnswerError, StartError
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.settings.cgroups import usable_cores_count
 
 log = logging.getLogger(__name__)
 
@@ -218,7 +219,7 @@ def proxy_config(config: ClusterConfig) -> ProxyConfig:
     targets = {each.plain_port for each in config.proxy_ports}
     return ProxyConfig(
         ports=config.proxy_ports,
-        workers=config.proxy_workers or WORKERS_DEFAULT,
+        workers=config.proxy_workers or default_workers(usable_cores_count()),
         settings={port: member_settings(shard_settings(config, port).values) for port in targets},
         secret=secrets_of(config.secret)[0],
         local_nodes=tuple(plan.node_id for plan in config.nodes),

@@ -52,7 +52,7 @@ class LocalCluster:
         proxy_transactions: With `per-shard`, a MULTI on `proxy_port` may span shards, and is then not atomic.
         memcached_proxy_port: A port that serves all shards to memcached clients. 0 picks a free port; None
             disables it.
-        proxy_workers: The number of threads per proxy port. None means one.
+        proxy_workers: The number of threads per proxy port. None means the default of `up`.
         settings: Additional Redis settings for all nodes, by name. Unless `save` is given, a new cluster has
             no save points, and an existing cluster in `directory` keeps its save points.
 

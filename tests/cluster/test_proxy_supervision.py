@@ -228,6 +228,20 @@ def test_watchdog_probe_detects_a_hung_worker_thread(command_line: CommandLine) 
         wait_until(lambda: not is_hung(), "the probe to report the recovery")
 
 
+def test_proxy_undoes_the_pin_of_its_crashed_predecessor(
+    command_line: CommandLine,
+) -> None:
+    port = start(command_line)
+    pid = command_line.status()["nodes"][0]["pid"]
+    cores = os.sched_getaffinity(pid)
+    os.sched_setaffinity(pid, {max(os.sched_getaffinity(0) - cores or cores)})
+    proxy = proxy_of(command_line)
+    proxy.send_signal(signal.SIGKILL)
+    wait_until(lambda: not proxy.is_alive(), "the proxy to exit")
+    assert request(port, "PING") == "+PONG"
+    assert os.sched_getaffinity(pid) == cores
+
+
 def test_monitoring_reports_the_proxy(command_line: CommandLine) -> None:
     metrics_port = find_free_port_range(1)
     port = start(command_line, "--metrics-port", str(metrics_port), "--proxy-workers", "2", *NO_WATCHDOG)
@@ -254,6 +268,7 @@ def test_monitoring_reports_the_proxy(command_line: CommandLine) -> None:
         wait_until(reports_one_client, "the client in status")
         wait_until(lambda: top_clients() == [1], "the client in top")
         wait_until(lambda: has_metric(f"pycluster_proxy_workers{labels} 2"), "the proxy's metrics")
+        assert 0 <= command_line.status()["proxy_stats"][str(port)]["utilization"] < 0.5
     assert f"serving port {port}" in command_line.succeed("logs", "proxy")
     proxy.send_signal(signal.SIGSTOP)
     wait_until(proxy.is_suspended, "the suspension")

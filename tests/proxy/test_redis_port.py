@@ -1,5 +1,6 @@
 """A Redis port behaves like one standalone server, also in the features that depend on the connection."""
 
+import random
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -271,6 +272,19 @@ def test_login_is_required_only_of_new_clients(port: int) -> None:
             assert call(old, 'CONFIG SET requirepass ""') == b"+OK\r\n"
 
 
+@pytest.mark.parametrize("first", ["GET k", "SET k 1", "MSET a 1 b 2 c 3 d 4", "EVAL return(1) 0", "MULTI"])
+def test_new_password_applies_to_a_client_that_connects_at_once(port: int, first: str) -> None:
+    with Wire(port) as old:
+        assert call(old, "CONFIG SET requirepass secret") == b"+OK\r\n"
+        try:
+            # The proxy now has a recent answer that no login is needed.
+            with Wire(port) as new:
+                replies = [call(new, line) for line in (first, "GET k", "AUTH secret", "DBSIZE")]
+            assert [reply.split()[0] for reply in replies] == [b"-NOAUTH", b"-NOAUTH", b"+OK", b":0"]
+        finally:
+            assert call(old, 'CONFIG SET requirepass ""') == b"+OK\r\n"
+
+
 def test_subscriber_that_exceeds_its_output_limit_is_disconnected(port: int) -> None:
     with Wire(port) as subscriber, connect(port) as publisher:
         call(subscriber, "SUBSCRIBE flood")
@@ -284,6 +298,16 @@ def test_large_values_pass(port: int) -> None:
     with connect(port) as client:
         assert client.pipeline().set("k", value).get("k").execute() == [True, value]
         assert client.pipeline(transaction=False).get("k").strlen("k").execute() == [value, len(value)]
+
+
+@pytest.mark.parametrize("size", [32_768, 131_000, 262_145, 500_000, 1_100_000, 9_000_000])
+def test_pipelined_large_values_keep_their_bytes_and_order(port: int, size: int) -> None:
+    values = [random.Random(seed).randbytes(size + seed) for seed in range(3)]
+    with connect(port) as client:
+        pipeline = client.pipeline(transaction=False)
+        for value in values:
+            pipeline.set("k", value, ex=600).incr("n").get("k")
+        assert pipeline.execute() == [each for n, value in enumerate(values, 1) for each in (True, n, value)]
 
 
 def test_save_and_migrate_work(port: int, valkey: Server) -> None:

@@ -1,4 +1,4 @@
-"""Memory limits of cgroups, read from fake /proc and /sys trees."""
+"""Memory and CPU limits of cgroups, read from fake /proc and /sys trees."""
 
 import os
 from collections.abc import Iterator, Mapping
@@ -18,6 +18,7 @@ from pycluster.supervisor.settings.memory import total_memory_bytes
 MIB = 1 << 20
 V1_UNLIMITED = 9223372036854771712
 V1 = "40 36 0:36 / {sys}/memory rw,relatime shared:9 - cgroup cgroup rw,memory"
+CPU_V1 = "41 36 0:37 / {sys}/cpu rw - cgroup cgroup rw,cpu,cpuacct"
 V2 = "46 36 0:42 / {sys} rw - cgroup2 cgroup2 rw,nsdelegate"
 HYBRID = f"{V1}\n46 36 0:42 / {{sys}}/unified rw - cgroup2 cgroup2 rw"
 CONTAINER = "40 36 0:36 /pod/box {sys}/memory ro - cgroup cgroup rw,memory"
@@ -127,3 +128,26 @@ def test_percentage_refers_to_the_cgroup_of_the_running_supervisor(
     stopped = directory.load_config()
     assert stopped is not None
     assert maxmemory_share(stopped) == "100mb"
+
+
+@pytest.mark.parametrize(
+    ("mounts", "membership", "files", "expected"),
+    [
+        (V2, "0::/a/b", {"a/b/cpu.max": "max 100000", "a/cpu.max": "250000 100000"}, 3),
+        (V2, "0::/a", {"a/cpu.max": "10000 100000"}, 1),
+        (V2, "0::/a", {"a/cpu.max": "6400000 100000"}, 16),
+        (CPU_V1, "3:cpu,cpuacct:/a", {"cpu/a/cpu.cfs_quota_us": 200, "cpu/a/cpu.cfs_period_us": 50}, 4),
+        (CPU_V1, "3:cpu,cpuacct:/a", {"cpu/a/cpu.cfs_quota_us": -1, "cpu/a/cpu.cfs_period_us": 50}, 16),
+    ],
+)
+def test_cpu_quota_limits_the_usable_cores(
+    system: FakeSystem,
+    monkeypatch: pytest.MonkeyPatch,
+    mounts: str,
+    membership: str,
+    files: dict[str, object],
+    expected: int,
+) -> None:
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _pid: set(range(16)))
+    system.write(mounts, membership, files)
+    assert cgroups.usable_cores_count() == expected
