@@ -2,6 +2,7 @@
 
 import logging
 import math
+import os
 from collections.abc import Mapping, Sequence
 
 import attrs
@@ -88,8 +89,10 @@ class LoadMonitor:
         nodes_cpu_s = sum(cpu_times.process_cpu_s(node.process.pid) for node in self._shared.nodes)
         idle_s = cpu_times.idle_s_by_core()
         self._sample = attrs.evolve(self._sample, nodes_cpu_s=nodes_cpu_s, idle_s=idle_s)
-        cores = self._shared.usable_cores().intersection(idle_s, before.idle_s)
+        cores = os.sched_getaffinity(os.getpid()).intersection(idle_s, before.idle_s)
+        idle_shares = {core: (idle_s[core] - before.idle_s[core]) / interval_s for core in cores}
         return Load(
             busy_cores=sum(shares) + (nodes_cpu_s - before.nodes_cpu_s) / interval_s,
-            idle_shares={core: (idle_s[core] - before.idle_s[core]) / interval_s for core in cores},
+            idle_shares={core: idle_shares[core] for core in self._shared.usable_cores() & cores},
+            spare_cores=sum(idle_shares.values()),
         )

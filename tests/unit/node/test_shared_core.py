@@ -19,7 +19,6 @@ from pycluster.node.proxy.load_monitor import LoadMonitor
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 CORES = os.sched_getaffinity(0)
-LIGHT = Load(busy_cores=0.3, idle_shares={0: 0.5, 1: 0.9})
 NODE_PROGRAM = """
 import sys, threading
 for _ in sys.stdin:
@@ -30,18 +29,33 @@ for _ in sys.stdin:
 needs_two_cores = pytest.mark.skipif(len(CORES) < 2, reason="an affinity cannot change on a single core")
 
 
+def load_of(busy_cores: float, *idle: float) -> Load:
+    return Load(busy_cores=busy_cores, idle_shares=dict(enumerate(idle)), spare_cores=sum(idle))
+
+
+LIGHT = load_of(0.3, 0.5, 0.9)
+
+
+def test_load_that_fills_a_core_shares_it_only_while_no_other_core_is_spare() -> None:
+    policy = CorePolicy()
+    assert policy.choose(load_of(1.1, 0.1, 0.15), now_s=0) == 1
+    assert policy.choose(load_of(0.98, 0.2, 0.0), now_s=0.1) == 1
+    assert policy.choose(load_of(0.98, 0.9, 0.0), now_s=0.2) is None
+
+
 def test_light_load_takes_the_idlest_core_and_keeps_it() -> None:
     policy = CorePolicy()
     assert policy.choose(LIGHT, now_s=0) == 1
-    assert policy.choose(Load(busy_cores=0.3, idle_shares={0: 1.0, 1: 0.6}), now_s=0.1) == 1
+    assert policy.choose(load_of(0.3, 1.0, 0.6), now_s=0.1) == 1
 
 
 @pytest.mark.parametrize(
     "load",
     [
-        pytest.param(Load(busy_cores=0.9, idle_shares={0: 0.5, 1: 0.5}), id="the load needs two cores"),
-        pytest.param(Load(busy_cores=0.1, idle_shares={0: 0.0, 1: 0.0}), id="other processes are busy"),
-        pytest.param(Load(busy_cores=0.1, idle_shares={}), id="no core is usable"),
+        pytest.param(load_of(0.9, 0.5, 0.5), id="the load needs two cores"),
+        pytest.param(load_of(0.1, 0.0, 0.0), id="other processes are busy"),
+        pytest.param(load_of(0.1), id="no core is usable"),
+        pytest.param(load_of(1.6, 0.0, 0.0), id="the load fills two cores"),
         pytest.param(None, id="the port is unused"),
     ],
 )
@@ -54,7 +68,7 @@ def test_core_is_neither_taken_nor_kept(load: Load | None) -> None:
 def test_load_that_overloads_only_a_shared_core_is_rarely_tried_on_it() -> None:
     policy, core, shared_s = CorePolicy(), None, []
     for tenths in range(1_200):
-        load = LIGHT if core is None else Load(busy_cores=0.7, idle_shares={0: 1.0, 1: 0.0})
+        load = LIGHT if core is None else load_of(0.7, 1.0, 0.0)
         if (core := policy.choose(load, now_s=tenths / 10)) is not None:
             shared_s.append(tenths / 10)
     assert len(shared_s) < 24
