@@ -3,6 +3,7 @@
 use std::os::fd::{BorrowedFd, OwnedFd};
 
 use pycluster_resp::SendQueue;
+use pycluster_system::heap::retain_large_blocks;
 use pycluster_tls::Transport;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, EventData, EventFlags};
@@ -86,6 +87,7 @@ impl Connection {
 
     /// Receives into the spare capacity of `target` instead of the input, which saves a copy of a large value.
     pub(crate) fn receive_plaintext_into(&self, target: &mut Vec<u8>) -> Result<usize, Errno> {
+        retain_large_blocks();
         Ok(net::recv(&self.socket, spare_capacity(target), RecvFlags::DONTWAIT)?.0)
     }
 

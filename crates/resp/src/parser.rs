@@ -36,7 +36,7 @@ pub struct RequestLimits {
     pub bulk_bytes_max: u64,
     /// The client has not authenticated, so only requests small enough for a login are accepted.
     pub unauthenticated: bool,
-    /// Large bulk strings are moved out of the input buffer into their own allocations.
+    /// Large bulk strings are moved out of the input buffer into their own allocations. Otherwise they are copied.
     pub allocates_large_bulks: bool,
     /// If a command's bulk strings total more than this, only its start is retained and the rest is
     /// discarded.
@@ -295,8 +295,13 @@ impl Parser {
                 if (available as u64) < length + 2 {
                     return Ok(Progress::Incomplete { keep: bytes.len() });
                 }
-                // The query buffer's limit of 1 GiB keeps offsets below 2^32.
-                self.args.push(Arg { start: self.cursor as u32, length: length as u32, owned: None });
+                self.args.push(if length >= LARGE_BULK_BYTES {
+                    // A transaction's queue and the keyspace share this copy instead of making their own.
+                    Arg::from(bytes[self.cursor..][..length as usize].to_vec())
+                } else {
+                    // The query buffer's limit of 1 GiB keeps offsets below 2^32.
+                    Arg { start: self.cursor as u32, length: length as u32, owned: None }
+                });
                 self.cursor += length as usize;
             }
             if bytes[self.cursor..self.cursor + 2] != *b"\r\n" {

@@ -3,6 +3,7 @@
 
 pub mod clock;
 pub mod descriptors;
+pub mod heap;
 pub mod log_lines;
 pub mod scheduling;
 pub mod sockets;

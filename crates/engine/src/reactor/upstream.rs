@@ -13,6 +13,7 @@ use pycluster_server::replication::{
 };
 use pycluster_store::keyspace::ExpiryMode;
 use pycluster_system::clock::Now;
+use pycluster_system::heap::retain_large_blocks;
 use pycluster_tls::Transport;
 
 use super::connection::ConnectionClosed;
@@ -282,6 +283,7 @@ impl Reactor {
             };
             // Growing by doubling would copy a large value several times.
             if let Some(end) = client.parser.buffered_bulk_end().filter(|end| RESERVED_BYTES.contains(end)) {
+                retain_large_blocks();
                 client
                     .input
                     .reserve_exact((end as usize + READ_BYTES_MAX).saturating_sub(client.input.len()));
