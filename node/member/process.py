@@ -216,7 +216,6 @@ async def serve_member(
         tasks_after_load=(
             replication.run,
             shard_state.run,
-            shard_state.report_engine_changes,
             partial(shard_state.backfills.run, shard_state.report_state_change),
             partial(shard_state.reachability.run, member.shard_peers, shard_state.report_state_change),
             partial(shard_state.saver.run, member.address_in_shard, shard_state.report_state_change),

@@ -34,10 +34,6 @@ log = logging.getLogger(__name__)
 
 COMPRESSION_SETTING = "value-compression"
 NO_FAILOVER_SETTING = "cluster-replica-no-failover"
-DISK_CHECK_INTERVAL_S = 1.0
-"""How often a node checks for disk write errors. If the node has such errors, another node is soon
-promoted.
-"""
 STREAM_IDLE_TIMEOUT_S = 0.02
 """A replication stream that is idle for this long is considered drained, even without EOF."""
 PUBLISHER_PAUSE_TIMEOUT_S = 0.5
@@ -281,17 +277,6 @@ class ShardState:
                 else:
                     self._engine.set_switchover_candidate(False)
             self.report_state_change()
-
-    async def report_engine_changes(self) -> None:
-        """Report when disk errors start or stop blocking writes, and detect backfills, until cancelled."""
-        last_reason = ""
-        while True:
-            self.backfills.read()
-            reason = write_rejection_reason(self._engine)
-            if reason != last_reason:
-                last_reason = reason
-                self.report_state_change()
-            await trio.sleep(DISK_CHECK_INTERVAL_S)
 
     async def _extend_in_sync_set(self, replicas: tuple[RunId, ...]) -> None:
         """Also require acknowledgements from these replicas, and wait until they have every previously
