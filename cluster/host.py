@@ -6,7 +6,7 @@ call :meth:`Host.handle_state_saved`.
 """
 
 import random
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 
 from pycluster.cluster.consensus.distribution import MapDistributor
 from pycluster.cluster.consensus.leases import LeaseGrantor, LeaseHolder
@@ -99,6 +99,8 @@ class Host:
         self._reporter = HostReporter(first_seq, self._outbox, rules, now_ms=now_ms)
         self._replication = ReplicationHealth(rules.ack_replicas)
         self._expected_wake_ms: int | None = None
+        self._healthy_inputs: object = None
+        """The inputs of the last complete health check, if it found no fault. They last a node timeout."""
         self._is_start_persisted = False
         """Whether this start has been persisted. Until then, the next start would reuse this start's sequence
         numbers.
@@ -297,11 +299,20 @@ class Host:
             self._handle(self.host_id, envelope.message, now_ms)
         self.handle_time(now_ms=now_ms)
 
-    def check_nodes(self, responsive: Container[NodeId], *, now_ms: int, unix_ms: int) -> None:
-        """Run a health check (:meth:`NodeHealth.check`), and schedule hung nodes to be killed unless
-        spared.
+    def check_nodes(self, responsive: Set[NodeId], *, now_ms: int, unix_ms: int) -> bool:
+        """Run a health check (:meth:`NodeHealth.check`), and schedule hung nodes to be killed unless spared.
+
+        Return False if the check had no effect, because all nodes are as healthy as at the previous one.
         """
-        change_count = self.nodes.change_count
+        inputs = (
+            self.node_state_change_count,
+            self.nodes.memory_change_count,
+            self.cluster_map.version,
+            now_ms // self._rules.node_timeout_ms,
+        )
+        if inputs == self._healthy_inputs and self.nodes.node_states.keys() <= responsive:
+            self.nodes.record_healthy_check(now_ms=now_ms)
+            return False
         hung = self.nodes.check(responsive, now_ms=now_ms, unix_ms=unix_ms)
         spared = [
             incarnation
@@ -313,10 +324,10 @@ class Host:
         self.nodes.set_kill_deferred(spared)
         self._steps.add_kills(incarnation for incarnation in hung if incarnation not in spared)
         self._replication.check(self.nodes, self.cluster_map, self.node_states, now_ms=now_ms)
-        # With peers, each lease renewal runs the timers too.
-        is_timer_due = self._expected_wake_ms is None or now_ms >= self._expected_wake_ms
-        if is_timer_due or not self._has_peers or self.nodes.change_count != change_count:
-            self.handle_time(now_ms=now_ms)
+        is_healthy = self.nodes.are_all_healthy and self._replication.is_healthy
+        self._healthy_inputs = inputs if is_healthy else None
+        self.handle_time(now_ms=now_ms)
+        return True
 
     def handle_time(self, *, now_ms: int) -> None:
         """Run all work that is due. Must also be called at :meth:`next_deadline_ms`."""

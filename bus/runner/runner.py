@@ -507,9 +507,13 @@ class HostRunner:
         while True:
             await trio.sleep(self._node_timeout_ms / CHECKS_PER_TIMEOUT / 1_000)
             responsive = {run.node_id for run, watched in self._processes.items() if watched.is_responsive()}
-            self.host.check_nodes(responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms())
+            has_effect = self.host.check_nodes(
+                responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms()
+            )
             # Report only waits that span two checks, so that a normal failover is never shown as an outage.
             waits = self.host.shard_wait_reasons
+            if not (has_effect or waits or previously_waiting):
+                continue
             self._waits = {
                 shard_id: text for shard_id, text in waits.items() if shard_id in previously_waiting
             }

@@ -328,6 +328,20 @@ class NodeHealth:
                     hung.append(node_state.incarnation)
         return hung
 
+    @property
+    def are_all_healthy(self) -> bool:
+        """Whether :meth:`check` changes nothing for as long as all nodes stay responsive."""
+        return all(
+            each.health is Health.ONLINE
+            and each.link is LinkState.CONNECTED
+            and not (each.is_unresponsive or each.has_no_data)
+            for each in self.node_states.values()
+        )
+
+    def record_healthy_check(self, *, now_ms: int) -> None:
+        """Replace :meth:`check` while :attr:`are_all_healthy` holds and all nodes are responsive."""
+        self._last_check_ms = now_ms
+
     def set_kill_deferred(self, incarnations: Collection[Incarnation]) -> None:
         """Set which hung incarnations are kept alive."""
         nodes = {incarnation.node_id for incarnation in incarnations}

@@ -33,6 +33,11 @@ class ReplicationHealth:
         self._checked: tuple[int, int] | None = None
         self._has_faults = False
 
+    @property
+    def is_healthy(self) -> bool:
+        """Whether the last :meth:`check` found no condition that is a fault or may become one."""
+        return not self._since_ms
+
     def needs_check(self, nodes: NodeHealth, cluster_map: ClusterMap) -> bool:
         """Whether a reported fault may have ended since the last :meth:`check`."""
         return self._has_faults and self._checked != (nodes.change_count, cluster_map.version)

@@ -166,6 +166,7 @@ class BusLink:
         self._rng = rng
         self._backoff = ExponentialBackoff(RECONNECT_INITIAL_MS, RECONNECT_MAX_MS)
         self._sent_hello: NodeHello | None = None
+        self._sent_stats: NodeStats | None = None
         self._frames: FrameStream | None = None
         self._pending: dict[int, _PendingRequest] = {}
         self._sent_count = 0
@@ -396,12 +397,15 @@ class BusLink:
 
     async def _send_status(self, frames: FrameStream) -> None:
         # If the connection breaks here, the receiving task also detects it and closes the link.
+        self._sent_stats = None
         with suppress(trio.BrokenResourceError):
             while True:
                 if (hello := self._member.hello) != self._sent_hello:
                     self._sent_hello = hello
                     await self._send(frames, hello)
-                await self._send(frames, self._member.status)
+                if (stats := self._member.status) != self._sent_stats:
+                    self._sent_stats = stats
+                    await self._send(frames, stats)
                 await trio.sleep(STATUS_INTERVAL_MS / 1_000)
 
     async def _send_replication_state(self, frames: FrameStream) -> None:
@@ -415,7 +419,8 @@ class BusLink:
                     await self._send(frames, ReplicationStateUpdate(data=data))
                 if status_inputs != (status_inputs := self._member.status_inputs):
                     # Automatic placement needs the new size or memory limit before it moves further slots.
-                    await self._send(frames, self._member.status)
+                    self._sent_stats = self._member.status
+                    await self._send(frames, self._sent_stats)
                 await changed.wait()
 
     async def _send_pubsub(self, frames: FrameStream) -> None:

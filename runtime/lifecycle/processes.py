@@ -14,6 +14,8 @@ import attrs
 # The polling interval when pidfds are unavailable.
 POLL_INTERVAL_S = 0.05
 PROC_FILE_BYTES_MAX = 2_048
+_START_TICKS_FIELD = 19
+"""The last field of ``/proc/PID/stat`` that this module reads, counted from the state."""
 _EPOLL_WAITS = (b"ep_poll", b"do_epoll_wait")
 _POLL_WAITS = (*_EPOLL_WAITS, b"do_poll", b"do_sys_poll", b"poll_schedule_timeout")
 """The kernel functions in which a thread waits for file descriptors. They depend on the kernel's build."""
@@ -194,7 +196,7 @@ def _start_ticks(pid: int) -> int | None:
     # The state is that of the main thread, which can become a zombie before the other threads have exited.
     # The last thread releases the memory, the locks and the sockets, and makes a pidfd readable.
     has_exited = not fields or (fields[0] in (b"Z", b"X") and int(fields[17]) <= 1)
-    return None if has_exited else int(fields[19])
+    return None if has_exited else int(fields[_START_TICKS_FIELD])
 
 
 def _state_and_start_ticks(pid: int) -> tuple[bytes, int]:
@@ -202,14 +204,14 @@ def _state_and_start_ticks(pid: int) -> tuple[bytes, int]:
     exist.
     """
     fields = _stat_fields(pid)
-    return (fields[0], int(fields[19])) if fields else (b"", 0)
+    return (fields[0], int(fields[_START_TICKS_FIELD])) if fields else (b"", 0)
 
 
 def _stat_fields(task: int | str) -> list[bytes]:
     """Return the fields of ``/proc/TASK/stat`` after the command name, or [] if the task does not exist."""
     stat = _read_proc_file(f"{task}/stat")
     # The second field, the command name in parentheses, may itself contain spaces and parentheses.
-    return stat[stat.rindex(b")") + 2 :].split() if stat else []
+    return stat[stat.rindex(b")") + 2 :].split(maxsplit=_START_TICKS_FIELD + 1) if stat else []
 
 
 def _read_proc_file(name: str) -> bytes:

@@ -114,3 +114,14 @@ def test_all_hung_nodes_are_killed_with_fsync_always() -> None:
     world = serving(HostHarness(fsync_always=True))
     hang(world, PRIMARY, REPLICA, for_ms=TIMEOUT_MS)
     assert world.killed == [incarnation_of(PRIMARY), incarnation_of(REPLICA)]
+
+
+@pytest.mark.parametrize("healthy_checks", range(1, 2 * TIMEOUT_MS // CHECK_INTERVAL_MS, 3))
+def test_hang_is_detected_after_one_node_timeout_however_long_the_node_was_healthy(
+    world: HostHarness, healthy_checks: int
+) -> None:
+    hang(world, for_ms=healthy_checks * CHECK_INTERVAL_MS)
+    hang(world, REPLICA, for_ms=TIMEOUT_MS - CHECK_INTERVAL_MS)
+    assert world.killed == []
+    hang(world, REPLICA, for_ms=CHECK_INTERVAL_MS)
+    assert world.killed == [incarnation_of(REPLICA)]

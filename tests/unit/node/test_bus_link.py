@@ -240,7 +240,7 @@ async def test_unknown_messages_from_a_newer_bus_are_ignored(
         nursery.cancel_scope.cancel()
 
 
-async def test_node_sends_its_stats_periodically(
+async def test_node_sends_its_stats_only_after_they_have_changed(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery
 ) -> None:
     sender, statuses = trio.open_memory_channel[object](0)
@@ -255,7 +255,12 @@ async def test_node_sends_its_stats_periodically(
     with trio.fail_after(WAIT_TIMEOUT_S):
         await listen(socket_path, nursery, bus)
         start(nursery, socket_path, member)
-        assert [await statuses.receive() for _ in range(3)] == [STATS] * 3
+        assert await statuses.receive() == STATS
+        for keys_count in (5, 6):
+            # Unchanged stats would be sent many times meanwhile.
+            await trio.sleep(0.02)
+            member.status = attrs.evolve(STATS, keys_count=keys_count)
+            assert await statuses.receive() == member.status
         nursery.cancel_scope.cancel()
 
 
