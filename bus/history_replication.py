@@ -19,6 +19,8 @@ log = logging.getLogger(__name__)
 
 FETCH_DELAY_S = 1.0
 """The delay between a change and the fetch, which must not compete with failovers for CPU time."""
+PAUSE_PER_MEMBER_S, UNPAUSED_MEMBERS_MAX = 0.1, 32
+"""The pause after a fetch in a large cluster, whose growth changes primaries many times a second."""
 FETCH_BYTES_MAX = 1024 * 1024
 CONCURRENT_FETCHES_MAX = 8
 
@@ -56,6 +58,8 @@ class HistoryReplicator:
                     tasks.start_soon(self._fetch, source)
             if _is_fetch_due(previous, current, host.host_id):
                 await self._store_markers(current)
+            if sources:
+                await trio.sleep(PAUSE_PER_MEMBER_S * max(len(current.members) - UNPAUSED_MEMBERS_MAX, 0))
             previous = current
             await self._wait_for_change(current)
 

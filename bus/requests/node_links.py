@@ -228,7 +228,7 @@ class NodeLinks:
                 # Directives and replies depend on the view, so send the view first.
                 has_more = bool(link.directives or link.replies)
                 is_due = published.view is not sent and (
-                    has_more or self._runner.may_send_view(link.incarnation.node_id)
+                    has_more or self._runner.may_send_view(link.incarnation.node_id, sent.version)
                 )
             if is_due:
                 data = published.welcome_frames if sent is None else published.update_frame_since(sent)

@@ -15,6 +15,7 @@ import trio
 from pycluster.bus.runner.failover_priority import FailoverPriority
 from pycluster.bus.runner.hang_log import HangLog
 from pycluster.bus.runner.shared_lease import SharedLease
+from pycluster.bus.runner.view_pacing import ViewPacer
 from pycluster.bus.runner.watched_process import ProcessExit, WatchedProcess
 from pycluster.cluster.consensus.outbox import Envelope
 from pycluster.cluster.consensus.persistent_state import PersistentState
@@ -129,6 +130,7 @@ class HostRunner:
         self.newly_published = trio.Event()
         self._priority_nodes: frozenset[NodeId] = frozenset()
         self.failover_priority = FailoverPriority(host.ack_replicas, self.wake_links)
+        self._pacer = ViewPacer(self.wake_links)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Drive the state machine until cancelled."""
@@ -138,6 +140,7 @@ class HostRunner:
             tasks.start_soon(self._checkpoint_history)
             tasks.start_soon(self._check_liveness)
             tasks.start_soon(self.failover_priority.run)
+            tasks.start_soon(self._pacer.run)
             self._tasks = tasks
             with self.handling_events():
                 pass
@@ -245,15 +248,18 @@ class HostRunner:
         self.newly_published.set()
         self.newly_published = trio.Event()
 
-    def may_send_view(self, node_id: NodeId) -> bool:
-        """Return whether the latest view may be sent to a node now.
+    def may_send_view(self, node_id: NodeId, sent_version: int) -> bool:
+        """Return whether the latest view may be sent now to a node that has the view `sent_version`.
 
         While paused clients wait to be redirected, only the involved nodes get the view: the two primaries
         after a slot migration, or the shard's nodes after a switchover. Updating other nodes would compete
         for CPU time. The same applies during a failover.
         """
         node = self.published.view.get(node_id)
-        if node is not None and self.failover_priority.is_delayed(node.shard_id):
+        if node is not None and (
+            self.failover_priority.is_delayed(node.shard_id)
+            or not self._pacer.is_due(node.shard_id, sent_version)
+        ):
             return False
         return not self._priority_nodes or node_id in self._priority_nodes
 
@@ -556,6 +562,7 @@ class HostRunner:
         self.published = PublishedView(view)
         self._choose_priority_nodes(changed)
         self.failover_priority.handle_view(view, changed)
+        self._pacer.handle_view(before, view, changed, may_delay=len(self.host.cluster_map.hosts) > 1)
         self.wake_links()
 
 
