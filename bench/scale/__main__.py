@@ -67,6 +67,8 @@ def _run_large_cluster(steps: Collection[str], options: argparse.Namespace) -> I
     with running_fleet(
         options.hosts, replicas=2, maxmemory=SMALL_MAXMEMORY, logs=options.logs, nodes_per_host=options.nodes
     ) as fleet:
+        # The voters are chosen, and get their priority, before the other hosts join.
+        fleet.grow_to(HOSTS_MIN)
         periods = []
         for hosts in (HOSTS_MIN, MEDIUM_HOSTS):
             if "idle" in steps and hosts < options.hosts:
