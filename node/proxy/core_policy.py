@@ -22,7 +22,7 @@ ENTIRE_CORE_MAX = 1.2
 RETRY_DELAY_INITIAL_S = 0.25
 RETRY_DELAY_MAX_S = 8.0
 STABLE_S = 2.0
-"""The retry delay is reset once a core has been shared for this long."""
+"""The retry delay is reset once a core has been shared for this long, or the port is unused."""
 
 
 @attrs.frozen(kw_only=True)
@@ -51,8 +51,9 @@ class CorePolicy:
 
     def choose(self, load: Load | None, *, now_s: float) -> int | None:
         """Return the core to share, or None to let the kernel choose. An unused port has no `load`."""
-        if self._core is not None and now_s - self._since_s >= STABLE_S:
+        if load is None or (self._core is not None and now_s - self._since_s >= STABLE_S):
             self._backoff.reset()
+            self._retry_at_s = 0.0
         if load is None or not load.idle_shares:
             self._core = None
         elif self._core is None:

@@ -41,7 +41,7 @@ from pycluster.bench.wire import Connection, encode, execute
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 SHARDED_NODES, REDIS_PORT_NODES = 6, 2
-LEAD_IN_S = 0.3
+LEAD_IN_S = 0.5
 """Unmeasured load before each lap, during which the scheduler and the proxy adapt to the load."""
 LAG_MAX_S = 60.0
 """Long enough that a server which cannot sustain the rate gets a lower throughput, and sheds nothing."""
