@@ -1,8 +1,8 @@
 """Decides whether a port's threads and its local primaries share one CPU core. No I/O.
 
 On separate cores, each request wakes a sleeping core for the node and another for the proxy, which costs more
-than the request itself. On one core, these wake-ups are context switches. That is faster while the core has
-spare time, or while no other core has any.
+than the request itself. On one core, these wake-ups are context switches. That is faster only while the core
+has spare time.
 """
 
 from collections.abc import Mapping
@@ -15,10 +15,8 @@ BUSY_CORES_MAX = 0.75
 """The CPU time of the threads and the primaries, in cores, up to which they share a core."""
 IDLE_SHARE_MIN = 0.15
 """A core that is idle for a smaller share of the time is busy, whichever process uses it."""
-SPARE_CORES_MIN = 0.35
-"""With less idle time on all cores together, a heavier load gains less from a second core than it loses."""
-ENTIRE_CORE_MAX = 1.2
-"""Up to this CPU time on separate cores, a load fits one core, where it needs fewer wake-ups."""
+REQUEST_CPU_S_MAX = 0.000_4
+"""A longer request, such as one with a large value, gains more from a second core than its wake-ups cost."""
 RETRY_DELAY_INITIAL_S = 0.25
 RETRY_DELAY_MAX_S = 8.0
 STABLE_S = 2.0
@@ -32,12 +30,11 @@ class Load:
     Attributes:
         busy_cores: The CPU time of the port's threads and its local primaries, divided by the interval.
         idle_shares: The share of the interval for which each core that can be shared was idle.
-        spare_cores: The sum of that share over all cores of the proxy.
     """
 
     busy_cores: float
     idle_shares: Mapping[int, float]
-    spare_cores: float
+    requests_per_s: float
 
 
 class CorePolicy:
@@ -67,6 +64,5 @@ class CorePolicy:
 
 
 def _has_capacity(load: Load, core: int) -> bool:
-    if load.busy_cores <= BUSY_CORES_MAX:
-        return load.idle_shares.get(core, 0.0) >= IDLE_SHARE_MIN
-    return load.busy_cores <= ENTIRE_CORE_MAX and load.spare_cores < SPARE_CORES_MIN
+    busy_cores_max = min(BUSY_CORES_MAX, load.requests_per_s * REQUEST_CPU_S_MAX)
+    return load.busy_cores <= busy_cores_max and load.idle_shares.get(core, 0.0) >= IDLE_SHARE_MIN

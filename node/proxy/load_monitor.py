@@ -2,7 +2,6 @@
 
 import logging
 import math
-import os
 from collections.abc import Mapping, Sequence
 
 import attrs
@@ -83,16 +82,16 @@ class LoadMonitor:
         ]
         weight = 1 - math.exp(-interval_s / UTILIZATION_WINDOW_S)
         self.utilization += weight * (max(shares, default=0.0) - self.utilization)
-        self.is_in_use = requests - before.requests >= REQUESTS_PER_S_MIN * interval_s
+        requests_per_s = (requests - before.requests) / interval_s
+        self.is_in_use = requests_per_s >= REQUESTS_PER_S_MIN
         if not (self.is_in_use and self._shared.nodes):
             return None
         nodes_cpu_s = sum(cpu_times.process_cpu_s(node.process.pid) for node in self._shared.nodes)
         idle_s = cpu_times.idle_s_by_core()
         self._sample = attrs.evolve(self._sample, nodes_cpu_s=nodes_cpu_s, idle_s=idle_s)
-        cores = os.sched_getaffinity(os.getpid()).intersection(idle_s, before.idle_s)
-        idle_shares = {core: (idle_s[core] - before.idle_s[core]) / interval_s for core in cores}
+        cores = self._shared.usable_cores().intersection(idle_s, before.idle_s)
         return Load(
             busy_cores=sum(shares) + (nodes_cpu_s - before.nodes_cpu_s) / interval_s,
-            idle_shares={core: idle_shares[core] for core in self._shared.usable_cores() & cores},
-            spare_cores=sum(idle_shares.values()),
+            idle_shares={core: (idle_s[core] - before.idle_s[core]) / interval_s for core in cores},
+            requests_per_s=requests_per_s,
         )

@@ -29,18 +29,11 @@ for _ in sys.stdin:
 needs_two_cores = pytest.mark.skipif(len(CORES) < 2, reason="an affinity cannot change on a single core")
 
 
-def load_of(busy_cores: float, *idle: float) -> Load:
-    return Load(busy_cores=busy_cores, idle_shares=dict(enumerate(idle)), spare_cores=sum(idle))
+def load_of(busy_cores: float, *idle: float, requests_per_s: float = 10_000) -> Load:
+    return Load(busy_cores=busy_cores, idle_shares=dict(enumerate(idle)), requests_per_s=requests_per_s)
 
 
 LIGHT = load_of(0.3, 0.5, 0.9)
-
-
-def test_load_that_fills_a_core_shares_it_only_while_no_other_core_is_spare() -> None:
-    policy = CorePolicy()
-    assert policy.choose(load_of(1.1, 0.1, 0.15), now_s=0) == 1
-    assert policy.choose(load_of(0.98, 0.2, 0.0), now_s=0.1) == 1
-    assert policy.choose(load_of(0.98, 0.9, 0.0), now_s=0.2) is None
 
 
 def test_light_load_takes_the_idlest_core_and_keeps_it() -> None:
@@ -55,7 +48,7 @@ def test_light_load_takes_the_idlest_core_and_keeps_it() -> None:
         pytest.param(load_of(0.9, 0.5, 0.5), id="the load needs two cores"),
         pytest.param(load_of(0.1, 0.0, 0.0), id="other processes are busy"),
         pytest.param(load_of(0.1), id="no core is usable"),
-        pytest.param(load_of(1.6, 0.0, 0.0), id="the load fills two cores"),
+        pytest.param(load_of(0.5, 0.7, 0.7, requests_per_s=500), id="the requests are long"),
         pytest.param(None, id="the port is unused"),
     ],
 )
