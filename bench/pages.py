@@ -36,9 +36,11 @@ PORTS_ROWS = {
     "ports-connect: cpu per op": "CPU to connect, GET and close",
     "ports-set-p16: throughput": "SET throughput, pipeline of 16",
     "ports-set-500k: throughput": "SET throughput, 500 kB values",
-    "ports-latency: throughput": "Fixed load: achieved rate",
-    "ports-latency: p50": "Fixed load: median latency",
-    "ports-latency: p99": "Fixed load: p99 latency",
+    "ports-open-10k: p50": "10,000 op/s: median latency",
+    "ports-open-10k: p99": "10,000 op/s: p99 latency",
+    "ports-latency: throughput": "100,000 op/s: achieved rate",
+    "ports-latency: p50": "100,000 op/s: median latency",
+    "ports-latency: p99": "100,000 op/s: p99 latency",
     "ports-memory: data per GB": "Data per GB of RAM",
 }
 """The label of each metric that is measured at every kind of port, by ``NAME: METRIC``."""

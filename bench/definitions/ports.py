@@ -33,6 +33,24 @@ def _microseconds(name: str) -> Metric:
 
 _KEYS = 20_000
 _RATE = attrs.evolve(throughput(), is_documented=True)
+_FULL_LOAD = PortsLoad(
+    name="ports-latency",
+    title="open loop 100,000/s, 12 connections, 50 B keys, 1 KiB values, 10 reads per write",
+    figures=(
+        *_per_port(attrs.evolve(_microseconds("p50"), limits="value"), (300, 300)),
+        *_per_port(_microseconds("p99"), target=1.0),
+        *_per_port(_RATE),
+    ),
+    rate=100_000,
+    # With 50 connections, each request needs its own system calls, which saturate the load generator.
+    connections=12,
+    keys=_KEYS,
+    key_size=50,
+    value_size=1_024,
+    reads=10,
+    writes=1,
+    lap_s=0.5,
+)
 
 PORTS_BENCHMARKS: tuple[Benchmark, ...] = (
     PortsLoad(
@@ -77,23 +95,13 @@ PORTS_BENCHMARKS: tuple[Benchmark, ...] = (
         reads=0,
         writes=1,
     ),
-    PortsLoad(
-        name="ports-latency",
-        title="open loop 100,000/s, 12 connections, 50 B keys, 1 KiB values, 10 reads per write",
-        figures=(
-            *_per_port(attrs.evolve(_microseconds("p50"), limits="value"), (300, 300)),
-            *_per_port(_microseconds("p99"), target=1.0),
-            *_per_port(_RATE),
-        ),
-        rate=100_000,
-        # With 50 connections, each request needs its own system calls, which saturate the load generator.
-        connections=12,
-        keys=_KEYS,
-        key_size=50,
-        value_size=1_024,
-        reads=10,
-        writes=1,
-        lap_s=0.5,
+    _FULL_LOAD,
+    attrs.evolve(
+        _FULL_LOAD,
+        name="ports-open-10k",
+        title=_FULL_LOAD.title.replace("100,000/s", "10,000/s"),
+        figures=(*_per_port(_microseconds("p50")), *_per_port(_microseconds("p99"))),
+        rate=10_000,
     ),
     PortsIdle(
         name="ports-idle",
