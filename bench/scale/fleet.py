@@ -75,6 +75,8 @@ class Fleet:
 
     def grow_to(self, count: int) -> None:
         """Join hosts, one from each zone at a time, and wait until the cluster has placed their nodes."""
+        if count == len(self.hosts):
+            return
         began_s = time.monotonic()
         if not self.hosts:
             self._create_cluster()
