@@ -11,8 +11,10 @@ import attrs
 
 from pycluster.runtime.backoff import ExponentialBackoff
 
-BUSY_CORES_MAX = 0.75
-"""The CPU time of the threads and the primaries, in cores, up to which they share a core."""
+BUSY_CORES_MAX = 0.95
+"""The CPU time of the threads and the primaries, in cores, up to which they share a core. On separate cores,
+about a quarter of it is spent on wake-ups.
+"""
 IDLE_SHARE_MIN = 0.15
 """A core that is idle for a smaller share of the time is busy, whichever process uses it."""
 REQUEST_CPU_S_MAX = 0.000_4

@@ -45,7 +45,7 @@ def test_light_load_takes_the_idlest_core_and_keeps_it() -> None:
 @pytest.mark.parametrize(
     "load",
     [
-        pytest.param(load_of(0.9, 0.5, 0.5), id="the load needs two cores"),
+        pytest.param(load_of(1.1, 0.4, 0.5), id="the load needs two cores"),
         pytest.param(load_of(0.1, 0.0, 0.0), id="other processes are busy"),
         pytest.param(load_of(0.1), id="no core is usable"),
         pytest.param(load_of(0.5, 0.7, 0.7, requests_per_s=500), id="the requests are long"),
