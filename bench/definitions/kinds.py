@@ -631,7 +631,7 @@ class PortsIdle(Benchmark):
 
     extra: bool = True
     fresh_rounds_max: int = 1
-    idle_s: float = 5.0
+    idle_s: float = 10.0
     idle_quick_s: float = 1.0
 
 

@@ -45,6 +45,8 @@ LEAD_IN_S = 0.5
 """Unmeasured load before each lap, during which the scheduler and the proxy adapt to the load."""
 LAG_MAX_S = 60.0
 """Long enough that a server which cannot sustain the rate gets a lower throughput, and sheds nothing."""
+STARTUP_S = 5.0
+"""A new cluster is still busy for a few seconds after its replicas have connected."""
 MEMORY_HOLDER_NAME = "memory-keeper"
 KEY = "key:000000000000"
 """The first key of `fill`."""
@@ -118,6 +120,7 @@ def measure_ports_idle(benchmark: PortsIdle, setup: Setup) -> Measurements:
     """Measure the total CPU usage and PSS of all processes."""
     with running_deployment(setup.kind) as deployment:
         deployment.wait_until_idle()
+        time.sleep(0 if setup.quick else STARTUP_S)
         pids = [member.pid for member in deployment.members]
         mean = idle_cost(pids, idle_s=benchmark.idle_quick_s if setup.quick else benchmark.idle_s)
         return {"CPU": mean["CPU"] * len(pids), "PSS": deployment.pss_bytes() / MEGABYTE}
