@@ -158,8 +158,8 @@ OPTION_GROUPS = {
 @click.option(
     "--proxy-workers",
     metavar="N",
-    type=click.IntRange(1, WORKERS_MAX),
-    help="Proxy threads per Redis, cache or proxy port.  "
+    type=click.IntRange(0, WORKERS_MAX),
+    help="Proxy threads per Redis, cache or proxy port; 0 restores the default.  "
     f"[default: half of the cores, at most {DERIVED_WORKERS_MAX}]",
 )
 @click.option(

@@ -68,7 +68,7 @@ class UpOptions:
         closed_ports: Plain ports to close, deleting their data.
         memcached_ports: Memcached ports to add. An empty tuple closes all of them.
         proxy_ports: Proxy ports to open and close, including new memcached ports that the proxy serves.
-        proxy_workers: The proxy's threads per port.
+        proxy_workers: The proxy's threads per port; 0 for the default.
         port_settings: Setting overrides for the nodes of each plain port.
         cache: The memory budget that the nodes share.
         has_slots: Whether a new cluster starts with all slots assigned.
@@ -316,7 +316,8 @@ class UpOptions:
         """Return `config` with the changes to the ports that the proxy serves. Adds no nodes."""
         check_distinct_ports(self._ports_by_option())
         check_closed_kind(config, {*self.closed_ports} & {*config.redis_ports, *config.cache_ports}, "plain")
-        config = attrs.evolve(config, proxy_workers=self.proxy_workers or config.proxy_workers)
+        if self.proxy_workers is not None:
+            config = attrs.evolve(config, proxy_workers=self.proxy_workers)
         config = without_proxy_ports(config, {*self.plain_ports} & {*config.redis_ports})
         config = with_proxy_ports(config, self.proxy_ports, self.memcached_ports)
         return with_cache_ports(with_redis_ports(config, self.redis_ports), self.cache_ports)

@@ -165,8 +165,8 @@ def _options_by_name(config: ClusterConfig) -> dict[str, str]:
     addresses = {"bind": config.bind, "announce-host": config.announce_host}
     ports = {"bus-port": config.bus_port, "metrics-port": config.metrics_port}
     ports["console-port"] = config.console_port
-    ports["proxy-workers"] = config.proxy_workers
     named = {name: str(port) if port else "" for name, port in ports.items()}
+    named["proxy-workers"] = str(config.proxy_workers or "the default")
     addresses["tls-name"] = " ".join(config.tls_names)
     memory = {"cache": config.cache}
     for port, settings in config.port_settings.items():

@@ -19,11 +19,13 @@ import trio
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
+from pycluster.node.proxy.spec import default_workers
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.connections.proxy_control import is_proxy_hung
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import kill_all
 from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.settings.cgroups import usable_cores_count
 
 TIMEOUT_S = 60
 NO_WATCHDOG = ("--cluster-node-timeout", "240000")
@@ -240,6 +242,16 @@ def test_proxy_undoes_the_pin_of_its_crashed_predecessor(
     wait_until(lambda: not proxy.is_alive(), "the proxy to exit")
     assert request(port, "PING") == "+PONG"
     assert os.sched_getaffinity(pid) == cores
+
+
+def test_zero_workers_restore_the_default(command_line: CommandLine) -> None:
+    port = start(command_line, "--proxy-workers", "9")
+    command_line.succeed("up", "--detach")
+    assert command_line.status()["proxy_stats"][str(port)]["workers"] == 9
+    result = command_line.run("up", "--detach", "--proxy-workers", "0")
+    assert "the default (was 9)" in result.stdout + result.stderr
+    workers = command_line.status()["proxy_stats"][str(port)]["workers"]
+    assert workers == default_workers(usable_cores_count())
 
 
 def test_monitoring_reports_the_proxy(command_line: CommandLine) -> None:

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -75,8 +76,10 @@ class Port:
         self, monkeypatch: pytest.MonkeyPatch, thread_id: int, process: subprocess.Popen[str]
     ) -> None:
         self.process, self.thread_id = process, thread_id
-        self.node = LocalNode(ProcessIdentity.from_pid(process.pid), frozenset(CORES))
-        self.proxy = SimpleNamespace(thread_ids=[thread_id], requests=0)
+        identity = ProcessIdentity.from_pid(process.pid)
+        assert identity is not None
+        self.node = LocalNode(identity, frozenset(CORES))
+        self.proxy: Any = SimpleNamespace(thread_ids=[thread_id], requests=0)
         self.monitor = LoadMonitor(self.proxy)
         self.now_s = self.thread_s = 0.0
         monkeypatch.setattr(cpu_times, "thread_cpu_s", lambda _thread_id: self.thread_s)
@@ -104,7 +107,8 @@ def port(monkeypatch: pytest.MonkeyPatch) -> Iterator[Port]:
     is_done = threading.Event()
     thread = threading.Thread(target=is_done.wait)
     thread.start()
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    assert thread.native_id is not None
+    pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     try:
         with subprocess.Popen([sys.executable, "-Sc", NODE_PROGRAM], text=True, **pipes) as process:
             yield Port(monkeypatch, thread.native_id, process)
@@ -115,7 +119,7 @@ def port(monkeypatch: pytest.MonkeyPatch) -> Iterator[Port]:
 
 @needs_two_cores
 @pytest.mark.parametrize("later", [{"busy": 1.0}, {"requests": 0}], ids=["heavy", "unused"])
-def test_all_threads_are_released_when_the_load_changes(port: Port, later: dict[str, float]) -> None:
+def test_all_threads_are_released_when_the_load_changes(port: Port, later: dict[str, Any]) -> None:
     port.run(3)
     shared = {port.monitor.shared_core}
     inheriting = port.start_node_thread()
