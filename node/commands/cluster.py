@@ -126,6 +126,9 @@ class ClusterCommands:
         down and other replicas may have more data, or if its search indexes are incomplete. TAKEOVER is
         treated like FORCE, because a single coordinator decides.
         """
+        if self._replies.me.plain_port and self._replies.me.role is Role.PRIMARY:
+            # To its clients, the primary of a port's own shard is a standalone server.
+            raise CommandError("ERR This instance has cluster support disabled")
         options = [option.upper() for option in call.arguments]
         if options not in ([], [b"FORCE"], [b"TAKEOVER"]):
             raise CommandError("ERR syntax error")

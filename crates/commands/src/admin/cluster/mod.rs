@@ -31,6 +31,14 @@ fn forward_cluster_command(call: &mut Call<'_>) -> CommandResult {
     forward_to_python(call)
 }
 
+/// Forwards CLUSTER FAILOVER. A port's own shard has no slots, but fails over like any other shard.
+fn failover(call: &mut Call<'_>) -> CommandResult {
+    if !call.server.ownership.is_member {
+        require_cluster_mode(call)?;
+    }
+    forward_to_python(call)
+}
+
 const ADMIN_FLAGS: Flags = Flags::ADMIN.union(Flags::STALE);
 const MODIFIES_CLUSTER_FLAGS: Flags = ADMIN_FLAGS.union(Flags::NO_ASYNC_LOADING);
 const RESET_FLAGS: Flags = ADMIN_FLAGS.union(Flags::NOSCRIPT);
@@ -71,7 +79,7 @@ const TABLE: &[Command] = &[Command::container(
         row("cluster|delslotsrange", -4, forward_cluster_command, MODIFIES_CLUSTER_FLAGS)
             .usage("start-slot end-slot [start-slot end-slot ...]")
             .with_docs("7.0.0", "Unassign slot ranges from this node."),
-        row("cluster|failover", -2, forward_cluster_command, MODIFIES_CLUSTER_FLAGS)
+        row("cluster|failover", -2, failover, MODIFIES_CLUSTER_FLAGS)
             .usage("[FORCE | TAKEOVER]")
             .with_docs("3.0.0", "Promote this replica to replace its primary."),
         flush_slot::ROW,
