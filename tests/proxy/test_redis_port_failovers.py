@@ -264,6 +264,17 @@ def test_commands_run_once_and_in_order(cluster: ProxiedCluster, port: int) -> N
             wait_for_progress()
 
 
+@pytest.mark.parametrize("command", ["CLUSTER FAILOVER", "CLUSTER FAILOVER FORCE"])
+def test_replica_accepts_a_manual_failover(cluster: ProxiedCluster, port: int, command: str) -> None:
+    replica = cluster.wait_for_replica(cluster.plain_primary())
+    with Wire(port) as client, Wire(replica.port) as operator:
+        assert call(client, command) == b"-ERR This instance has cluster support disabled\r\n"
+        assert call(client, "INCR k") == b":1\r\n"
+        assert call(operator, command) == b"+OK\r\n"
+        assert call(client, "INCR k") == b":2\r\n"
+        wait_until(lambda: cluster.plain_primary().pid == replica.pid, "the replica to be the primary")
+
+
 def test_shutdown_stops_only_one_primary(cluster: ProxiedCluster, port: int) -> None:
     replica = cluster.wait_for_replica(cluster.plain_primary())
     with Wire(port) as wire, Wire(port) as other:

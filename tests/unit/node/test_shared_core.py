@@ -72,9 +72,7 @@ def test_load_that_overloads_only_a_shared_core_is_rarely_tried_on_it() -> None:
 class Port:
     """A real thread and a real process with simulated CPU times."""
 
-    def __init__(
-        self, monkeypatch: pytest.MonkeyPatch, thread_id: int, process: subprocess.Popen[str]
-    ) -> None:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, thread_id: int, process: Any) -> None:
         self.process, self.thread_id = process, thread_id
         identity = ProcessIdentity.from_pid(process.pid)
         assert identity is not None
