@@ -21,11 +21,12 @@ const ARGS_RESERVED_MAX: usize = 64;
 /// Bulk strings of at least this size are received into their own allocation, which the keyspace can take
 /// over without copying.
 const LARGE_BULK_BYTES: u64 = 32 << 10;
-/// The minimum growth step for a large bulk string. The allocation grows as data arrives, so a declared
+/// The minimum growth step for a large bulk string. The allocation doubles as data arrives, so a declared
 /// length alone costs little memory.
 const LARGE_BULK_FIRST_BYTES: usize = 256 << 10;
-/// A growth step is this multiple of the received size, so that most values are never moved by a reallocation.
-const LARGE_BULK_GROWTH: usize = 32;
+/// A string of at most one step gets its final allocation once this fraction of it has arrived, so that no
+/// reallocation moves the rest.
+const LARGE_BULK_TRUSTED_FRACTION: usize = 32;
 /// The maximum growth step for a large bulk string, so that keys are evicted gradually.
 const LARGE_BULK_STEP_BYTES: usize = 1 << 20;
 
@@ -172,10 +173,13 @@ impl Parser {
         let total = self.bulk_bytes? as usize;
         let large = self.large.as_mut()?;
         if large.capacity() == large.len() {
-            let step = large
-                .len()
-                .saturating_mul(LARGE_BULK_GROWTH)
-                .clamp(LARGE_BULK_FIRST_BYTES, LARGE_BULK_STEP_BYTES);
+            let is_trusted =
+                total <= LARGE_BULK_STEP_BYTES && large.len() >= total / LARGE_BULK_TRUSTED_FRACTION;
+            let step = if is_trusted {
+                total
+            } else {
+                large.len().clamp(LARGE_BULK_FIRST_BYTES, LARGE_BULK_STEP_BYTES)
+            };
             large.reserve_exact(step.min(total - large.len()));
         }
         let missing = total - large.len();
