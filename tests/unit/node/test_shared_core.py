@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
@@ -78,7 +78,7 @@ class Port:
         assert identity is not None
         self.node = LocalNode(identity, frozenset(CORES))
         self.proxy: Any = SimpleNamespace(thread_ids=[thread_id], requests=0)
-        self.monitor = LoadMonitor(self.proxy)
+        self.monitor = LoadMonitor(cast(Any, self.proxy))
         self.now_s = self.thread_s = 0.0
         monkeypatch.setattr(cpu_times, "thread_cpu_s", lambda _thread_id: self.thread_s)
         monkeypatch.setattr(cpu_times, "idle_s_by_core", lambda: dict.fromkeys(CORES, self.now_s))
