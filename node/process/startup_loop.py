@@ -17,9 +17,11 @@ from pycluster.node.process.engine_log import flush_engine_log
 from pycluster.node.process.loading import warn_if_over_limit
 
 TURN_BUDGET_US = 1_000_000
-"""A long budget, because the thread must reacquire the GIL after each iteration. An iteration also ends on an
-idle tick or when the ``with`` block exits.
+"""A long budget, because the thread must reacquire the GIL after each iteration. An iteration also ends when
+the ``with`` block exits.
 """
+LOADING_TURN_BUDGET_US = 50_000
+"""Too short for an idle engine to sleep through its ticks, which would hide the end of the load."""
 
 
 class StartupLoop:
@@ -81,7 +83,8 @@ class StartupLoop:
                         warn_if_over_limit(self._engine)
                     self._on_loaded()
                 poller.poll()
-                self.pending_requests += self._engine.turn(budget_us=TURN_BUDGET_US)
+                budget_us = TURN_BUDGET_US if self.is_loaded else LOADING_TURN_BUDGET_US
+                self.pending_requests += self._engine.turn(budget_us=budget_us)
                 flush_engine_log()
                 if self._engine.config_changes != config_changes:
                     config_changes = self._engine.config_changes
