@@ -22,11 +22,8 @@ const ARGS_RESERVED_MAX: usize = 64;
 /// over without copying.
 const LARGE_BULK_BYTES: u64 = 32 << 10;
 /// The minimum growth step for a large bulk string. The allocation doubles as data arrives, so a declared
-/// length alone costs little memory.
+/// length alone costs no memory.
 const LARGE_BULK_FIRST_BYTES: usize = 256 << 10;
-/// A string of at most one step gets its final allocation once this fraction of it has arrived, so that no
-/// reallocation moves the rest.
-const LARGE_BULK_TRUSTED_FRACTION: usize = 32;
 /// The maximum growth step for a large bulk string, so that keys are evicted gradually.
 const LARGE_BULK_STEP_BYTES: usize = 1 << 20;
 
@@ -173,13 +170,7 @@ impl Parser {
         let total = self.bulk_bytes? as usize;
         let large = self.large.as_mut()?;
         if large.capacity() == large.len() {
-            let is_trusted =
-                total <= LARGE_BULK_STEP_BYTES && large.len() >= total / LARGE_BULK_TRUSTED_FRACTION;
-            let step = if is_trusted {
-                total
-            } else {
-                large.len().clamp(LARGE_BULK_FIRST_BYTES, LARGE_BULK_STEP_BYTES)
-            };
+            let step = large.len().clamp(LARGE_BULK_FIRST_BYTES, LARGE_BULK_STEP_BYTES);
             large.reserve_exact(step.min(total - large.len()));
         }
         let missing = total - large.len();
