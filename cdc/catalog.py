@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
 import attrs
 
 from pycluster.cdc.connection import VERSION_MIN, Connection
 from pycluster.cdc.errors import ConfigurationError
+from pycluster.cdc.options import Scope
 
 PUBLICATION: Final = "pycluster"
 
@@ -21,7 +22,14 @@ WITH RECURSIVE roots AS MATERIALIZED (
            AND c.relname = substr(name, nullif(strpos(name, '.'), 0) + 1)::name),
         (SELECT c.oid FROM pg_class c WHERE c.relname = name::name AND pg_table_is_visible(c.oid))
     ) AS oid
-    FROM json_array_elements_text($1::json) AS name
+    FROM json_array_elements_text($1::json -> 'tables') AS name
+    UNION ALL
+    SELECT ':' || oid, oid FROM pg_class
+    WHERE json_array_length($1::json -> 'schemas') > 0
+      AND relnamespace = ANY (ARRAY(
+        SELECT oid FROM pg_namespace
+        WHERE nspname IN (SELECT json_array_elements_text($1::json -> 'schemas')::name)))
+      AND relkind IN ('r', 'p', 'm', 'f') AND NOT relispartition
 ), publication AS MATERIALIZED (
     SELECT p.oid, p.xmin AS version, p AS fields FROM pg_publication p WHERE pubname = '{PUBLICATION}'
 ), tree AS (
@@ -35,11 +43,43 @@ WITH RECURSIVE roots AS MATERIALIZED (
     WHERE prpubid = (SELECT oid FROM publication) AND prrelid NOT IN (SELECT oid FROM tree)
 )
 """
-"""Common table expressions. `$1` is a JSON array of table names. `members` has each table with its partitions
-and inheritance children, and the publication's other tables under an empty name.
+"""Common table expressions. `$1` is the result of `encode_scope`. `roots` has the named tables, and those of
+the schemas under a colon and their OID. `members` has each of them with its partitions and inheritance
+children, and the publication's other tables under an empty name.
 """
 
 # `to_jsonb` reads the catalog columns that older versions lack.
+_RELATION_SQL: Final = f"""
+SELECT json_build_object(
+    'oid', c.oid::int8, 'schema', nspname, 'name', relname, 'kind', relkind,
+    'is_visible', pg_table_is_visible(c.oid),
+    'is_owned', pg_has_role(relowner, 'USAGE'),
+    'is_logged', relpersistence = 'p',
+    'has_children', relkind = 'p' OR relhassubclass,
+    'has_full_identity', relreplident = 'f',
+    'identity', ARRAY(
+        SELECT attname FROM pg_index JOIN pg_attribute ON attrelid = indrelid
+        WHERE indrelid = c.oid AND indisvalid AND indislive AND indimmediate
+          AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
+          AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END
+        ORDER BY attnum),
+    'indexed', ARRAY(
+        SELECT DISTINCT attname FROM pg_index JOIN pg_attribute ON attrelid = indrelid
+        WHERE indrelid = c.oid AND indisvalid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])),
+    'generated', (
+        SELECT coalesce(json_object_agg(attname, attgenerated), '{{}}') FROM pg_attribute
+        WHERE attrelid = c.oid AND attgenerated <> '' AND NOT attisdropped),
+    'membership', coalesce(m.oid || ' ' || m.xmin::text, ''),
+    'is_filtered', coalesce(to_jsonb(m) ->> 'prqual', to_jsonb(m) ->> 'prattrs') IS NOT NULL,
+    'has_other_column_list', EXISTS (
+        SELECT FROM pg_publication_rel o
+        WHERE o.prrelid = c.oid
+          AND o.oid IS DISTINCT FROM m.oid AND to_jsonb(o) ->> 'prattrs' IS NOT NULL))
+FROM pg_class c
+JOIN pg_namespace n ON n.oid = relnamespace
+LEFT JOIN pg_publication_rel m ON m.prrelid = c.oid
+    AND m.prpubid = (SELECT oid FROM pg_publication WHERE pubname = '{PUBLICATION}')
+"""
 _CATALOG_SQL: Final = f"""{TREE_SQL}
 SELECT json_build_object(
     'server', (
@@ -48,6 +88,7 @@ SELECT json_build_object(
             'wal_level', current_setting('wal_level'),
             'synchronous_standby_names', current_setting('synchronous_standby_names'),
             'role', rolname,
+            'can_create', has_database_privilege(current_database(), 'CREATE'),
             'can_replicate', rolsuper OR rolreplication OR EXISTS (
                 SELECT FROM pg_roles r WHERE r.rolname = 'rds_replication' AND pg_has_role(r.oid, 'USAGE')),
             'denied_functions', ARRAY(
@@ -58,15 +99,19 @@ SELECT json_build_object(
     'publication', (
         SELECT json_build_object(
             'version', concat(oid, ' ', version),
+            'is_owned', pg_has_role((fields).pubowner, 'USAGE'),
             'has_all_tables', (fields).puballtables,
             'has_all_changes', (fields).pubinsert AND (fields).pubupdate AND (fields).pubdelete
                 AND (fields).pubtruncate AND NOT (fields).pubviaroot,
             'has_generated_columns', coalesce(to_jsonb(fields) ->> 'pubgencols' = 's', false))
         FROM publication),
+    'missing_schemas', ARRAY(
+        SELECT name FROM json_array_elements_text($1::json -> 'schemas') AS name
+        WHERE NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = name::name)),
     'trees', (
-        SELECT json_object_agg(name, ARRAY(
-            SELECT t.oid::int8 FROM tree t WHERE t.name = roots.name ORDER BY t.oid <> roots.oid, t.oid))
-        FROM roots),
+        SELECT json_object_agg(name, coalesce(oids, '{{}}')) FROM roots LEFT JOIN (
+            SELECT name, array_agg(t.oid::int8 ORDER BY t.oid <> roots.oid, t.oid) AS oids
+            FROM tree t JOIN roots USING (name) GROUP BY name) AS found USING (name)),
     'columns', (
         SELECT json_object_agg(name, ARRAY(
             SELECT json_build_object(
@@ -88,30 +133,7 @@ SELECT json_build_object(
             FROM pg_attribute WHERE attrelid = roots.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum))
         FROM roots),
     'relations', ARRAY(
-        SELECT json_build_object(
-            'oid', c.oid::int8, 'schema', nspname, 'name', relname, 'kind', relkind,
-            'is_visible', pg_table_is_visible(c.oid),
-            'is_logged', relpersistence = 'p',
-            'has_children', relkind = 'p' OR relhassubclass,
-            'has_full_identity', relreplident = 'f',
-            'identity', ARRAY(
-                SELECT attname FROM pg_index JOIN pg_attribute ON attrelid = indrelid
-                WHERE indrelid = c.oid AND indisvalid AND indislive AND indimmediate
-                  AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
-                  AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END
-                ORDER BY attnum),
-            'generated', (
-                SELECT coalesce(json_object_agg(attname, attgenerated), '{{}}') FROM pg_attribute
-                WHERE attrelid = c.oid AND attgenerated <> '' AND NOT attisdropped),
-            'membership', coalesce(m.oid || ' ' || m.xmin::text, ''),
-            'is_filtered', coalesce(to_jsonb(m) ->> 'prqual', to_jsonb(m) ->> 'prattrs') IS NOT NULL,
-            'has_other_column_list', EXISTS (
-                SELECT FROM pg_publication_rel o
-                WHERE o.prrelid = c.oid
-                  AND o.oid IS DISTINCT FROM m.oid AND to_jsonb(o) ->> 'prattrs' IS NOT NULL))
-        FROM pg_class c
-        JOIN pg_namespace n ON n.oid = relnamespace
-        LEFT JOIN pg_publication_rel m ON m.prrelid = c.oid AND m.prpubid = (SELECT oid FROM publication)
+        {_RELATION_SQL}
         WHERE c.oid IN (SELECT oid FROM members)
         ORDER BY c.oid),
     'has_other_publications', EXISTS (SELECT FROM pg_publication WHERE pubname <> '{PUBLICATION}'))
@@ -126,6 +148,7 @@ class Server:
     wal_level: str
     synchronous_standby_names: str
     role: str
+    can_create: bool
     can_replicate: bool
     denied_functions: list[str]
 
@@ -135,6 +158,7 @@ class Publication:
     """The follower's publication. `version` changes whenever its options do."""
 
     version: str
+    is_owned: bool
     has_all_tables: bool
     has_all_changes: bool
     has_generated_columns: bool
@@ -157,7 +181,9 @@ class Relation:
     Attributes:
         kind: The `relkind`.
         is_visible: Whether the search path finds it without its schema.
+        is_owned: Whether the role has the rights of its owner.
         identity: The columns of the index that is its replica identity, if there is one.
+        indexed: The key columns of all its indexes.
         generated: The generated columns: "s" for stored, "v" for virtual.
         membership: The version of its entry in the publication, or empty if it has none.
         is_filtered: Whether that entry has a row filter or a column list.
@@ -169,10 +195,12 @@ class Relation:
     name: str
     kind: str
     is_visible: bool
+    is_owned: bool
     is_logged: bool
     has_children: bool
     has_full_identity: bool
     identity: list[str]
+    indexed: list[str]
     generated: dict[str, str]
     membership: str
     is_filtered: bool
@@ -189,33 +217,46 @@ class Catalog:
     """One consistent reading of the catalog.
 
     Attributes:
-        trees: For each requested name, the table followed by its descendants. Empty if it does not exist.
-        columns: For each requested name, the table's columns by name.
+        trees: For each name in `roots`, the table followed by its descendants. Empty if it does not exist.
+        columns: For each of those names, the table's columns by name.
         relations: All of those relations, and the other tables of the publication.
     """
 
     server: Server
     publication: Publication | None
     has_other_publications: bool
+    missing_schemas: list[str]
     trees: Mapping[str, list[Relation]]
     columns: Mapping[str, Mapping[str, Column]]
     relations: list[Relation]
 
 
-def read_catalog(connection: Connection, names: Iterable[str]) -> Catalog:
-    """Read the definitions of the named tables. Raises FollowerError."""
+def read_catalog(connection: Connection, scope: Scope) -> Catalog:
+    """Read the definitions of the tables in `scope`. Raises FollowerError."""
     if (version := connection.pgconn.server_version // 10_000) < VERSION_MIN:
         raise ConfigurationError(f"the server is PostgreSQL {version}; upgrade it to {VERSION_MIN} or later")
-    fields: dict[str, Any] = json.loads(connection.query(_CATALOG_SQL, json.dumps(list(names)))[0][0])
+    fields: dict[str, Any] = json.loads(connection.query(_CATALOG_SQL, encode_scope(scope))[0][0])
     relations = {one["oid"]: Relation(**one) for one in fields["relations"]}
     return Catalog(
         server=Server(**fields["server"]),
         publication=fields["publication"] and Publication(**fields["publication"]),
         has_other_publications=fields["has_other_publications"],
-        trees={name: [relations[oid] for oid in oids] for name, oids in fields["trees"].items()},
+        missing_schemas=fields["missing_schemas"],
+        trees={name: [relations[oid] for oid in oids] for name, oids in (fields["trees"] or {}).items()},
         columns={
             name: {one["name"]: Column(**one) for one in columns}
-            for name, columns in fields["columns"].items()
+            for name, columns in (fields["columns"] or {}).items()
         },
         relations=list(relations.values()),
     )
+
+
+def read_relation(connection: Connection, oid: int) -> Relation | None:
+    """Read one relation, or return None if it has been dropped. Raises FollowerError."""
+    rows = connection.query(f"{_RELATION_SQL} WHERE c.oid = $1", str(oid))
+    return Relation(**json.loads(rows[0][0])) if rows else None
+
+
+def encode_scope(scope: Scope) -> str:
+    """Return the parameter of `TREE_SQL`."""
+    return json.dumps({"tables": list(scope.tables), "schemas": scope.schemas})

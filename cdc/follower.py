@@ -19,7 +19,7 @@ from pycluster.cdc.heartbeats import HeartbeatSender
 from pycluster.cdc.options import FollowerOptions
 from pycluster.cdc.pgoutput import ChangeDecoder
 from pycluster.cdc.plan import Plan, describe
-from pycluster.cdc.publication import prepare_publication, read_plan
+from pycluster.cdc.publication import has_permitted_changes, prepare_publication, read_plan
 from pycluster.cdc.publisher import Publisher
 from pycluster.cdc.replicas import Replica
 from pycluster.cdc.server_watch import SERVER_IDENTITY_SQL, ServerWatch
@@ -41,7 +41,7 @@ def check(options: FollowerOptions) -> Plan:
     """Check the database and the replicas without changing anything. Raises FollowerError."""
     with contextlib.ExitStack() as stack:
         control = stack.enter_context(_connect_to_primary(options))
-        plan = read_plan(control, options.tables)
+        plan = read_plan(control, options.scope)
         if not plan.server_problems:
             _connect_to_servers(stack, control, options)
         return plan
@@ -92,12 +92,17 @@ class Follower:
     def _start_session(self, stack: contextlib.ExitStack) -> Session:
         options, is_starting = self._options, not self._started_ms
         control = stack.enter_context(_connect_to_primary(options))
-        plan = prepare_publication(control, options.tables, strict=is_starting)
-        if plan.server_problems or not plan.tables or (is_starting and plan.problems):
+        plan = prepare_publication(control, options.scope, strict=is_starting)
+        self._status.describe_plan(plan)
+        if plan.server_problems or (is_starting and plan.table_problems):
+            raise ConfigurationError(describe(plan.problems))
+        if has_permitted_changes(plan):
+            raise SchemaChangedError(describe(plan.problems))
+        if plan.problems and (not plan.tables or (is_starting and not options.scope.schemas)):
             raise ConfigurationError(describe(plan.problems))
         replication, history, replicas = _connect_to_servers(stack, control, options)
         database_oid, dbname = control.query(_DATABASE_SQL)[0]
-        tables = tuple({table.name: table for table in plan.tables.values()}.values())
+        tables = tuple(plan.tables.values())
         source = f"{history.system}/{database_oid}"
         subscription = Subscription(
             options.database, source, history.timeline, tables, options.partitions, len(replicas), dbname
@@ -123,7 +128,7 @@ class Follower:
             control=control,
             stream=stream,
             replicas=replicas,
-            heartbeats=HeartbeatSender(control, options.tables, plan),
+            heartbeats=HeartbeatSender(control, options.scope, plan),
             decoder=ChangeDecoder(plan.sources),
             publisher=self._publisher,
             driver=self._driver,

@@ -8,14 +8,14 @@ heartbeat's commit, so a replica that has replayed the heartbeat has replayed th
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
 from typing import Final
 
 import attrs
 
-from pycluster.cdc.catalog import TREE_SQL
+from pycluster.cdc.catalog import TREE_SQL, encode_scope
 from pycluster.cdc.connection import Connection
 from pycluster.cdc.errors import SchemaChangedError
+from pycluster.cdc.options import Scope
 from pycluster.cdc.pgoutput import HEARTBEAT_PREFIX
 from pycluster.cdc.plan import Plan
 from pycluster.cdc.publication import read_plan
@@ -27,7 +27,7 @@ _HEARTBEAT_SQL: Final = f"""{TREE_SQL}, versions AS (
     SELECT name, concat_ws(' ', oid,
         (SELECT xmin FROM pg_class WHERE oid = members.oid),
         ARRAY(SELECT xmin FROM pg_inherits WHERE inhrelid = members.oid),
-        ARRAY(SELECT xmin FROM pg_index WHERE indrelid = members.oid AND (indisprimary OR indisreplident)),
+        ARRAY(SELECT xmin FROM pg_index WHERE indrelid = members.oid ORDER BY indexrelid),
         ARRAY(SELECT xmin FROM pg_publication_rel WHERE prrelid = members.oid)) AS version
     FROM members
     UNION ALL
@@ -79,16 +79,16 @@ class HeartbeatSender:
 
     Args:
         control: The connection to the primary.
-        tables: The wanted columns of each table.
+        scope: The tables and schemas.
         plan: The plan from before the stream's slot was created.
 
     Attributes:
         plan: The latest plan.
     """
 
-    def __init__(self, control: Connection, tables: Mapping[str, Sequence[str]], plan: Plan) -> None:
+    def __init__(self, control: Connection, scope: Scope, plan: Plan) -> None:
         self.plan = self._first_plan = plan
-        self._control, self._tables, self._names = control, tables, json.dumps(list(tables))
+        self._control, self._scope, self._names = control, scope, encode_scope(scope)
         self._fingerprints: dict[str, int] | None = None
         self._parents_reading: list[str] | None = None
         control.prepare("heartbeat", _HEARTBEAT_SQL)
@@ -105,7 +105,7 @@ class HeartbeatSender:
             self._check_plan()
         if previous is not None:
             altered.update(
-                one.name for name, one in self.plan.tables.items() if current[name] != previous[name]
+                one.name for name, one in self.plan.tables.items() if current.get(name) != previous.get(name)
             )
         return Heartbeat(content=content.encode(), xid=int(xid), altered_tables=altered)
 
@@ -119,7 +119,7 @@ class HeartbeatSender:
         return set(self._first_plan.parents) if is_altered else set()
 
     def _check_plan(self) -> None:
-        first, plan = self._first_plan, read_plan(self._control, self._tables)
+        first, plan = self._first_plan, read_plan(self._control, self._scope)
         if (
             plan.server_problems
             or plan.tables != first.tables

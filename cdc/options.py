@@ -20,6 +20,19 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
+@attrs.frozen
+class Scope:
+    """What the user has chosen to follow.
+
+    Attributes:
+        tables: The columns to follow, by the table's name as the user gave it.
+        schemas: The schemas in which all tables are followed that are safe to publish.
+    """
+
+    tables: Mapping[str, tuple[str, ...]]
+    schemas: tuple[str, ...] = ()
+
+
 @attrs.frozen(kw_only=True)
 class FollowerOptions:
     """The arguments of `pycluster follow`.
@@ -28,15 +41,30 @@ class FollowerOptions:
         database: The name under which clients find the database.
         primary: The server to follow.
         replicas: The standbys that loaders read from.
-        tables: The columns to follow, by the table's name as the user gave it.
+        scope: The tables and schemas.
         partitions: The number of partitions of the tags.
     """
 
     database: DatabaseKeys
     primary: Dsn
     replicas: tuple[Dsn, ...]
-    tables: Mapping[str, tuple[str, ...]]
+    scope: Scope
     partitions: int
+
+
+def parse_scope(tables: Iterable[str], schemas: Iterable[str]) -> Scope:
+    """Parse the values of `--table` and `--schema`. Raises ConfigurationError."""
+    scope = Scope(parse_tables(tables), tuple(dict.fromkeys(schemas)))
+    for name in scope.schemas:
+        if "://" in name:
+            raise ConfigurationError("--schema needs the name of a schema, not a connection string")
+        if not name or not name.isprintable():
+            raise ConfigurationError(f"invalid --schema {name!r}: use a name, such as public")
+        if name.startswith("pg_") or name == "information_schema":
+            raise ConfigurationError(f"invalid --schema {name}: PostgreSQL does not publish system schemas")
+    if not scope.tables and not scope.schemas:
+        raise ConfigurationError("no table to follow; add --schema public, or --table orders:id,user_id")
+    return scope
 
 
 def parse_tables(values: Iterable[str]) -> dict[str, tuple[str, ...]]:
@@ -52,8 +80,6 @@ def parse_tables(values: Iterable[str]) -> dict[str, tuple[str, ...]]:
                 f"invalid --table {value!r}: use NAME or NAME:COLUMN,..., such as orders:id,user_id"
             )
         tables[name] = tuple(dict.fromkeys([*tables.get(name, ()), *columns]))
-    if not tables:
-        raise ConfigurationError("no table to follow; add one, such as --table orders:id,user_id")
     return tables
 
 

@@ -10,6 +10,7 @@ import attrs
 
 from pycluster.cdc.catalog import PUBLICATION, Catalog, Column, Relation
 from pycluster.cdc.connection import APPLICATION_NAME
+from pycluster.cdc.options import Scope
 from pycluster.client.patterns.freshness.column_values import Kind
 from pycluster.client.patterns.freshness.subscription import FollowedTable
 
@@ -40,31 +41,44 @@ class Problem:
     message: str
     statements: tuple[str, ...] = ()
 
+    @property
+    def summary(self) -> str:
+        """The message and the statements in one line."""
+        return f"{self.message}; run {' '.join(self.statements)}" if self.statements else self.message
+
 
 @attrs.define(kw_only=True)
 class Plan:
     """What can be followed at one moment.
 
     Attributes:
-        tables: The tables that can be followed now, by the names that the user gave.
+        tables: The tables that can be followed now, by a name in `Catalog.trees`.
         sources: The followed tables that contain the rows of each relation, by its OID.
         parents: The relations of each followed table that can gain or lose partitions, by its name.
         coverage: Identifies how each relation is published. A stream has all changes of a later plan only if
             that plan's coverage is a subset: open transactions are decoded with their earlier catalog.
         server_problems: Problems that prevent following any table.
-        table_problems: Problems that only the user can fix, and that exclude a table.
+        table_problems: Problems that only the user can fix, and that exclude a table or schema that the
+            user has named.
+        skipped: The reasons why other tables of the schemas cannot be followed.
         removals: Published tables whose updates now fail. The follower fixes these if it may.
         additions: Tables that only need to be published. The follower fixes these if it may.
+        failing: The relations of `removals`.
+        unpublished: The relations of `additions`.
     """
 
+    catalog: Catalog
     tables: dict[str, FollowedTable] = attrs.Factory(dict)
     sources: dict[int, list[FollowedTable]] = attrs.Factory(dict)
     parents: dict[str, list[int]] = attrs.Factory(dict)
     coverage: set[tuple[object, ...]] = attrs.Factory(set)
     server_problems: list[Problem] = attrs.Factory(list)
     table_problems: list[Problem] = attrs.Factory(list)
+    skipped: list[Problem] = attrs.Factory(list)
     removals: list[Problem] = attrs.Factory(list)
     additions: list[Problem] = attrs.Factory(list)
+    failing: list[Relation] = attrs.Factory(list)
+    unpublished: list[Relation] = attrs.Factory(list)
 
     @property
     def problems(self) -> list[Problem]:
@@ -72,38 +86,50 @@ class Plan:
         return [*self.server_problems, *self.removals, *self.table_problems, *self.additions]
 
 
-def make_plan(catalog: Catalog, wanted: Mapping[str, Sequence[str]]) -> Plan:
-    """Check the server and the `wanted` columns of each table."""
-    plan = Plan(server_problems=list(_server_problems(catalog)))
+def make_plan(catalog: Catalog, scope: Scope) -> Plan:
+    """Check the server and each table in `scope`."""
+    plan = Plan(catalog=catalog, server_problems=list(_server_problems(catalog)))
     publication = catalog.publication
-    failing = [one for one in catalog.relations if one.membership and _rejects_updates(one, catalog)]
-    for relation in failing:
+    plan.failing = [one for one in catalog.relations if one.membership and rejects_updates(one, catalog)]
+    for relation in plan.failing:
         message = f"updates of {relation.full_name} fail, because it is published without a usable identity"
-        plan.removals.append(Problem(message, (_alter_publication("DROP", [relation]),)))
+        plan.removals.append(Problem(message, (alter_publication("DROP", [relation]),)))
+    for name in catalog.missing_schemas:
+        plan.table_problems.append(Problem(f"schema {name} does not exist; names are case-sensitive"))
     unpublished: dict[int, Relation] = {}
     later: dict[int, Relation] = {}
+    # A table may be in a followed schema, and be named with and without that schema.
+    names_by_root: dict[int, list[str]] = {}
     for name, tree in catalog.trees.items():
-        if not tree:
+        if tree:
+            names_by_root.setdefault(tree[0].oid, []).append(name)
+        else:
             message = f"table {name} does not exist; names are case-sensitive, and may need their schema"
             plan.table_problems.append(Problem(message))
+    for _oid, names in sorted(names_by_root.items()):
+        tree, columns = catalog.trees[names[0]], catalog.columns[names[0]]
+        given = [name for name in names if name in scope.tables]
+        wanted = {column for name in given for column in scope.tables[name]}
+        if given != names:
+            wanted.update(_default_columns(tree, columns))
+        problems = list(_table_problems(tree, sorted(wanted), columns, catalog))
+        if problems and not given:
+            plan.skipped += problems
             continue
-        # The same table may be given with and without its schema.
-        same = [other for other, found in catalog.trees.items() if found[:1] == tree[:1]]
-        columns = sorted({column for other in same for column in wanted[other]})
-        problems = list(_table_problems(tree, columns, catalog.columns[name], catalog))
         plan.table_problems += [one for one in problems if one not in plan.table_problems]
         missing = {
             one.oid: one
             for one in tree
             if one.kind == _TABLE
-            and (not one.membership or one in failing)
+            and (not one.membership or one in plan.failing)
             and not (publication and publication.has_all_tables)
         }
         if all(one.statements for one in problems):
             (later if problems else unpublished).update(missing)
         if publication and not problems and not missing:
-            kinds = {column: _KINDS[catalog.columns[name][column].base_type] for column in columns}
-            _add_table(plan, name, tree, kinds, publication.version)
+            kinds = {column: _KINDS[columns[column].base_type] for column in sorted(wanted)}
+            _add_table(plan, min(names), tree, kinds, publication.version)
+    plan.unpublished = list(unpublished.values())
     _add_publication_problems(plan, catalog, unpublished, later)
     return plan
 
@@ -125,12 +151,26 @@ def is_synchronous_standby(standby_names: str) -> bool:
     return any(name.strip('"').lower() in ("*", APPLICATION_NAME) for name in names)
 
 
+def _default_columns(tree: list[Relation], columns: Mapping[str, Column]) -> Iterator[str]:
+    """Yield the indexed columns that can be followed without changing the table.
+
+    Each followed column costs up to two deletions per changed row, and few queries select by the others.
+    """
+    for name in {name for one in tree for name in one.indexed} & columns.keys():
+        if (
+            columns[name].base_type in _KINDS
+            and columns[name].is_deterministic
+            and not any(name in one.generated for one in tree)
+            and all(one.has_full_identity or name in one.identity for one in tree if one.kind == _TABLE)
+        ):
+            yield name
+
+
 def _add_table(plan: Plan, name: str, tree: list[Relation], kinds: dict[str, Kind], version: str) -> None:
     root = tree[0]
     table = FollowedTable(root.full_name, kinds, (root.name,) if root.is_visible else ())
-    is_repeated = table in plan.tables.values()
     plan.tables[name] = table
-    for relation in () if is_repeated else tree:
+    for relation in tree:
         plan.coverage.add((table.name, relation.oid, relation.membership, relation.has_children, version))
         if relation.kind == _TABLE:
             plan.sources.setdefault(relation.oid, []).append(table)
@@ -197,12 +237,12 @@ def _storage_problems(relation: Relation, columns: Sequence[str], catalog: Catal
     if not relation.is_logged:
         yield Problem(f"table {name} is unlogged", (f"ALTER TABLE {quoted} SET LOGGED;",))
     if relation.is_filtered:
-        statements = (_alter_publication("DROP", [relation]), _alter_publication("ADD", [relation]))
+        statements = (alter_publication("DROP", [relation]), alter_publication("ADD", [relation]))
         yield Problem(f"publication {PUBLICATION} has a row filter or a column list for {name}", statements)
     uncovered = [] if relation.has_full_identity else [one for one in columns if one not in relation.identity]
     if not relation.has_full_identity and not relation.identity:
         message = f"table {name} has no replica identity, so publishing it would make its updates fail"
-    elif _rejects_updates(relation, catalog):
+    elif rejects_updates(relation, catalog):
         message = f"the replica identity of {name} has a generated column, which would make its updates fail"
     elif uncovered:
         message = f"the replica identity of {name} lacks the old values of {', '.join(uncovered)}"
@@ -211,7 +251,7 @@ def _storage_problems(relation: Relation, columns: Sequence[str], catalog: Catal
     full = attrs.evolve(relation, has_full_identity=True)
     has_stored_columns = catalog.server.version >= _GENERATED_COLUMNS_VERSION and relation.generated
     if not (
-        _rejects_updates(full, catalog)
+        rejects_updates(full, catalog)
         or relation.has_other_column_list
         or (has_stored_columns and catalog.has_other_publications)
     ):
@@ -224,7 +264,7 @@ def _storage_problems(relation: Relation, columns: Sequence[str], catalog: Catal
         )
 
 
-def _rejects_updates(relation: Relation, catalog: Catalog) -> bool:
+def rejects_updates(relation: Relation, catalog: Catalog) -> bool:
     """Return whether UPDATE and DELETE fail while the relation is in the publication."""
     if relation.kind != _TABLE:
         return False
@@ -241,16 +281,12 @@ def _add_publication_problems(
     plan: Plan, catalog: Catalog, unpublished: Mapping[int, Relation], later: Mapping[int, Relation]
 ) -> None:
     """Add the SQL that publishes the `unpublished` relations, and the `later` ones once they are fixed."""
-    create: tuple[str, ...] = ()
-    if catalog.publication is None:
-        has_option = catalog.server.version >= _GENERATED_COLUMNS_VERSION
-        options = " WITH (publish_generated_columns = stored)" if has_option else ""
-        create = (f"CREATE PUBLICATION {_quote(PUBLICATION)}{options};",)
+    create = () if catalog.publication else (create_publication(catalog),)
     remaining = [relation for oid, relation in later.items() if oid not in unpublished]
     for problems, relations in ((plan.additions, unpublished.values()), (plan.table_problems, remaining)):
         if relations:
             message = f"publication {PUBLICATION} lacks {_list_names(relations)}"
-            problems.append(Problem(message, (*create, _alter_publication("ADD", relations))))
+            problems.append(Problem(message, (*create, alter_publication("ADD", relations))))
     if create and not plan.additions and not plan.table_problems:
         plan.additions.append(Problem(f"publication {PUBLICATION} does not exist", create))
 
@@ -260,7 +296,15 @@ def _list_names(relations: Collection[Relation]) -> str:
     return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
 
 
-def _alter_publication(action: str, relations: Iterable[Relation]) -> str:
+def create_publication(catalog: Catalog) -> str:
+    """Return the statement that creates the publication without tables."""
+    has_option = catalog.server.version >= _GENERATED_COLUMNS_VERSION
+    options = " WITH (publish_generated_columns = stored)" if has_option else ""
+    return f"CREATE PUBLICATION {_quote(PUBLICATION)}{options};"
+
+
+def alter_publication(action: str, relations: Iterable[Relation]) -> str:
+    """Return the statement that adds or drops relations."""
     # A published parent would also publish future partitions, whose updates fail without a replica identity.
     tables = ", ".join(f"ONLY {_quote_relation(one)}" for one in relations)
     return f"ALTER PUBLICATION {_quote(PUBLICATION)} {action} TABLE {tables};"

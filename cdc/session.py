@@ -115,6 +115,7 @@ class Session:
         started_s = time.monotonic()
         as_of_ms = self._run_steps(self.publisher.begin_heartbeat()) if self._is_ready else None
         heartbeat = self.heartbeats.send()
+        self.status.describe_plan(self.heartbeats.plan)
         self._first_xid = self._first_xid or heartbeat.xid
         # If the cache is slow, the stream still gets a full interval.
         self._heartbeat_s = started_s if as_of_ms else time.monotonic()

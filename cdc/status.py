@@ -10,12 +10,15 @@ import re
 import socket
 import threading
 from collections.abc import Iterator
-from typing import Any, Final, Literal, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, Self, TypeAlias
 
 from pycluster.cdc.errors import ConfigurationError
 from pycluster.client import Cluster, ClusterError
 from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 from pycluster.runtime import clock
+
+if TYPE_CHECKING:
+    from pycluster.cdc.plan import Plan
 
 log = logging.getLogger(__name__)
 
@@ -26,6 +29,8 @@ ALIVE_MS: Final = 5_000
 """A follower that has reported within this time, and has not stopped, counts as running."""
 STOP_TIMEOUT_S: Final = 2
 DETAIL_CHARS_MAX: Final = 2_000
+SKIPPED_MAX: Final = 10
+"""The number of skipped tables whose reasons a report lists. The log has all reasons."""
 
 State: TypeAlias = Literal["starting", "following", "standby", "failed", "stopped"]
 
@@ -43,6 +48,8 @@ class StatusReporter:
         self.as_of_ms = self.changed_rows = self.generations = 0
         self._client, self._name, self._field = client, name, f"{name}/{clock.new_token()}"
         self._state: tuple[State, str] = ("starting", "")
+        self._plan: Plan | None = None
+        self._plan_fields: dict[str, object] = {}
         self._changed = threading.Event()
         self._thread = threading.Thread(target=self._run, name="status", daemon=True)
 
@@ -62,6 +69,20 @@ class StatusReporter:
             if state != "stopped":
                 level = logging.WARNING if detail else logging.INFO
                 log.log(level, "%s: %s%s", self._name, state, detail and f": {' '.join(detail.splitlines())}")
+
+    def describe_plan(self, plan: Plan) -> None:
+        """Report the tables that are skipped, and log each new reason."""
+        if plan is self._plan:
+            return
+        known, self._plan = set(self._plan.skipped if self._plan else ()), plan
+        for problem in plan.skipped:
+            if problem not in known:
+                log.warning("%s: skipped: %s", self._name, problem.summary)
+        self._plan_fields = {
+            "skipped": [one.summary[:300] for one in plan.skipped[:SKIPPED_MAX]],
+            "skipped_count": len(plan.skipped),
+        }
+        self._changed.set()
 
     def _run(self) -> None:
         has_failed = False
@@ -91,8 +112,10 @@ class StatusReporter:
             "as_of_ms": as_of_ms,
             "changed_rows": self.changed_rows,
             "generations": self.generations,
+            **self._plan_fields,
         }
-        self._client.execute("HSET", FOLLOWERS_KEY, self._field, json.dumps(fields), repeatable=True)
+        text = json.dumps(fields, ensure_ascii=False).encode(errors="replace")
+        self._client.execute("HSET", FOLLOWERS_KEY, self._field, text, repeatable=True)
         for field, _state, reported_ms in _read_reports(self._client, self._name):
             if reported_ms < now_ms - EXPIRY_MS:
                 self._client.execute("HDEL", FOLLOWERS_KEY, field, repeatable=True)

@@ -37,6 +37,13 @@ _FILE = click.Path(path_type=Path, dir_okay=False)
 @click.command()
 @click.argument("dsns", metavar="[DSN]", nargs=-1)
 @click.option(
+    "--schema",
+    "schemas",
+    metavar="NAME",
+    multiple=True,
+    help="Follow every table of this schema that is safe to publish, including later ones. May be repeated.",
+)
+@click.option(
     "--table",
     "tables",
     metavar="NAME[:COLUMN,...]",
@@ -81,6 +88,7 @@ _FILE = click.Path(path_type=Path, dir_okay=False)
 def follow(
     *,
     dsns: tuple[str, ...],
+    schemas: tuple[str, ...],
     tables: tuple[str, ...],
     name: str | None,
     dsn_file: Path | None,
@@ -103,6 +111,7 @@ def follow(
 
     \b
     Examples:
+      pycluster follow postgresql://db/shop --schema public
       pycluster follow postgresql://db/shop --table orders:id,user_id --check
       pycluster follow postgresql://db/shop --table orders:id,user_id --table products
       pycluster follow --forget shop
@@ -116,11 +125,11 @@ def follow(
 
     try:
         if forget is not None:
-            if dsns or tables or check:
-                raise InputError("--forget cannot be combined with a DSN, --table or --check")
+            if dsns or schemas or tables or check:
+                raise InputError("--forget cannot be combined with a DSN, --schema, --table or --check")
             _forget(_connect_to_cache(path, url), forget)
             return
-        options = _parse_options(dsns, dsn_file, replicas, replica_file, tables, name, partitions)
+        options = _parse_options(dsns, dsn_file, replicas, replica_file, tables, schemas, name, partitions)
         set_process_title(f"follow {options.database.name}", short_name="pycluster-cdc")
         if check:
             _check(options)
@@ -168,8 +177,11 @@ def _check(options: "FollowerOptions") -> None:
     from pycluster.cdc.follower import check
     from pycluster.cdc.plan import describe
 
-    if problems := check(options).problems:
-        raise ConfigurationError(describe(problems))
+    plan = check(options)
+    for problem in plan.skipped:
+        click.echo(f"skipped: {problem.summary}")
+    if plan.problems:
+        raise ConfigurationError(describe(plan.problems))
     click.echo(f"{options.database.name} is ready to be followed")
 
 
@@ -190,10 +202,11 @@ def _parse_options(
     replicas: Sequence[str],
     replica_file: Path | None,
     tables: Sequence[str],
+    schemas: Sequence[str],
     name: str | None,
     partitions: int,
 ) -> "FollowerOptions":
-    from pycluster.cdc.options import FollowerOptions, parse_tables, read_dsn_file, split_dsn_lines
+    from pycluster.cdc.options import FollowerOptions, parse_scope, read_dsn_file, split_dsn_lines
     from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 
     try:
@@ -202,7 +215,7 @@ def _parse_options(
         raise InputError(
             f"cannot load psycopg ({exc}); run `{install_command(PSYCOPG_REQUIREMENT)}`"
         ) from exc
-    columns = parse_tables(tables)
+    scope = parse_scope(tables, schemas)
     if dsn_file is not None:
         dsns = [*dsns, *read_dsn_file(dsn_file)]
     elif not dsns:
@@ -223,7 +236,7 @@ def _parse_options(
         raise InputError("--name needs a name, not a connection string")
     database = DatabaseKeys(primary.database_name() if name is None else name)
     return FollowerOptions(
-        database=database, primary=primary, replicas=standbys, tables=columns, partitions=partitions
+        database=database, primary=primary, replicas=standbys, scope=scope, partitions=partitions
     )
 
 

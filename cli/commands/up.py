@@ -290,6 +290,7 @@ def up(
     follow_dsn: str | None,
     follow_file: Path | None,
     follow_tables: tuple[str, ...],
+    follow_schemas: tuple[str, ...],
     follow_name: str | None,
     follow_replicas: tuple[str, ...],
     log_format: logs.LogFormat | None,
@@ -362,7 +363,8 @@ def up(
         ),
     )
     directory, backups = ClusterDirectory(path), BackupOptions(backup_dir, backup_every, backup_keep)
-    follow = FollowOptions(follow_dsn, follow_tables, follow_name, follow_replicas).with_file(follow_file)
+    follow = FollowOptions(follow_dsn, follow_tables, follow_name, follow_replicas, follow_schemas)
+    follow = follow.with_file(follow_file)
     follower = follow.applied_to(directory) if follow.any_given else None
     if is_check:
         _validate(directory, up_options, backups)

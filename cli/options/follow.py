@@ -18,7 +18,14 @@ from pycluster.supervisor.startup.change_messages import print_notes
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-FOLLOW_OPTIONS = ("--follow", "--follow-file", "--follow-table", "--follow-name", "--follow-replica")
+FOLLOW_OPTIONS = (
+    "--follow",
+    "--follow-file",
+    "--follow-schema",
+    "--follow-table",
+    "--follow-name",
+    "--follow-replica",
+)
 
 
 def follow_options(command: F) -> F:
@@ -37,12 +44,20 @@ def follow_options(command: F) -> F:
             "any replicas from the other lines.",
         ),
         click.option(
+            "--follow-schema",
+            "follow_schemas",
+            metavar="NAME",
+            multiple=True,
+            help="Follow every table of this schema that is safe to publish. May be repeated, and replaces "
+            'the stored schemas; "" removes all.',
+        ),
+        click.option(
             "--follow-table",
             "follow_tables",
             metavar="NAME[:COLUMN,...]",
             multiple=True,
             help="Table to follow, with the columns by which cached values select rows. May be repeated, and "
-            "replaces the stored tables.",
+            'replaces the stored tables; "" removes all.',
         ),
         click.option(
             "--follow-name",
@@ -70,6 +85,7 @@ class FollowOptions:
     tables: tuple[str, ...] = ()
     name: str | None = None
     replicas: tuple[str, ...] = attrs.field(default=(), repr=False)
+    schemas: tuple[str, ...] = ()
 
     def with_file(self, file: Path | None) -> Self:
         """Add the contents of `--follow-file`. Raises `InputError` or `SecretFileError`."""
@@ -101,22 +117,26 @@ class FollowOptions:
         try:
             before = FollowerSettings.load(directory)
         except SupervisorError:
-            if not (self.dsn and self.tables):
+            if not (self.dsn and (self.tables or self.schemas)):
                 raise
             before = None
         dsn = self.dsn or (before.dsn if before else "")
-        tables = self.tables or (before.tables if before else ())
+        tables = tuple(filter(None, self.tables or (before.tables if before else ())))
+        schemas = tuple(filter(None, self.schemas or (before.schemas if before else ())))
         if not dsn:
             raise InputError("no database is followed yet; pass --follow DSN or --follow-file FILE too")
-        if not tables:
-            raise InputError("--follow needs at least one --follow-table NAME[:COLUMN,...]")
+        if not tables and not schemas:
+            raise InputError(
+                "--follow needs at least one --follow-table NAME[:COLUMN,...] or --follow-schema NAME"
+            )
         name = before.name if self.name is None and before and before.is_name_given else self.name
         replicas = tuple(filter(None, self.replicas or (before.replicas if before else ())))
         return FollowerSettings(
             dsn=dsn,
-            name=_validated_name(dsn, name or None, tables, replicas),
+            name=_validated_name(dsn, name or None, tables, schemas, replicas),
             is_name_given=bool(name),
             tables=tables,
+            schemas=schemas,
             replicas=replicas,
         )
 
@@ -171,14 +191,23 @@ def _change_notes(
             dropped.append(table)
         else:
             dropped += [f"column {each} of {table}" for each in columns if each not in kept[table]]
-    note = f"no longer followed: {', '.join(dropped)} (--follow-table replaces the stored tables)"
-    return [note] if dropped else []
+    notes = []
+    if dropped:
+        change = "no longer named" if after.schemas else "no longer followed"
+        notes.append(f"{change}: {', '.join(dropped)} (--follow-table replaces the stored tables)")
+    if schemas := [f"schema {each}" for each in before.schemas if each not in after.schemas]:
+        notes.append(
+            f"no longer followed: {', '.join(schemas)} (--follow-schema replaces the stored schemas)"
+        )
+    return notes
 
 
-def _validated_name(dsn: str, name: str | None, tables: tuple[str, ...], replicas: tuple[str, ...]) -> str:
+def _validated_name(
+    dsn: str, name: str | None, tables: tuple[str, ...], schemas: tuple[str, ...], replicas: tuple[str, ...]
+) -> str:
     """Check the arguments as `follow` does before it connects, and return the name. Raises `InputError`."""
     from pycluster.cdc.errors import ConfigurationError
-    from pycluster.cdc.options import parse_tables
+    from pycluster.cdc.options import parse_scope
     from pycluster.client.errors import UsageError
     from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 
@@ -191,11 +220,11 @@ def _validated_name(dsn: str, name: str | None, tables: tuple[str, ...], replica
     if name is not None and "://" in name:
         raise InputError("--follow-name needs a name, not a connection string")
     try:
-        parse_tables(tables)
+        parse_scope(tables, schemas)
         for number, replica in enumerate(replicas, 1):
             Dsn.parse(replica, f"replica {number}")
         primary = Dsn.parse(dsn, "the primary")
         return DatabaseKeys(name or primary.database_name()).name
     except (ConfigurationError, UsageError) as exc:
         message = str(exc).replace("--table", "--follow-table").replace("with --name", "with --follow-name")
-        raise InputError(message) from None
+        raise InputError(message.replace("--schema", "--follow-schema")) from None

@@ -180,7 +180,9 @@ follower:
   dsnKey: dsn
   # A key in the same Secret with the connection strings of the standbys that applications read from, one per line.
   replicasKey: ""
-  # The tables to follow, each as NAME[:COLUMN,...].
+  # The schemas in which every table that is safe to publish is followed, such as [public].
+  schemas: []
+  # Further tables or columns to follow, each as NAME[:COLUMN,...].
   tables: []
   # The name by which applications refer to the database. If empty, it is the name in the connection string.
   name: ""

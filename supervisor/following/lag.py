@@ -57,6 +57,11 @@ class FollowedDatabase:
         return sum(each.is_alive and each.state == FOLLOWING for each in self.followers)
 
     @property
+    def active(self) -> FollowerReport | None:
+        """The latest report of a follower that is applying changes."""
+        return next((each for each in self.followers if each.is_alive and each.state == FOLLOWING), None)
+
+    @property
     def summary(self) -> str:
         """The state and the lag as a phrase."""
         lag = "" if self.lag_s is None else f", lag {self.lag_s:.1f} s"
@@ -71,6 +76,7 @@ class FollowedDatabase:
     def lines(self) -> Iterator[str]:
         """Yield the lines for `status`."""
         yield f"{self.label}: {self.summary}"
+        yield from (f"  {line}" for line in (self.active.notes if self.active else ()))
         if self.configuration_error:
             yield "this host's follower cannot start:"
             yield from (f"  {line}" for line in self.configuration_error.splitlines())

@@ -151,7 +151,9 @@ class FollowerManager(HelperManager):
             is_current = request and identity and not self._is_outdated(request)
             if identity and is_current and (report := await self._wait_for_report(identity)):
                 if report.state == FOLLOWING:
-                    return StartResult(f"following the database {report.database}")
+                    return StartResult(
+                        "\n".join([f"following the database {report.database}", *report.notes])
+                    )
                 message = f"the follower is not following yet, and keeps trying: {report.detail}"
                 return StartResult(message, has_failed=report.state == FAILED)
             await trio.sleep(START_POLL_INTERVAL_S)
@@ -184,6 +186,7 @@ class FollowerManager(HelperManager):
             *(f"--name={settings.name}", f"--log-format={config.log_format}"),
             f"--log-file={self._directory.follower_log}",
             *(f"--table={table}" for table in settings.tables),
+            *(f"--schema={schema}" for schema in settings.schemas),
         ]
         # Unlike its command line, a process's environment is visible only to its own user.
         environment = {

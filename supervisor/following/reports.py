@@ -24,6 +24,7 @@ REPORTS_MAX = 500
 REPORT_CHARS_MAX = 16_384
 NAME_CHARS_MAX = 63
 DETAIL_CHARS_MAX = 1_000
+LINES_MAX = 10
 CLOCK_SKEW_MS_MAX = 60_000
 """A report with a time that is further in the future is invalid. It would hide its database's lag."""
 SILENT_AFTER_S = 5.0
@@ -40,6 +41,8 @@ class FollowerReport:
         detail: Why the follower is not following.
         age_s: The time since the report.
         lag_s: The age of the latest heartbeat that the follower has applied; None before the first.
+        skipped: The first reasons why tables of the followed schemas are not followed.
+        skipped_count: The number of all such reasons.
     """
 
     database: str
@@ -51,6 +54,17 @@ class FollowerReport:
     lag_s: float | None
     changed_rows: int
     generations: int
+    skipped: tuple[str, ...] = ()
+    skipped_count: int = 0
+
+    @property
+    def notes(self) -> list[str]:
+        """The lines about the tables that a working follower does not follow."""
+        lines = [self.detail] if self.detail else []
+        lines += [f"skipped: {each}" for each in self.skipped]
+        if (more := self.skipped_count - len(self.skipped)) > 0:
+            lines.append(f"skipped: {more} more; see the follower's log")
+        return lines
 
     @property
     def is_alive(self) -> bool:
@@ -116,7 +130,7 @@ def parse_report(text: str, now_ms: int) -> FollowerReport:
     """Parse one value of the hash. Raises `ValueError`, `KeyError`, `TypeError` or `RecursionError`."""
     if len(text) > REPORT_CHARS_MAX:
         raise ValueError("the report is too long")
-    fields = json.loads(text)
+    fields = {"skipped": [], "skipped_count": 0} | json.loads(text)  # older followers omit these
 
     def number(name: str, limit: int = 2**63) -> int:
         if type(fields[name]) is not int or not 0 <= fields[name] <= limit:
@@ -127,9 +141,12 @@ def parse_report(text: str, now_ms: int) -> FollowerReport:
         return max(now_ms - number(name, now_ms + CLOCK_SKEW_MS_MAX), 0) / 1_000
 
     def line(name: str, chars_max: int) -> str:
-        if not isinstance(fields[name], str):
+        return _printable(fields[name], chars_max)
+
+    def lines(name: str) -> tuple[str, ...]:
+        if not isinstance(fields[name], list):
             raise TypeError(f"invalid {name}")
-        return "".join(each if each.isprintable() else " " for each in fields[name][:chars_max])
+        return tuple(_printable(each, DETAIL_CHARS_MAX) for each in fields[name][:LINES_MAX])
 
     if fields["state"] not in (STARTING, FOLLOWING, STANDBY, FAILED, STOPPED) or not fields["database"]:
         raise ValueError("invalid state or database")
@@ -143,7 +160,15 @@ def parse_report(text: str, now_ms: int) -> FollowerReport:
         lag_s=age_s("as_of_ms") if fields["as_of_ms"] else None,
         changed_rows=number("changed_rows"),
         generations=number("generations"),
+        skipped=lines("skipped"),
+        skipped_count=number("skipped_count"),
     )
+
+
+def _printable(text: object, chars_max: int) -> str:
+    if not isinstance(text, str):
+        raise TypeError("a field is not a string")
+    return "".join(each if each.isprintable() else " " for each in text[:chars_max])
 
 
 EXISTS_QUERY = Query([("MEMORY", "USAGE", REPORTS_KEY)], _parse_exists)

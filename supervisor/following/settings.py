@@ -25,6 +25,7 @@ class FollowerSettings:
         name: The name by which applications refer to the database.
         is_name_given: False if `name` is derived from `dsn`, and therefore changes with it.
         tables: Each table as `NAME[:COLUMN,...]`.
+        schemas: The schemas whose tables are followed.
         replicas: The connection strings of the standbys that applications read from.
     """
 
@@ -32,6 +33,7 @@ class FollowerSettings:
     name: str = attrs.field(validator=instance_of(str))
     is_name_given: bool = False
     tables: tuple[str, ...] = attrs.field(validator=deep_iterable(instance_of(str)))
+    schemas: tuple[str, ...] = attrs.field(default=(), validator=deep_iterable(instance_of(str)))
     replicas: tuple[str, ...] = attrs.field(default=(), repr=False, validator=deep_iterable(instance_of(str)))
 
     @classmethod
@@ -42,6 +44,7 @@ class FollowerSettings:
             name=fields["name"],
             is_name_given=fields["is_name_given"],
             tables=tuple(fields["tables"]),
+            schemas=tuple(fields["schemas"]) if "schemas" in fields else (),
             replicas=tuple(fields["replicas"]),
         )
 

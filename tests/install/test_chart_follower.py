@@ -30,6 +30,11 @@ def test_two_followers_overlap_and_read_their_passwords_from_secrets() -> None:
     }
 
 
+def test_schemas_need_no_tables() -> None:
+    [container] = pod(render(*ENABLED, "--set", "follower.schemas={public,eu}"))["spec"]["containers"]
+    assert container["args"][1:] == ["--schema=public", "--schema=eu"]
+
+
 @pytest.mark.parametrize(
     ("values", "url"),
     [

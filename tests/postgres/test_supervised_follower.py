@@ -150,6 +150,18 @@ def test_working_follower_runs_until_its_successor_is_following(
 
 
 @pytest.mark.timeout(600)
+def test_up_and_status_list_the_skipped_tables_of_a_schema(host: Host, dsn: str) -> None:
+    execute(dsn, "CREATE TABLE keyless (id int)")
+    skipped = "skipped: table public.keyless has no replica identity"
+    started = host.up("--follow", dsn, "--follow-schema", "public")
+    assert (started.returncode, skipped in started.stdout + started.stderr) == (0, True), started.stderr
+    assert skipped in host.cli.succeed("status")
+    assert "keyless" not in host.cli.run("doctor").stdout
+    changed = host.cli.run("up", "--follow-schema", "", "--follow-table", "orders")
+    assert (changed.returncode, "no longer followed: schema public" in changed.stderr) == (0, True)
+
+
+@pytest.mark.timeout(600)
 def test_password_is_only_in_one_private_file(host: Host, dsn: str, tmp_path: Path) -> None:
     assert host.up("--follow", dsn, "--follow-table", "orders").returncode == 0
     host.wait_until_following()

@@ -14,6 +14,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.client import Cluster
+from pycluster.client.patterns.freshness.subscription import DatabaseKeys, Subscription
 
 
 class RunningFollower:
@@ -72,6 +73,12 @@ class FollowedDatabase:
         """Run and commit SQL, and return its rows, if any."""
         cursor = self.connection.execute(sql.encode(), params or None)
         return cursor.fetchall() if cursor.description else []
+
+    def followed(self) -> dict[str, list[str]]:
+        """Return the columns of each table in the subscription, as clients read it."""
+        keys = DatabaseKeys(self.name)
+        raw = self.client.get(keys.subscription)
+        return {one.name: sorted(one.columns) for one in Subscription.decode(keys, raw).tables} if raw else {}
 
     def follow(self, *tables: str, **options: Any) -> RunningFollower:
         """Like `start_follower`, and wait until the follower renews the leases."""

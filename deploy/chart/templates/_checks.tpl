@@ -49,8 +49,8 @@
   {{- if not .Values.follower.existingSecret -}}
     {{- fail "follower: the connection string is missing: store it in a Secret, and set follower.existingSecret" -}}
   {{- end -}}
-  {{- if not .Values.follower.tables -}}
-    {{- fail "follower: there are no tables to follow: set follower.tables" -}}
+  {{- if not (or .Values.follower.tables .Values.follower.schemas) -}}
+    {{- fail "follower: there are no tables to follow: set follower.tables or follower.schemas" -}}
   {{- end -}}
   {{- if and (eq .Values.follower.target "cluster") (not .Values.cluster.enabled) -}}
     {{- fail "follower: there are no shards: set cluster.enabled=true, or set follower.target=plain" -}}

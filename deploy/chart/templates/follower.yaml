@@ -56,6 +56,9 @@ spec:
             {{- with $follower.name }}
             - {{ printf "--name=%s" . | quote }}
             {{- end }}
+            {{- range $follower.schemas }}
+            - {{ printf "--schema=%s" . | quote }}
+            {{- end }}
             {{- range $follower.tables }}
             - {{ printf "--table=%s" . | quote }}
             {{- end }}

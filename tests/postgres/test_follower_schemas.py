@@ -1,0 +1,77 @@
+"""`--schema`, which follows every table that is safe to publish."""
+
+from support.cached_queries import ORDERS, CachedQuery
+from support.waiting import wait_until
+
+PUBLIC = ("--schema", "public")
+IDENTITIES = "SELECT oid, relreplident FROM pg_class WHERE relnamespace = 'public'::regnamespace ORDER BY 1"
+PUBLISHED = "SELECT tablename FROM pg_publication_tables ORDER BY 1"
+
+
+def test_tables_are_followed_by_the_indexed_columns_of_their_identity(database):
+    database.execute(f"""{ORDERS} CREATE INDEX ON orders (user_id) INCLUDE (note);
+        CREATE TABLE keyed (a int, b text, c int UNIQUE, PRIMARY KEY (a, b));
+        CREATE TABLE timed (at timestamptz PRIMARY KEY);
+        CREATE TABLE noted (id int, note text); ALTER TABLE noted REPLICA IDENTITY FULL;
+        CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id);
+        CREATE TABLE rest PARTITION OF events DEFAULT;
+        CREATE SCHEMA "E U"; CREATE TABLE "E U".orders (id int PRIMARY KEY);
+        CREATE SCHEMA other; CREATE TABLE other.ignored (id int PRIMARY KEY)""")
+    database.follow("noted:note", args=(*PUBLIC, "--schema", "E U"))
+    assert database.followed() == {
+        "public.orders": ["id", "user_id"],
+        "public.keyed": ["a", "b"],
+        "public.timed": [],
+        "public.noted": ["note"],
+        "public.events": ["id"],
+        "E U.orders": ["id"],
+    }
+    queries = [CachedQuery(database, user_id=number).warm() for number in (1, 2)]
+    database.execute("UPDATE orders SET note = 'c' WHERE id = 1")
+    assert [query.is_hit() for query in queries] == [False, True]
+
+
+def test_unsafe_tables_are_reported_and_stay_writable_and_unchanged(database):
+    database.execute(f"""{ORDERS} CREATE TABLE keyless (id int); CREATE VIEW a_view AS SELECT 1;
+        CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE);
+        CREATE TABLE nothing (id int PRIMARY KEY); ALTER TABLE nothing REPLICA IDENTITY NOTHING;
+        CREATE UNLOGGED TABLE scratch (id int PRIMARY KEY); CREATE MATERIALIZED VIEW totals AS SELECT 1""")
+    identities = database.execute(IDENTITIES)
+    follower = database.follow(args=PUBLIC)
+    assert database.execute(PUBLISHED) == [("orders",)]
+    assert database.execute(IDENTITIES) == identities
+    checked = database.run_follower(args=(*PUBLIC, "--check"))
+    assert (checked.returncode, follower.status()["skipped_count"]) == (0, 5)
+    for text in (checked.stdout, follower.log, " ".join(follower.status()["skipped"])):
+        for name in ("keyless", "deferred", "nothing"):
+            assert f"public.{name} has no replica identity" in text
+            database.execute(f"UPDATE {name} SET id = 1")
+        assert "scratch is unlogged" in text
+        assert "totals is a materialized view" in text
+    database.execute("ALTER TABLE keyless ADD PRIMARY KEY (id)")
+    wait_until(lambda: database.followed().get("public.keyless") == ["id"], "the table with its new key")
+
+
+def test_empty_schema_gains_and_loses_tables(database):
+    database.follow(args=PUBLIC)
+    database.execute(ORDERS)
+    query = CachedQuery(database, id=1)
+    wait_until(query.is_hit, "a cache hit")
+    database.execute("UPDATE orders SET note = 'c'")
+    assert not query.is_hit()
+    database.execute("ALTER TABLE orders RENAME TO sales")
+    wait_until(lambda: list(database.followed()) == ["public.sales"], "the new name")
+    database.execute("DROP TABLE sales")
+    wait_until(lambda: not database.followed(), "the table's removal")
+
+
+def test_role_publishes_its_own_tables_and_reports_the_sql_for_the_rest(database):
+    role = database.name
+    database.execute(f"""CREATE ROLE {role} LOGIN REPLICATION; GRANT CREATE ON DATABASE {role} TO {role};
+        CREATE TABLE theirs (id int PRIMARY KEY); {ORDERS} ALTER TABLE orders OWNER TO {role}""")
+    follower = database.follow(args=PUBLIC, dsn=database.server.dsn(database.name, role))
+    assert list(database.followed()) == ["public.orders"]
+    statement = 'ALTER PUBLICATION "pycluster" ADD TABLE ONLY "public"."theirs";'
+    follower.wait_for("following", statement)
+    database.execute(statement)
+    wait_until(lambda: "public.theirs" in database.followed(), "the published table")
