@@ -330,6 +330,11 @@ class Engine:
         Raises `EngineError` if the manifest is corrupt or lists a missing file.
         """
 
+    def assume_compressed_files(self) -> None:
+        """Treat the files of the startup load as written with `value-compression`, although they do not
+        record it.
+        """
+
     @property
     def is_loading(self) -> bool:
         """Whether the data files are being loaded. That excludes the snapshot of a full sync."""

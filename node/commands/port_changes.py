@@ -1,7 +1,9 @@
-"""``CONFIG SET``, ``ACL SETUSER`` and ``ACL DELUSER`` at a plain port or a proxy port.
+"""``CONFIG SET``, ``ACL SETUSER`` and ``ACL DELUSER`` at a plain port or a proxy port, and
+``CONFIG SET value-compression`` at any port.
 
-Such a port outlives the node behind it, so the supervisor commits the change to the cluster map. The engine
-has validated the command, and has replaced its arguments as each handler describes.
+Such a port outlives the node behind it, and the nodes of a shard must agree on compression. The supervisor
+therefore commits the change to the cluster map. The engine has validated the command, and has replaced its
+arguments as each handler describes.
 """
 
 import logging
@@ -56,8 +58,9 @@ class PortChangeCommands:
         }
 
     def set_settings(self, call: CommandCall) -> Awaitable[CommandReply]:
-        """The arguments are pairs of a canonical name and a normalized value."""
-        args = call.arguments
+        """The arguments are pairs of a canonical name and a normalized value, optionally followed by FORCE."""
+        is_forced = len(call.arguments) % 2 == 1
+        args = call.arguments[:-1] if is_forced else call.arguments
         given = {name.decode(): value for name, value in zip(args[::2], args[1::2], strict=True)}
         changes = [
             EarlyChange(name, self._entries.previous(name), value.decode("utf-8", "replace"))
@@ -66,7 +69,7 @@ class PortChangeCommands:
         unchanged = [
             name for name, before, after in changes if before == after == self._entries.current(name)
         ]
-        request = {"t": "SetPortSettings", "given": given, "unchanged": unchanged}
+        request = {"t": "SetPortSettings", "given": given, "unchanged": unchanged, "is_forced": is_forced}
         return self._commit("CONFIG SET", request, self._entries.early_changes(changes), OK)
 
     def set_user(self, call: CommandCall) -> Awaitable[CommandReply]:

@@ -90,6 +90,10 @@ impl Engine {
         self.core().load_rdb(&path).map_err(to_py_err)
     }
 
+    fn assume_compressed_files(&mut self) {
+        self.core().assume_compressed_files();
+    }
+
     #[getter]
     fn is_loading(&mut self) -> bool {
         self.core().is_loading()

@@ -49,6 +49,11 @@ impl Engine {
         Ok(self.reactor.schedule_early_tick()?)
     }
 
+    /// Treats the files of the startup load as written with `value-compression`, although they do not record it.
+    pub fn assume_compressed_files(&mut self) {
+        self.core.server.persistence.loading.compression.is_assumed = true;
+    }
+
     /// Returns whether the data files are being loaded. That excludes the snapshot of a full sync.
     pub fn is_loading(&self) -> bool {
         self.core.server.persistence.loading.is_active() && !self.core.server.replication.is_loading_snapshot

@@ -12,6 +12,7 @@ use pycluster_server::persistence::aof::{LoadError, has_rdb_magic, truncate};
 use pycluster_server::replication::loaded_position;
 use pycluster_server::scripts::Libraries;
 use pycluster_store::dialect::AofOwner;
+use pycluster_store::rdb::COMPRESSION_AUX_FIELD;
 use pycluster_store::rdb::read::{LoadOptions, Loader};
 use pycluster_store::rdb::write::ReplicationInfo;
 
@@ -53,6 +54,8 @@ pub(crate) struct AofLoad {
     pub loaded_bytes: u64,
     pub total_bytes: u64,
     pub keys_loaded: u64,
+    /// The latest value of `value-compression` that the files record.
+    pub was_compressed: bool,
     /// The tail that was truncated, if any. Set when loading ends.
     pub truncated: Option<TruncatedTail>,
     /// The replication position of the loaded data, if known.
@@ -133,6 +136,7 @@ impl AofLoad {
             loaded_bytes: 0,
             total_bytes,
             keys_loaded: 0,
+            was_compressed: false,
             truncated: None,
             position: None,
             buffer,
@@ -184,6 +188,7 @@ impl AofLoad {
             at = loader
                 .feed(bytes, &mut core.keyspace)
                 .map_err(|error| LoadError::Rdb { path: path.clone(), error })?;
+            self.was_compressed = loader.aux_value(COMPRESSION_AUX_FIELD.as_bytes()).is_some();
             // Commands may follow an RDB preamble, and may start exactly at the next chunk.
             if at > 0 && loader.is_finished() {
                 loader.log_skipped_module_data(path.display());
@@ -203,8 +208,12 @@ impl AofLoad {
             if !replay.is_torn_write(&path).map_err(|error| LoadError::Io { path: path.clone(), error })? {
                 return Err(LoadError::Commands { path, error });
             }
+            self.was_compressed = replay.compression().unwrap_or(self.was_compressed);
             self.truncate_tail(&path, replay)?;
             return Ok(true);
+        }
+        if let Stage::Commands(replay) = &open.stage {
+            self.was_compressed = replay.compression().unwrap_or(self.was_compressed);
         }
         self.open = Some(open);
         Ok(true)

@@ -75,6 +75,8 @@ impl AofStartupJob {
         server.persistence.aof.start(directory, false, fsync, offset).map_err(StartError::Open)?;
         server.update_stream_enabled(keyspace);
         server.set_aof_timestamp();
+        server.persistence.aof.compression = Some(self.load.was_compressed);
+        server.persistence.aof.set_compression(&server.stream.log, server.config.value_compression);
         server.persistence.aof.write_file_header(server.replication_info(keyspace), server.stream_db());
         Ok(())
     }
@@ -100,6 +102,7 @@ impl Job for AofStartupJob {
             total_bytes: self.load.total_bytes,
             loaded_bytes: self.load.loaded_bytes,
             keys_loaded: self.load.keys_loaded,
+            was_compressed: self.load.was_compressed,
             ..Progress::default()
         }
     }

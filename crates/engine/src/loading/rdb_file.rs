@@ -9,6 +9,7 @@ use pycluster_server::Core;
 use pycluster_server::replication::loaded_position;
 use pycluster_server::scripts::Libraries;
 use pycluster_server::server::{Job, LoadError, LoadErrorCause, Progress};
+use pycluster_store::rdb::COMPRESSION_AUX_FIELD;
 use pycluster_store::rdb::read::{LoadOptions, Loader, RdbError};
 
 /// The size of each read, and the number of bytes parsed per step.
@@ -93,6 +94,7 @@ impl Job for RdbFile {
         let used_bytes = self.loader.aux_value(b"used-mem").and_then(parse_i64);
         Progress {
             writer_used_bytes: used_bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or(0),
+            was_compressed: self.loader.aux_value(COMPRESSION_AUX_FIELD.as_bytes()).is_some(),
             total_bytes: self.total_bytes,
             loaded_bytes: self.loader.offset(),
             keys_loaded: counts.keys,

@@ -88,6 +88,11 @@ impl Replay {
         self.reader.position_tracker()
     }
 
+    /// Returns the latest value of `value-compression` that the file records, if any.
+    pub(super) fn compression(&self) -> Option<bool> {
+        self.reader.compression()
+    }
+
     /// Returns the currently selected database.
     pub(super) fn db(&self) -> usize {
         self.runner.session.db

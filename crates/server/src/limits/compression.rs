@@ -92,6 +92,43 @@ pub(crate) fn apply_setting(keyspace: &mut Keyspace, server: &mut Server) {
     allowance.bytes = raised_bytes.map_or(0, |bytes| allowance.bytes.saturating_sub(bytes));
 }
 
+/// The state of [`follow_loaded_files`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LoadCompression {
+    /// Whether the files were written with compression although they do not record it, as in release 0.5.0.
+    pub is_assumed: bool,
+    is_switched_on: bool,
+}
+
+/// Switches compression on if a standalone node loads files that were written with it and exceed `maxmemory` without
+/// it. `is_recorded` is the setting at the current position in the files. In a cluster, the map decides.
+pub(crate) fn follow_loaded_files(
+    keyspace: &mut Keyspace,
+    server: &mut Server,
+    is_recorded: bool,
+    is_done: bool,
+) {
+    let LoadCompression { is_assumed, is_switched_on } = server.persistence.loading.compression;
+    if server.ownership.is_member || server.config.value_compression && !is_switched_on {
+        return;
+    }
+    let limit_bytes = server.config.maxmemory;
+    let is_needed = (is_recorded || is_assumed)
+        && (is_switched_on || limit_bytes > 0 && counted_bytes(keyspace, server) > limit_bytes);
+    if is_needed != is_switched_on {
+        server.persistence.loading.compression.is_switched_on = is_needed;
+        server.config.value_compression = is_needed;
+        apply_setting(keyspace, server);
+        keyspace.compress_loaded(0);
+        server.persistence.aof.set_compression(&server.stream.log, is_needed);
+    }
+    if is_needed && is_done {
+        log_lines::add(
+            "switched 'value-compression' on, because the data was saved with it and exceeds 'maxmemory' without it",
+        );
+    }
+}
+
 /// Records that a key comes from a backup or another server, where the same keys may have fitted.
 pub fn record_restore(keyspace: &mut Keyspace, server: &mut Server, payload_bytes: usize) {
     server.memory.allowance.has_restored = true;

@@ -7,6 +7,7 @@ use pycluster_store::rdb::read::RdbError;
 use pycluster_system::clock::{Now, monotonic_us};
 
 use super::Core;
+use crate::limits::compression::{LoadCompression, follow_loaded_files};
 use crate::persistence::aof::StartError;
 
 /// The length of a slice. Clients wait up to this long for their LOADING error.
@@ -54,6 +55,8 @@ pub struct Progress {
     pub keys_expired: u64,
     /// The memory usage of the server that wrote the file, if the file records it.
     pub writer_used_bytes: u64,
+    /// Whether `value-compression` was on when the latest loaded data was written.
+    pub was_compressed: bool,
     /// Function libraries that were skipped because they are invalid.
     pub ignored: u64,
 }
@@ -77,6 +80,7 @@ pub struct Loading {
     started: Option<Now>,
     /// The progress of the current or most recent job.
     pub progress: Progress,
+    pub compression: LoadCompression,
     failure: Option<LoadError>,
 }
 
@@ -125,9 +129,14 @@ impl Core {
     /// Continues loading for one time slice. Returns true if more remains.
     pub fn run_load_slice(&mut self) -> bool {
         let Some(mut job) = self.server.persistence.loading.job.take() else { return false };
-        let start_us = monotonic_us();
+        let (start_us, is_from_files) = (monotonic_us(), !self.server.replication.is_loading_snapshot);
         let result = loop {
-            match job.step(self) {
+            let step = job.step(self);
+            if is_from_files {
+                let (is_recorded, is_done) = (job.progress().was_compressed, matches!(step, Ok(true)));
+                follow_loaded_files(&mut self.keyspace, &mut self.server, is_recorded, is_done);
+            }
+            match step {
                 Ok(false) if monotonic_us() - start_us < SLICE_US => {}
                 result => break result,
             }

@@ -24,6 +24,8 @@ pub use finisher::OutputFinisher;
 pub use libraries::{dump_libraries, restore_libraries};
 pub use payload::dump_payload;
 
+/// The auxiliary field that is present if `value-compression` was on, so that the data may fit only compressed.
+pub const COMPRESSION_AUX_FIELD: &str = "pycluster-compression";
 /// The auxiliary field that lists the clients of a Redis port that must not be restored.
 pub const DISCONNECTED_AUX_FIELD: &str = "pycluster-disconnected";
 /// The auxiliary field that lists the subscriptions that proxies will restore after a planned restart.

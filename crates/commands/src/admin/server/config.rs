@@ -57,7 +57,13 @@ fn set(call: &mut Call<'_>) -> CommandResult {
     if sets_compression {
         check_decompression(call, &pairs, is_forced).map_err(to_command_error)?;
     }
-    if change_for_client(call, pairs)? {
+    // The nodes of a shard must agree on compression, so a client cannot change it on only one of them.
+    let is_for_shard = sets_compression
+        && call.server.ownership.is_member
+        && !call.session.flags.contains(SessionFlags::INTERNAL);
+    if is_for_shard {
+        set_at_port(call, &pairs, is_forced)?;
+    } else if change_for_client(call, pairs)? {
         call.reply.ok();
     }
     Ok(())
@@ -93,7 +99,7 @@ pub(crate) fn change_for_client(
     call: &mut Call<'_>,
     pairs: Vec<(&[u8], &[u8])>,
 ) -> Result<bool, CommandError> {
-    if is_port_client(call) && set_at_port(call, &pairs)? {
+    if is_port_client(call) && set_at_port(call, &pairs, false)? {
         return Ok(false);
     }
     apply_settings(call, pairs.clone())?;
@@ -103,7 +109,7 @@ pub(crate) fn change_for_client(
 
 /// Validates the settings and commits them for all nodes of the port. Returns false if they concern only this
 /// node.
-fn set_at_port(call: &mut Call<'_>, pairs: &[(&[u8], &[u8])]) -> Result<bool, CommandError> {
+fn set_at_port(call: &mut Call<'_>, pairs: &[(&[u8], &[u8])], is_forced: bool) -> Result<bool, CommandError> {
     let mut changed = call.server.config.clone();
     changed.set_all(pairs.iter().copied()).map_err(to_command_error)?;
     check_descriptor_limit(&changed, call.server.config.maxclients).map_err(to_command_error)?;
@@ -115,6 +121,7 @@ fn set_at_port(call: &mut Call<'_>, pairs: &[(&[u8], &[u8])]) -> Result<bool, Co
         return Ok(false);
     }
     let change = rows.iter().flat_map(|row| [row.name.as_bytes().to_vec(), row.get_bytes(&changed)]);
+    let change = change.chain(is_forced.then(|| b"FORCE".to_vec()));
     // Python sends the reply, which reports any failure to apply the settings.
     if commit_port_change(call, change.collect())? && apply_settings(call, pairs.to_vec()).is_err() {
         log_lines::add("a transaction's CONFIG SET takes effect only once it is committed");

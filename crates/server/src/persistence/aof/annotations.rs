@@ -1,5 +1,5 @@
-//! AOF annotations: comment lines between commands that record a timestamp (`#TS:1700000000`) or the
-//! replication position.
+//! AOF annotations: comment lines between commands that record a timestamp (`#TS:1700000000`), the
+//! replication position or the setting `value-compression`.
 
 use pycluster_store::rdb::write::ReplicationInfo;
 
@@ -22,6 +22,16 @@ pub(super) enum Annotation {
 /// Parses a timestamp annotation into Unix seconds. Returns `None` for any other line.
 pub(super) fn parse_timestamp(line: &[u8]) -> Option<i64> {
     std::str::from_utf8(line).ok()?.strip_prefix("#TS:")?.trim_end().parse().ok()
+}
+
+/// Returns the annotation that records `value-compression`.
+pub(super) fn compression_line(is_on: bool) -> &'static [u8] {
+    if is_on { b"#COMPRESSION:yes\r\n" } else { b"#COMPRESSION:no\r\n" }
+}
+
+/// Parses a [`compression_line`]. Returns `None` for any other line.
+pub(super) fn parse_compression(line: &[u8]) -> Option<bool> {
+    [true, false].into_iter().find(|&is_on| line == compression_line(is_on))
 }
 
 /// Finds the end of the annotation at the start of `bytes`.

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use pycluster_resp::{Args, Parser, Progress, RequestLimits};
 
-use super::annotations::{Annotation, parse_timestamp, scan_annotation};
+use super::annotations::{Annotation, parse_compression, parse_timestamp, scan_annotation};
 use super::position::PositionTracker;
 use super::zero_tail::ends_in_zeros;
 
@@ -54,6 +54,8 @@ pub struct CommandReader {
     position: PositionTracker,
     /// The first and last timestamp annotations so far, in Unix seconds.
     time_range: Option<(i64, i64)>,
+    /// The value of `value-compression` in the latest annotation that records it.
+    compression: Option<bool>,
 }
 
 impl CommandReader {
@@ -75,6 +77,11 @@ impl CommandReader {
     /// Returns the first and last timestamp annotations so far, if there were any.
     pub fn time_range(&self) -> Option<(i64, i64)> {
         self.time_range
+    }
+
+    /// Returns the latest value of `value-compression` so far, if an annotation has recorded one.
+    pub fn compression(&self) -> Option<bool> {
+        self.compression
     }
 
     /// Returns true if a command has been received only in part.
@@ -133,6 +140,7 @@ impl CommandReader {
                             self.time_range =
                                 Some((self.time_range.map_or(unix_s, |(first, _)| first), unix_s));
                         }
+                        self.compression = parse_compression(&remaining[..length]).or(self.compression);
                         at += length;
                         self.offset += length as u64;
                         continue;

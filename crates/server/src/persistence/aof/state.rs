@@ -14,7 +14,7 @@ use pycluster_store::rdb::write::ReplicationInfo;
 use pycluster_system::clock::Now;
 use rustix::event::{EventfdFlags, eventfd};
 
-use super::annotations::{EndMarker, PositionMarker};
+use super::annotations::{EndMarker, PositionMarker, compression_line};
 use super::directory::Directory;
 use super::messages::{Event, Progress, WriterOptions, WriterRequest};
 use super::rewrite::RewriteState;
@@ -50,6 +50,8 @@ pub struct Aof {
     /// True until the first rewrite completes. The files on disk cannot be loaded before then.
     awaits_first_rewrite: bool,
     pub(super) timestamps: Timestamps,
+    /// The value of `value-compression` that the files record.
+    pub compression: Option<bool>,
     /// The replication position in the latest position marker.
     last_marker: Option<ReplicationInfo>,
     /// The background task that post-processes a finished snapshot.
@@ -319,6 +321,17 @@ impl Aof {
         self.thread.as_ref().map(|thread| thread.temporary_base.clone())
     }
 
+    /// Records `value-compression` for subsequent commands, if it has changed.
+    pub fn set_compression(&mut self, log: &Log, is_on: bool) {
+        if self.compression.replace(is_on).unwrap_or(false) != is_on {
+            self.flush_to_writer(log);
+            self.send(WriterRequest::Append {
+                bytes: compression_line(is_on).to_vec(),
+                end: self.submitted_offset,
+            });
+        }
+    }
+
     /// Rotates to a new incremental file and writes its header with [`Self::begin_file`].
     pub(crate) fn rotate(&mut self, log: &Log, position: ReplicationInfo, db: Option<usize>) {
         self.flush_to_writer(log);
@@ -331,6 +344,9 @@ impl Aof {
     /// commands can be replayed without the earlier ones.
     pub fn write_file_header(&mut self, position: ReplicationInfo, db: Option<usize>) {
         let (mut bytes, mut select_command) = (Vec::new(), Vec::new());
+        if self.compression == Some(true) {
+            bytes.extend(compression_line(true));
+        }
         if let Some(db) = db {
             bytes.extend(self.timestamps.take_annotation().unwrap_or_default().into_bytes());
             write_command(&mut select_command, [b"SELECT", db.to_string().as_bytes()].into_iter());

@@ -21,12 +21,19 @@ impl Server {
     /// The files can't be opened. `appendonly` is then reset to `no`.
     pub fn apply_aof_settings(&mut self, keyspace: &mut Keyspace) -> Result<(), ConfigError> {
         self.persistence.aof.set_fsync(self.config.aof.fsync);
+        self.persistence.aof.set_compression(&self.stream.log, self.config.value_compression);
         if !self.config.aof.timestamps {
             self.persistence.aof.stop_timestamps();
         }
         match (self.config.aof.enabled, self.persistence.aof.is_enabled()) {
             // The end of a full sync enables the AOF.
-            (true, false) if !self.replication.is_loading_snapshot => self.enable_aof(keyspace),
+            (true, false) if self.replication.is_loading_snapshot => Ok(()),
+            // A rewrite during the startup load would replace the files with a part of their data.
+            (true, false) if self.persistence.loading.is_active() => {
+                self.persistence.aof.rewrites.scheduled = true;
+                Ok(())
+            }
+            (true, false) => self.enable_aof(keyspace),
             (false, true) => {
                 abort_rewrite(keyspace, self);
                 self.persistence.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));

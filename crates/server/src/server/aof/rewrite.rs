@@ -18,6 +18,7 @@ impl Core {
     pub fn rewrite_if_scheduled(&mut self) {
         let can_begin = self.server.persistence.snapshots.running.is_none()
             && !self.server.scripting.scripts.is_busy()
+            && !self.server.persistence.loading.is_active()
             && !self.server.replication.is_loading_snapshot;
         if self.server.persistence.aof.rewrites.scheduled && can_begin {
             self.server.resume_aof(&mut self.keyspace);

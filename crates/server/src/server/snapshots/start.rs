@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use pycluster_store::keyspace::Keyspace;
 use pycluster_store::once;
-use pycluster_store::rdb::DISCONNECTED_AUX_FIELD;
 use pycluster_store::rdb::write::{FileInfo, write_aux, write_header, write_library};
+use pycluster_store::rdb::{COMPRESSION_AUX_FIELD, DISCONNECTED_AUX_FIELD};
 use pycluster_store::rdb::{Encoder, Format};
 use pycluster_store::search::CATALOG_AUX_FIELD;
 
@@ -64,6 +64,9 @@ pub(super) fn encode_full_header(
     format: Format,
 ) -> Encoder {
     let mut encoder = encode_base_header(keyspace, server, purpose, format);
+    if server.config.value_compression {
+        write_aux(COMPRESSION_AUX_FIELD, b"yes", &mut encoder);
+    }
     for (name, text) in keyspace.state_fields(server.replication.is_replica()) {
         write_aux(name, text.as_bytes(), &mut encoder);
     }
