@@ -58,7 +58,7 @@ class PortChangeCommands:
         }
 
     def set_settings(self, call: CommandCall) -> Awaitable[CommandReply]:
-        """The arguments are pairs of a canonical name and a normalized value, optionally followed by FORCE."""
+        """The arguments are pairs of a canonical name and a normalized value, and then FORCE if given."""
         is_forced = len(call.arguments) % 2 == 1
         args = call.arguments[:-1] if is_forced else call.arguments
         given = {name.decode(): value for name, value in zip(args[::2], args[1::2], strict=True)}
