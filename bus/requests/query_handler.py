@@ -14,8 +14,6 @@ from pycluster.bus.requests.settings_handler import query_supervisor_settings
 from pycluster.bus.requests.user_updates import ValidatedChanges
 from pycluster.cluster.map.cluster_map import HostId
 from pycluster.cluster.messages.host_requests import (
-    BackupScheduleReply,
-    BackupScheduleRequest,
     HistoryReply,
     HistoryRequest,
     HostRequest,
@@ -27,7 +25,6 @@ from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.settings import SettingsReply, SettingsRequest, ValidateSettings
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError
-from pycluster.shared_state.backup_schedule import SCHEDULE_FILE_NAME, scheduled_backup_folder
 from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
     PENDING_FILE_NAME,
@@ -106,15 +103,10 @@ class HostQueryHandler:
             return _error_reply(query, "the request timed out", is_silent=True)
 
     def _handle_locally(
-        self, query: BackupScheduleRequest | HistoryRequest | RestartHost | RestartStatusRequest
-    ) -> BackupScheduleReply | HistoryReply | RestartStatus:
+        self, query: HistoryRequest | RestartHost | RestartStatusRequest
+    ) -> HistoryReply | RestartStatus:
         """Handle a query addressed to this host. Blocks."""
         match query:
-            case BackupScheduleRequest():
-                try:
-                    return BackupScheduleReply(folder=scheduled_backup_folder(self._directory))
-                except (OSError, ValueError) as exc:
-                    return BackupScheduleReply(problem=f"cannot read {SCHEDULE_FILE_NAME}: {exc}")
             case HistoryRequest():
                 try:
                     return HistoryReply(lines=tuple(self._read_history(query)))
@@ -142,11 +134,9 @@ class HostQueryHandler:
 
 def _error_reply(
     query: HostRequest, problem: str, *, is_silent: bool = False
-) -> BackupScheduleReply | HistoryReply | RestartStatus | SettingsReply:
+) -> HistoryReply | RestartStatus | SettingsReply:
     if isinstance(query, SettingsRequest):
         return SettingsReply(problem=problem, is_unreachable=is_silent)
     if isinstance(query, HistoryRequest):
         return HistoryReply(problem=problem)
-    if isinstance(query, BackupScheduleRequest):
-        return BackupScheduleReply(problem=problem)
     return RestartStatus(problem=problem)

@@ -16,9 +16,10 @@ from pycluster.cluster.placement.messages import DrainHosts
 from pycluster.node.settings.layers import Source
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.reporting.output import ignore_hangup
-from pycluster.supervisor.backups.host_removal import check_backups_continue
 from pycluster.supervisor.connections.placement_requests import local_client
+from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
 from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.duties import check_duties_continue
 from pycluster.supervisor.directory.host_names import find_host, matching_hosts
 from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.directory.opening import open_running_cluster
@@ -26,6 +27,7 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.host_options import read_secret
 from pycluster.supervisor.provisioning.joining import JoinTarget
+from pycluster.supervisor.state.host import HostState
 
 
 @click.command("remove-host")
@@ -98,8 +100,11 @@ def remove_host(
     else:
         state = complete_state(client)
         preview = preview_drain(state, hosts, is_forced=force, shares_cache=shares_cache)
-        for warning in check_backups_continue(client, state.cluster_map, hosts):
-            click.echo(escape_line(warning), err=True)
+        check_duties_continue(state.cluster_map, hosts)
+        if via is None and mixed_version_notes(known_versions(HostState(directory, config))):
+            click.echo(
+                "warning: during an upgrade, a host's backups and follower may end unnoticed", err=True
+            )
         if warning := quorum_warning(state.cluster_map, hosts):
             click.echo(warning, err=True)
         if preview.obstacle:

@@ -35,6 +35,7 @@ from pycluster.supervisor.diagnostics.versions import known_versions, mixed_vers
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.duties import ended_duties
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError
 from pycluster.supervisor.following.lag import followed_databases
@@ -202,6 +203,7 @@ def cluster_report(host: HostState) -> ClusterReport:
         missing_history=history.missing,
         versions=known_versions(host),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
+        ended_duties=tuple(each.ended_problem for each in ended_duties(cluster_map)) if cluster_map else (),
         hosts_away=fenced_hosts(host) if config.bus_port else (),
         unix_sockets=str(socket_directory(directory.path)) if has_sockets else "",
         proxy=_proxy_process(host) if config.proxy_ports else None,
@@ -296,7 +298,8 @@ def status_text(
         for port, stats in report.proxy_stats.items()
         if (problem := describe_refused_clients(stats))
     ]
-    problems += filter(None, (report.backup_problem, report.password_problem))
+    problems += filter(None, (report.backup_problem, report.password_problem, report.description_problem))
+    problems += report.ended_duties
     problems += mixed_version_notes(report.versions)
     problems += notes
     if report.all_nodes:

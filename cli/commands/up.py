@@ -4,21 +4,17 @@ import os
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import attrs
 import click
 
-from pycluster.cli.options.common import YES_NO, host_options, settings_from_options, tls_options
-from pycluster.cli.options.follow import (
-    FOLLOW_OPTIONS,
-    FollowOptions,
-    apply_to_running,
-    follow_options,
-    store_for_start,
-)
+from pycluster.cli.options.common import YES_NO, host_options, tls_options
+from pycluster.cli.options.follow import FOLLOW_OPTIONS, follow_options
 from pycluster.cli.options.parser import parse_options
 from pycluster.cli.options.process import ProcessOptions
 from pycluster.cli.options.settings_command import USED_CONFIG_FILE_KEY, SettingsCommand
+from pycluster.cli.options.up_records import pop_backup_options, pop_follow_options, to_up_options
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.node.proxy.spec import DERIVED_WORKERS_MAX, WORKERS_MAX
 from pycluster.runtime import clock
@@ -33,7 +29,6 @@ from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.backups.options import BackupOptions, backup_options
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
 from pycluster.supervisor.diagnostics.outage import find_outage, wait_for_discovery
@@ -48,13 +43,12 @@ from pycluster.supervisor.provisioning.exposure import (
     memcached_auth_notes,
     password_warnings,
 )
-from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
 from pycluster.supervisor.provisioning.machine import (
     check_open_file_limit,
     memory_warnings,
 )
 from pycluster.supervisor.provisioning.placement_options import PlacementOptions
-from pycluster.supervisor.provisioning.ports import console_url, parse_console_port
+from pycluster.supervisor.provisioning.ports import console_url
 from pycluster.supervisor.provisioning.proxy_ports import cache_database_warnings
 from pycluster.supervisor.provisioning.start_users import config_file_user_notes
 from pycluster.supervisor.provisioning.up_options import (
@@ -64,12 +58,8 @@ from pycluster.supervisor.provisioning.up_options import (
     REPLICAS_DEFAULT,
     UpOptions,
 )
-from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
-from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
-from pycluster.supervisor.settings.redis_cache_ports import parse_cache_ports, parse_redis_ports
-from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings, normalize_units
-from pycluster.supervisor.settings.tls_settings import with_absolute_paths
+from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings
+from pycluster.supervisor.startup.backup_options import BackupOptions, backup_options
 from pycluster.supervisor.startup.change_messages import (
     client_credentials,
     describe_running_limits,
@@ -261,47 +251,15 @@ OPTION_GROUPS = {
 @click.argument("options", nargs=-1, type=click.UNPROCESSED, metavar="[--NAME VALUE]...")
 def up(
     *,
-    nodes: int | None,
-    replicas: int | None,
-    placement: str | None,
-    port: int | None,
-    redis_ports: tuple[str, ...],
-    cache_ports: tuple[str, ...],
-    proxy_ports: tuple[str, ...],
-    proxy_workers: int | None,
-    plain_ports: tuple[str, ...],
-    memcached_ports: tuple[str, ...],
-    bus_port: int | None,
-    metrics_port: int | None,
-    console_port: str | None,
-    announce_host: str | None,
-    join: str,
-    secret_file: Path | None,
-    primaries: int,
-    bind: str | None,
     path: Path,
     detach: bool,
-    cache: str | None,
-    makes_certificates: bool,
-    tls_names: tuple[str, ...] | None,
-    backup_dir: str | None,
-    backup_every: str | None,
-    backup_keep: int | None,
-    follow_dsn: str | None,
-    follow_file: Path | None,
-    follow_tables: tuple[str, ...],
-    follow_schemas: tuple[str, ...],
-    follow_name: str | None,
-    follow_replicas: tuple[str, ...],
-    log_format: logs.LogFormat | None,
     rebuild_state: bool,
-    is_separate: bool,
     yes: bool,
     lifeline: int | None,
     is_successor: bool,
     is_check: bool,
     options: tuple[str, ...],
-    **named_settings: str | int | None,
+    **values: Any,
 ) -> None:
     """Start a cluster, or reconfigure a running one.
 
@@ -327,44 +285,13 @@ def up(
     settings = pop_secrets_from_env() | parse_options(options)
     process = ProcessOptions.pop_from(settings)
     detach = detach or process.detach
-    settings |= settings_from_options(named_settings)
-    settings = with_absolute_paths(normalize_units(settings))
-    wanted_ports, closed_ports = split_closed_ports(plain_ports)
-    ports, memcached = parse_plain_ports(wanted_ports), parse_memcached_ports(memcached_ports)
-    proxy, redis = parse_proxy_ports(proxy_ports), parse_redis_ports(redis_ports)
-    up_options = UpOptions(
-        nodes=nodes,
-        replicas=replicas,
-        placement=PlacementOptions(placement, replicas) if placement else PlacementOptions(),
-        port=port,
-        bind=bind,
-        log_format=log_format,
-        metrics_port=metrics_port,
-        console=None if console_port is None else parse_console_port(console_port),
-        redis_ports=redis,
-        cache_ports=parse_cache_ports(cache_ports),
-        plain_ports=tuple(ports),
-        closed_ports=closed_ports,
-        memcached_ports=memcached.ports,
-        proxy_ports=attrs.evolve(proxy, ports=(*proxy.ports, *memcached.proxied)),
-        proxy_workers=proxy_workers,
-        port_settings={**ports, **redis.settings, **memcached.settings},
-        cache=None if cache is None else parse_cache_size(cache),
-        settings=settings,
-        makes_certificates=makes_certificates,
-        tls_names=tls_names,
-        hosts=HostOptions(
-            join=join,
-            secret=read_secret(secret_file),
-            bus_port=bus_port,
-            announce_host=announce_host,
-            primaries=primaries,
-            is_separate=is_separate,
-        ),
+    directory, backups, follow = (
+        ClusterDirectory(path),
+        pop_backup_options(values),
+        pop_follow_options(values),
     )
-    directory, backups = ClusterDirectory(path), BackupOptions(backup_dir, backup_every, backup_keep)
-    follow = FollowOptions(follow_dsn, follow_tables, follow_name, follow_replicas, follow_schemas)
-    follow = follow.with_file(follow_file)
+    up_options = to_up_options(values, settings)
+    settings = up_options.settings
     follower = follow.applied_to(directory) if follow.any_given else None
     if is_check:
         _validate(directory, up_options, backups)
@@ -374,13 +301,13 @@ def up(
     print_notes(process.notes)
     check_open_file_limit()
     needs = StartNeeds(
-        settings=settings, ports=up_options.opened_ports, backup_dir=backup_dir, pid_file=process.pid_file
+        settings=settings, ports=up_options.opened_ports, backup_dir=backups.folder, pid_file=process.pid_file
     )
     print_notes(switch_to_owner(directory, needs))
     is_applied = backups.any_given and backups.apply_to_running(directory)
     if up_options == UpOptions() and (is_applied or (follow.any_given and is_supervised(directory))):
-        if follow.any_given:
-            apply_to_running(directory, follower)
+        if follower:
+            follower.apply_to_running(directory)
         return
     claimed = claim_directory(
         directory,
@@ -405,29 +332,32 @@ def up(
             notes += ack_replicas_warnings(config, min_replica_count(directory, config))
         if settings.get("requirepass"):
             notes += password_warnings(config, settings)
-        if memcached.ports or memcached.proxied or settings.keys() & {"requirepass", "aclfile", USERS}:
+        has_memcached = any(each.is_memcached for each in up_options.proxy_ports.ports)
+        if up_options.memcached_ports or has_memcached or settings.keys() & {"requirepass", "aclfile", USERS}:
             notes += memcached_auth_notes(config)
         if up_options.cache_ports.opened:
             notes += cache_database_warnings(path, config)
         if USED_CONFIG_FILE_KEY in click.get_current_context().meta:
             notes += config_file_user_notes(path, config, settings)
         print_notes(notes)
-    if placement is not None:
+    if up_options.placement.mode is not None:
         claimed = _change_placement(directory, up_options.placement, claimed)
     if claimed is None:
         if config is not None and up_options.affects_memory:
             print_notes(describe_running_limits(directory, config))
-        if join:
+        if up_options.hosts.join:
             wait_for_discovery(directory)
         if config is not None and config.bus_port and (outage := find_outage(directory)):
             print_notes([f"warning: {outage.reason}"])
-        if follow.any_given:
-            apply_to_running(directory, follower)
+        if follower:
+            follower.apply_to_running(directory)
         return
-    if backups.any_given:
-        backups.applied_to(directory).store(directory.path)
-    if follow.any_given:
-        store_for_start(directory, follower)
+    start = (
+        backups.store_for_start(directory, claimed.start_facts) if backups.any_given else claimed.start_facts
+    )
+    claimed = attrs.evolve(
+        claimed, start_facts=follower.store_for_start(directory, start) if follower else start
+    )
     supervise(
         claimed, path, started_ms=started_ms, detach=detach, lifeline=lifeline, own_pid_file=process.pid_file
     )

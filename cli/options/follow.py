@@ -10,6 +10,11 @@ import click
 
 from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
 from pycluster.supervisor.connections import control
+from pycluster.supervisor.description.duties import describe_scope, follower_with, scope_of
+from pycluster.supervisor.description.last_start import StartFacts, outdated_warning
+from pycluster.supervisor.description.saved_duties import dismissed_duties, review_duties, saved_duties
+from pycluster.supervisor.directory.duties import FOLLOWER
+from pycluster.supervisor.directory.facts import Facts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.following.settings import FollowerSettings, store_settings
@@ -104,8 +109,8 @@ class FollowOptions:
         """True if at least one option was given."""
         return self != FollowOptions()
 
-    def applied_to(self, directory: ClusterDirectory) -> FollowerSettings | None:
-        """Return the stored settings with these options applied; None stops following.
+    def applied_to(self, directory: ClusterDirectory) -> "FollowerChange":
+        """Apply these options to the stored settings, or to the cluster's if this host has none.
 
         Raises:
             InputError: the options are incomplete or invalid.
@@ -113,58 +118,104 @@ class FollowOptions:
         if self.dsn == "":
             if self != FollowOptions(""):
                 raise InputError('--follow "" stops following, so it takes no other --follow options')
-            return None
+            return FollowerChange(None, dismissed_duties(directory, FOLLOWER))
         try:
             before = FollowerSettings.load(directory)
         except SupervisorError:
             if not (self.dsn and (self.tables or self.schemas)):
                 raise
             before = None
+        duties, facts = saved_duties(directory, FOLLOWER)
+        followed = {each.subject for each in duties}
         dsn = self.dsn or (before.dsn if before else "")
-        tables = tuple(filter(None, self.tables or (before.tables if before else ())))
-        schemas = tuple(filter(None, self.schemas or (before.schemas if before else ())))
-        if not dsn:
-            raise InputError("no database is followed yet; pass --follow DSN or --follow-file FILE too")
-        if not tables and not schemas:
-            raise InputError(
-                "--follow needs at least one --follow-table NAME[:COLUMN,...] or --follow-schema NAME"
-            )
-        name = before.name if self.name is None and before and before.is_name_given else self.name
+        given_name = before.name if self.name is None and before and before.is_name_given else self.name
         replicas = tuple(filter(None, self.replicas or (before.replicas if before else ())))
-        return FollowerSettings(
-            dsn=dsn,
-            name=_validated_name(dsn, name or None, tables, schemas, replicas),
-            is_name_given=bool(name),
-            tables=tables,
-            schemas=schemas,
-            replicas=replicas,
+        if dsn:
+            name = _validated_name(dsn, given_name or None, replicas)
+        elif not self.replicas and len(names := followed & {self.name} if self.name else followed) == 1:
+            [name] = names
+        else:
+            hint = ", or name one of the cluster's databases with --follow-name" if len(followed) > 1 else ""
+            raise InputError(
+                f"no database is followed yet; pass --follow DSN or --follow-file FILE too{hint}"
+            )
+        given = {"tables": self.tables, "schemas": self.schemas}
+        if name in followed and not (before and before.name == name):
+            current = {kind: scope_of(facts, name, kind) for kind in given}
+        else:
+            current = {kind: getattr(before, kind, ()) for kind in given}
+        scope = {kind: tuple(filter(None, given[kind] or current[kind])) for kind in given}
+        _check_scope(**scope)
+        stated = {kind: names for kind, names in scope.items() if given[kind] or name not in followed}
+        current = current if any(current.values()) else scope
+        settings = None
+        if dsn:
+            settings = FollowerSettings(
+                dsn=dsn,
+                name=name,
+                is_name_given=bool(given_name),
+                tables=scope["tables"],
+                schemas=scope["schemas"],
+                replicas=replicas,
+            )
+        return FollowerChange(
+            settings, describe_scope(name, **stated), describe_scope(name, **current), is_local=bool(dsn)
         )
 
 
-def apply_to_running(directory: ClusterDirectory, settings: FollowerSettings | None) -> None:
-    """Have the running supervisor store and apply the settings, and print the result.
+@attrs.frozen
+class FollowerChange:
+    """The effect of `FollowOptions`.
 
-    Raises:
-        SupervisorError: the supervisor is too old, or the new follower has failed.
+    Attributes:
+        settings: This host's new settings; None if it runs no follower.
+        facts: The facts of the cluster's description that the options state.
+        current: The facts of the database before the change.
+        is_local: False if the options concern only the followers of other hosts.
     """
-    if not control.request(directory.control_socket, {"t": "Ping"}).get("runs_followers"):
-        restart = format_command("restart --rolling", directory.path)
-        raise SupervisorError(f"the running supervisor is too old to run a follower; run `{restart}` first")
-    before = _stored_settings(directory)
-    request = {"t": "ChangeFollower", "settings": attrs.asdict(settings) if settings else None}
-    reply = control.request(directory.control_socket, request)
-    if _stored_settings(directory) == settings:
+
+    settings: FollowerSettings | None
+    facts: Facts
+    current: Facts = attrs.field(factory=dict)
+    is_local: bool = True
+
+    def apply_to_running(self, directory: ClusterDirectory) -> None:
+        """Have the running supervisor store and apply the change, and print the result.
+
+        Raises:
+            SupervisorError: the supervisor is too old, or the new follower has failed.
+        """
+        socket, settings = directory.control_socket, self.settings
+        if not control.request(socket, {"t": "Ping"}).get("runs_followers"):
+            restart = format_command("restart --rolling", directory.path)
+            raise SupervisorError(
+                f"the running supervisor is too old to run a follower; run `{restart}` first"
+            )
+        if not self.is_local:
+            reply = control.request(socket, {"t": "ChangeDescription", "facts": self.facts})
+            print_notes(reply["problems"] or ["the followers of the other hosts have applied the change"])
+            return
+        before = _stored_settings(directory)
+        plain = attrs.asdict(settings) if settings else None
+        reply = control.request(socket, {"t": "ChangeFollower", "settings": plain, "facts": self.facts})
+        if _stored_settings(directory) == settings:
+            print_notes(_change_notes(directory, before, settings))
+        print_notes([reply["message"] or "this host runs no follower", *reply.get("problems", ())])
+        if reply["has_failed"]:
+            raise SupervisorError("the database is not followed with these options; fix the error above")
+
+    def store_for_start(self, directory: ClusterDirectory, start: StartFacts) -> StartFacts:
+        """Store the options that are not outdated, and return `start` with their facts."""
+        start, outdated = review_duties(directory, start, self.facts, self.current)
+        before, settings = _stored_settings(directory), self.settings
+        if outdated:
+            print_notes([outdated_warning("the followed tables and schemas")])
+            settings = settings and follower_with(
+                settings, {name: self.current.get(name, "") for name in outdated}
+            )
+        store_settings(directory, settings)
         print_notes(_change_notes(directory, before, settings))
-    click.echo(reply["message"] or "this host runs no follower", err=True)
-    if reply["has_failed"]:
-        raise SupervisorError("the database is not followed with these options; fix the error above")
-
-
-def store_for_start(directory: ClusterDirectory, settings: FollowerSettings | None) -> None:
-    """Store the settings for a supervisor that is about to start. Raises `SupervisorError`."""
-    before = _stored_settings(directory)
-    store_settings(directory, settings)
-    print_notes(_change_notes(directory, before, settings))
+        return start
 
 
 def _stored_settings(directory: ClusterDirectory) -> FollowerSettings | None:
@@ -202,12 +253,25 @@ def _change_notes(
     return notes
 
 
-def _validated_name(
-    dsn: str, name: str | None, tables: tuple[str, ...], schemas: tuple[str, ...], replicas: tuple[str, ...]
-) -> str:
-    """Check the arguments as `follow` does before it connects, and return the name. Raises `InputError`."""
+def _check_scope(tables: tuple[str, ...], schemas: tuple[str, ...]) -> None:
+    """Check the tables and schemas as `follow` does before it connects. Raises `InputError`."""
     from pycluster.cdc.errors import ConfigurationError
     from pycluster.cdc.options import parse_scope
+
+    if not tables and not schemas:
+        raise InputError(
+            "--follow needs at least one --follow-table NAME[:COLUMN,...] or --follow-schema NAME"
+        )
+    try:
+        parse_scope(tables, schemas)
+    except ConfigurationError as exc:
+        message = str(exc).replace("--table", "--follow-table").replace("--schema", "--follow-schema")
+        raise InputError(message) from None
+
+
+def _validated_name(dsn: str, name: str | None, replicas: tuple[str, ...]) -> str:
+    """Check the connection strings as `follow` does, and return the name. Raises `InputError`."""
+    from pycluster.cdc.errors import ConfigurationError
     from pycluster.client.errors import UsageError
     from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 
@@ -220,11 +284,9 @@ def _validated_name(
     if name is not None and "://" in name:
         raise InputError("--follow-name needs a name, not a connection string")
     try:
-        parse_scope(tables, schemas)
         for number, replica in enumerate(replicas, 1):
             Dsn.parse(replica, f"replica {number}")
         primary = Dsn.parse(dsn, "the primary")
         return DatabaseKeys(name or primary.database_name()).name
     except (ConfigurationError, UsageError) as exc:
-        message = str(exc).replace("--table", "--follow-table").replace("with --name", "with --follow-name")
-        raise InputError(message.replace("--schema", "--follow-schema")) from None
+        raise InputError(str(exc).replace("with --name", "with --follow-name")) from None

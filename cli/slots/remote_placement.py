@@ -4,7 +4,6 @@ import attrs
 
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.requests.forwarding import RequestOrigin
-from pycluster.cluster.messages.host_requests import BackupScheduleRequest
 from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
 from pycluster.runtime import clock
 from pycluster.supervisor.connections.placement_requests import PlacementClient, PlacementRequest
@@ -19,8 +18,7 @@ def remote_client(target: JoinTarget) -> PlacementClient:
 
     def send(request: PlacementRequest) -> object:
         info, _secrets, _address = query_remote_bus(target, stranger, ClusterInfoRequest(), ClusterInfoReply)
-        host_id = request.host_id if isinstance(request, BackupScheduleRequest) else info.coordinator
-        record = info.cluster_map.hosts_by_id.get(host_id)
+        record = info.cluster_map.hosts_by_id.get(info.coordinator)
         peer = (
             attrs.evolve(target, host=record.bus_host, port=record.bus_port)
             if record and record.bus_port

@@ -96,25 +96,4 @@ class ExecRequest:
     search_path: str = attrs.field(default="", validator=instance_of(str))
 
 
-@message_class
-@attrs.frozen(kw_only=True)
-class BackupScheduleRequest:
-    """Queries whether a host takes scheduled backups. A bus before release 0.6.0 closes the connection."""
-
-    wire_name = "BackupScheduleRequest"
-
-    host_id: HostId = attrs.field(validator=is_hex_id)
-
-
-@message_class
-@attrs.frozen(kw_only=True)
-class BackupScheduleReply:
-    """The reply to `BackupScheduleRequest`: the host's `--backup-dir`, which may be empty, or an error."""
-
-    wire_name = "BackupScheduleReply"
-
-    folder: str = attrs.field(default="", validator=instance_of(str))
-    problem: str = attrs.field(default="", validator=instance_of(str))
-
-
-HostRequest = BackupScheduleRequest | HistoryRequest | RestartHost | RestartStatusRequest | SettingsRequest
+HostRequest = HistoryRequest | RestartHost | RestartStatusRequest | SettingsRequest

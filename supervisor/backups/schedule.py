@@ -10,9 +10,9 @@ import attrs
 from pycluster.runtime import clock
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.parsing.units import SECOND_US, parse_duration_us
-from pycluster.shared_state.backup_schedule import SCHEDULE_FILE_NAME
 from pycluster.supervisor.errors import InputError
 
+SCHEDULE_FILE_NAME = "backups.json"
 INTERVAL_DEFAULT = "24h"
 KEEP_COUNT_DEFAULT = 7
 INTERVAL_S_MIN = 60
@@ -87,12 +87,15 @@ class Schedule:
         text = json.dumps(attrs.asdict(self), indent=2) + "\n"
         replace_file(directory / SCHEDULE_FILE_NAME, text.encode(), mode=0o600)
 
-    def with_options(self, *, folder: str | None, every: str | None, keep: int | None) -> Self:
-        """Return the schedule with `up` options applied; None leaves a value unchanged. Raises
-        `InputError`.
+    def with_options(
+        self, *, folder: str | None, every: str | None, keep: int | None, runs_elsewhere: bool = False
+    ) -> Self:
+        """Return the schedule with `up` options applied; None leaves a value unchanged.
+
+        `runs_elsewhere` means that another host has a folder. Raises `InputError`.
         """
         chosen = self.folder if folder is None else folder
-        if not chosen and (every is not None or keep is not None):
+        if not (chosen or runs_elsewhere) and (every is not None or keep is not None):
             raise InputError("--backup-every and --backup-keep require --backup-dir")
         every_s = (
             self.every_s or _parse_interval_s(INTERVAL_DEFAULT) if every is None else _parse_interval_s(every)

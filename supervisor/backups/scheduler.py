@@ -85,7 +85,9 @@ class BackupScheduler:
             Schedule.load(self._directory).with_failure(problem).store(self._directory)
         else:
             log.info("backup %s is complete", destination)
-            await trio.to_thread.run_sync(_remove_old_backups, folder, cluster_id, schedule.keep)
+            # A host that has just returned may have learned of a higher count meanwhile.
+            keep = Schedule.load(self._directory).keep
+            await trio.to_thread.run_sync(_remove_old_backups, folder, cluster_id, keep)
         return 0
 
     async def _run_backup_command(self, destination: Path) -> str:

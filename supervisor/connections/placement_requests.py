@@ -6,7 +6,6 @@ from functools import partial
 import attrs
 import trio
 
-from pycluster.cluster.messages.host_requests import BackupScheduleRequest
 from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.cluster.placement.messages import (
     ChangePlacement,
@@ -22,8 +21,7 @@ from pycluster.supervisor.errors import SupervisorError
 REPLY_TIMEOUT_S = 20.0
 """Longer than the bus needs to report that there is no coordinator."""
 
-PlacementRequest = ChangePlacement | DrainHosts | PlacementQuery | RefusePortReplica | BackupScheduleRequest
-"""The coordinator handles all of these, except `BackupScheduleRequest`, which names its host."""
+PlacementRequest = ChangePlacement | DrainHosts | PlacementQuery | RefusePortReplica
 
 
 @attrs.frozen

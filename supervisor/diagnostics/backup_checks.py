@@ -1,12 +1,14 @@
-"""Finds scheduled backups that fail, for `doctor`."""
+"""Finds scheduled backups that fail, and duties that have ended with their host, for `doctor`."""
 
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.supervisor.backups.schedule import Schedule, last_backup_error
 from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.directory.duties import ended_duties
 from pycluster.supervisor.errors import InputError
 
 
@@ -20,3 +22,11 @@ def check_backups(directory: Path, cluster_id: str, format_cmd: CommandFormatter
         action, folder = "schedule the backups again", "FOLDER"
     remedy = Remedy(action, format_cmd(f"up --detach --backup-dir {shlex.quote(folder)}"))
     yield Finding(kind="backup", where="backups", problem=problem, remedy=remedy)
+
+
+def check_duties(cluster_map: ClusterMap, format_cmd: CommandFormatter) -> Iterator[Finding]:
+    """Report the backups and the followers that only a host that has left was running."""
+    for duty in ended_duties(cluster_map):
+        start, end = (format_cmd(f"up --detach {option}") for option in duty.options)
+        remedy = Remedy(f"to accept that, run `{end}`; otherwise continue on this host", start)
+        yield Finding(kind="duty", where="cluster", problem=duty.ended_problem, remedy=remedy)

@@ -14,7 +14,7 @@ from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view
 from pycluster.supervisor.diagnostics.auto_placement import check_auto_placement
-from pycluster.supervisor.diagnostics.backup_checks import check_backups
+from pycluster.supervisor.diagnostics.backup_checks import check_backups, check_duties
 from pycluster.supervisor.diagnostics.cluster_checks import (
     check_open_slots,
     check_replies,
@@ -125,6 +125,7 @@ def run_checks(
         findings += check_proxy_load(host.proxy_stats, usable_cores_count(), format_cmd)
         findings += check_refused_clients(host.proxy_stats, format_cmd)
         findings += check_backups(directory.path, config.cluster_id, format_cmd)
+        findings += check_duties(host.saved.committed_map, format_cmd) if host.saved else ()
         findings += check_followers(followed_databases(host), format_cmd)
     else:
         findings += check_stopped_compression(directory, config, format_cmd)

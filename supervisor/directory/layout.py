@@ -96,6 +96,11 @@ class ClusterDirectory:
         return self.path / "user-history.json"
 
     @property
+    def last_start_file(self) -> Path:
+        """The ports, backup schedule and followed tables that the host was started with."""
+        return self.path / "last-start.json"
+
+    @property
     def supervisor_lock_path(self) -> Path:
         """Locked by the running supervisor; contains its pid."""
         return self.path / "supervisor.lock"

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from pycluster.node.settings.layers import Resolved, Source, resolve_node
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.facts import CACHE_POLICY, is_redis_shard, received_facts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import (
@@ -13,7 +14,7 @@ from pycluster.supervisor.settings.memory import (
     cache_bytes,
     parse_size,
 )
-from pycluster.supervisor.settings.port_entries import marked_redis_ports, port_entries
+from pycluster.supervisor.settings.port_entries import port_entries
 from pycluster.supervisor.settings.resolver import resolve_shard
 
 _MIB = 1 << 20
@@ -27,7 +28,8 @@ def shard_settings(config: ClusterConfig, plain_port: int) -> Resolved:
         is_plain=bool(plain_port),
         is_memcached_only=plain_port in config.memcached_only_ports,
         overrides=config.port_settings.get(plain_port, {}),
-        is_redis_port=plain_port in (*config.redis_ports, *marked_redis_ports(config.common)),
+        is_redis_port=is_redis_shard(config, plain_port),
+        cache_policy=received_facts(config).get(CACHE_POLICY, ""),
     )
     entries = (each for each in port_entries(config.common) if each.port == plain_port)
     changed_by_clients = {each.setting: config.common[each.name].value for each in entries}

@@ -2,8 +2,10 @@
 
 import re
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
+from itertools import takewhile
+from typing import TypeVar
 
 import attrs
 import trio
@@ -27,6 +29,8 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
 from pycluster.supervisor.settings.port_entries import entries_for_settings
 from pycluster.supervisor.wording import group_by_problem, join_with_and
+
+T = TypeVar("T")
 
 ATTEMPTS_MAX = 5
 ATTEMPT_INTERVAL_S = 0.1
@@ -63,6 +67,33 @@ def change_cluster_settings(
         InputError: a node cannot apply the change, or its host cannot validate it. Nothing was changed.
         SupervisorError: the cluster could not commit the change, or nodes rejected it after the commit.
     """
+    return _with_retries(directory, build_change, _commit_and_wait)
+
+
+def commit_cluster_settings(
+    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings]
+) -> int | None:
+    """Like `change_cluster_settings`, but do not wait for the hosts to apply the change.
+
+    Returns the settings version before the change, or None if the change is empty.
+    """
+
+    async def commit(
+        directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+    ) -> int | None:
+        if not (change.given or change.taken_back):
+            return None
+        await _commit(directory, cluster_map, change)
+        return change.since
+
+    return _with_retries(directory, build_change, commit)
+
+
+def _with_retries(
+    directory: ClusterDirectory,
+    build_change: Callable[[ClusterSettings], ChangeSettings],
+    commit: Callable[[ClusterDirectory, ClusterMap, ChangeSettings], Awaitable[T]],
+) -> T:
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         cluster_map = load_cluster_map(directory)
         change = build_change(cluster_map.settings)
@@ -71,7 +102,7 @@ def change_cluster_settings(
         change = attrs.evolve(change, taken_back=tuple(dict.fromkeys((*change.taken_back, *replaced))))
         _check_utf8(change)
         try:
-            return trio.run(_commit_change, directory, cluster_map, change)
+            return trio.run(commit, directory, cluster_map, change)
         except _ConcurrentChangeError:
             if not attempts_left:
                 raise
@@ -80,19 +111,20 @@ def change_cluster_settings(
 
 
 def validate_cluster_settings(
-    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings, *, except_host: HostId = ""
 ) -> list[str]:
     """Run the checks of `change_cluster_settings` on every host without changing anything; raises the same
     errors.
 
-    Returns the hosts' `SettingsReply.losses`. `change_cluster_settings` assumes that they are confirmed.
+    Returns the hosts' `SettingsReply.losses`, except those of `except_host`. `change_cluster_settings`
+    assumes that they are confirmed.
     """
     _check_utf8(change)
     validations = trio.run(_validate, directory, cluster_map, change)
     return [
         loss if len(cluster_map.hosts) == 1 else f"host {host_display_name(host)}: {loss}"
         for host in cluster_map.hosts
-        if host.host_id in validations
+        if host.host_id in validations and host.host_id != except_host
         for loss in validations[host.host_id].losses
     ]
 
@@ -108,6 +140,30 @@ async def unapplied_problems(directory: ClusterDirectory, since: int) -> list[st
         directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=since)
     )
     return _problem_lines(cluster_map, replies)
+
+
+async def wait_for_hosts(
+    directory: ClusterDirectory, since: int, *, timeout_s: float, before_host: HostId = ""
+) -> list[str]:
+    """Wait until each reachable host has applied the changes after version `since`, or has failed to.
+
+    `before_host` restricts this to the hosts that precede it in the cluster map. Returns a message for each
+    host that lacks the changes.
+    """
+    deadline_s = trio.current_time() + timeout_s
+    while True:
+        cluster_map = await trio.to_thread.run_sync(load_cluster_map, directory)
+        hosts = takewhile(lambda host: host.host_id != before_host, cluster_map.hosts)
+        replies = await _query_hosts(
+            directory,
+            [host for host in hosts if not host.is_fenced],
+            lambda host: AwaitSettings(host_id=host.host_id, base_version=since),
+        )
+        is_settled = all(each.is_failure or not each.problem for each in replies.values())
+        if is_settled or trio.current_time() >= deadline_s:
+            problems = (f"warning: {line}" for line in _problem_lines(cluster_map, replies))
+            return [*problems, *_fenced_notes(cluster_map)]
+        await trio.sleep(ATTEMPT_INTERVAL_S)
 
 
 def _check_utf8(change: ChangeSettings) -> None:
@@ -133,11 +189,8 @@ async def _validate(
     return validations
 
 
-async def _commit_change(
-    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
-) -> list[str]:
+async def _commit(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> None:
     await _validate(directory, cluster_map, change)
-    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
     request = ChangeSettingsRequest(request_id=0, change=change)
     try:
         reply = await query_bus(directory.bus_socket, request, RequestDone, timeout_s=REPLY_TIMEOUT_S)
@@ -157,6 +210,13 @@ async def _commit_change(
         )
     if reply.problem:
         raise SupervisorError(reply.problem)
+
+
+async def _commit_and_wait(
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+) -> list[str]:
+    await _commit(directory, cluster_map, change)
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
     applied = await _query_hosts(
         directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=change.since)
     )
@@ -165,12 +225,15 @@ async def _commit_change(
         raise PartiallyAppliedError(
             f"the change was committed on all hosts, but some nodes cannot apply it: {lines}"
         )
-    fenced_notes = [
+    return [*_problem_lines(cluster_map, applied), *_fenced_notes(cluster_map)]
+
+
+def _fenced_notes(cluster_map: ClusterMap) -> list[str]:
+    return [
         f"host {host_display_name(host)} is unreachable and will apply the change when it returns"
         for host in cluster_map.hosts
         if host.is_fenced
     ]
-    return [*_problem_lines(cluster_map, applied), *fenced_notes]
 
 
 def validation_error(

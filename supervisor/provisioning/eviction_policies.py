@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from pycluster.cluster.map.cluster_map import MemberRecord
 from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.facts import CACHE_POLICY, as_entries
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
@@ -69,6 +70,8 @@ def check_no_new_eviction(
 
 def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:
     """Return a message for each eviction policy that changes as a side effect of other settings."""
+    if before.cache and not after.cache:
+        after = after.with_cluster_wide_change(as_entries({CACHE_POLICY: ""}))
     named = after.settings.get(POLICY_SETTING)
     is_explicit = named is not None and named != before.settings.get(POLICY_SETTING)
     labels = {port: f"port {port}" for port in _ports_inheriting_policy(before, after)}

@@ -30,7 +30,6 @@ from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING, check_node_limit
 from pycluster.supervisor.settings.port_entries import (
     is_port_entry,
-    marked_redis_ports,
     names_of_settings,
     port_entries,
 )
@@ -74,8 +73,6 @@ def check_change(
     check_settings(settings)
     if users_in_setting_names([*given, *unset]):
         check_no_acl_file(config.settings)
-    if ports := marked_redis_ports(unset) & {*config.redis_ports}:
-        raise InputError(f"port {min(ports)} is a Redis port")
     after = config.with_cluster_wide_change(given, unset)
     check_combination(after.settings)
     _check_port_entries(directory, after, given)

@@ -185,6 +185,8 @@ class ClusterReport:
         outage: Why this host cannot serve: it has no lease, or it was removed. Empty otherwise.
         backup_problem: The error of the last scheduled backup, if it failed.
         password_problem: Reports the changed passwords and users that this host's start has not applied.
+        description_problem: Reports the ports and duties in which this host differs from the cluster map.
+        ended_duties: Reports the backups and followers whose only host has left.
         memcached_ports: The ports for memcached clients, except those of the proxy.
         proxy_ports: The ports that the proxy serves.
         proxy: The proxy process; None without proxy ports, and in the supervisor's own report.
@@ -215,6 +217,8 @@ class ClusterReport:
     outage: str = ""
     backup_problem: str = ""
     password_problem: str = ""
+    description_problem: str = ""
+    ended_duties: tuple[str, ...] = ()
     memcached_ports: tuple[MemcachedPort, ...] = ()
     unix_sockets: str = ""
     replication_stalls: tuple[str, ...] = ()

@@ -1,14 +1,18 @@
 """The cluster map entries that hold the settings changed with CONFIG SET at a plain port or a proxy port.
 
 An entry is named `port PORT SETTING`. PORT is a plain port, or 0 for all shards that have slots.
-The entry `port PORT is-redis-port` holds no setting. It marks a shard that some host serves at a Redis port.
 """
 
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 _PREFIX = "port "
-_REDIS_PORT_MARK = "is-redis-port"
+FACT_PREFIX = "port -1 "
+"""Starts the entries of the cluster's description. Release 0.5.0 refuses to commit such an entry, and ignores
+a committed one as the setting of a port that does not exist. Upgrades and rollbacks rely on both.
+"""
+REDIS_PORT_MARK = "is-redis-port"
+"""The pseudo-setting with which release 0.5.0 marked the shards of Redis ports."""
 
 
 class PortEntry(NamedTuple):
@@ -29,28 +33,15 @@ class PortEntry(NamedTuple):
 
 
 def is_port_entry(name: str) -> bool:
-    """Return whether a name in the cluster map belongs to a `PortEntry` or is a `redis_port_mark`."""
+    """Return whether a name in the cluster map belongs to a `PortEntry` or to the description."""
     return name.startswith(_PREFIX)
 
 
 def port_entries(names: Iterable[str]) -> list[PortEntry]:
     """Parse the port entries among these names from the cluster map."""
-    return [each for each in _parse(names) if each.setting != _REDIS_PORT_MARK]
-
-
-def redis_port_mark(port: int) -> str:
-    """Return the name of the entry that keeps a port's shard from inheriting an eviction policy."""
-    return PortEntry(port, _REDIS_PORT_MARK).name
-
-
-def marked_redis_ports(names: Iterable[str]) -> set[int]:
-    """Return the ports whose `redis_port_mark` is among these names from the cluster map."""
-    return {each.port for each in _parse(names) if each.setting == _REDIS_PORT_MARK}
-
-
-def _parse(names: Iterable[str]) -> list[PortEntry]:
     parts = (name.removeprefix(_PREFIX).partition(" ") for name in names if is_port_entry(name))
-    return [PortEntry(int(port), setting) for port, _, setting in parts]
+    entries = (PortEntry(int(port), setting) for port, _, setting in parts)
+    return [each for each in entries if each.port >= 0 and each.setting != REDIS_PORT_MARK]
 
 
 def entries_for_settings(names: Iterable[str], settings: Collection[str]) -> list[str]:

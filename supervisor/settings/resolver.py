@@ -52,6 +52,7 @@ def resolve_shard(
     is_memcached_only: bool,
     overrides: Mapping[str, str],
     is_redis_port: bool = False,
+    cache_policy: str = "",
 ) -> Resolved:
     """Resolve the settings that a host assigns to its nodes of one shard.
 
@@ -64,6 +65,7 @@ def resolve_shard(
             regardless of the host's settings, and accepts writes even when saving fails.
         overrides: The settings of the shard's port.
         is_redis_port: Whether the shard belongs to a Redis port, which never inherits an eviction policy.
+        cache_policy: The policy that `--cache` on another host implies for the shards with slots.
     """
     cache = {"maxmemory": cache_share} if cache_share else {}
     if is_memcached_only:
@@ -80,6 +82,8 @@ def resolve_shard(
             del cache["maxmemory"]
         if is_plain or POLICY_SETTING not in host.values:
             cache[POLICY_SETTING] = NOEVICTION if is_plain else CACHE_POLICY_DEFAULT
+    elif cache_policy and not is_plain and POLICY_SETTING not in host.values:
+        cache[POLICY_SETTING] = cache_policy
     host = host.overridden(Source.CACHE, cache)
     if is_redis_port:
         host = host.overridden(Source.DEFAULT, {POLICY_SETTING: NOEVICTION})

@@ -96,17 +96,22 @@ def plain_port_addresses(config: ClusterConfig) -> dict[int, str]:
 
 
 def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> list[str]:
-    """Return warnings if this change can make this host's failover settings, Redis ports or cache ports
-    differ from those of the other hosts.
+    """Return warnings if this change can make this host's failover settings or memory budget differ from
+    those of the other hosts.
     """
     old, new = (
         (spec_fields_from_settings(each.settings), cluster_databases_count(each.settings))
         for each in (before, after)
     )
+    limits = [
+        f"the maxmemory of port {port}"
+        for port in before.plain_ports
+        if len({each.port_settings.get(port, {}).get("maxmemory") for each in (before, after)}) > 1
+    ]
     advice = [
-        f"ports are configured per host: run `up {after.port_option(port)} {port}` on every host"
-        for port in (*after.redis_ports, *after.cache_ports)
-        if before.port_kind(port) != after.port_kind(port)
+        f"{budget} applies only to this host; set it on the other hosts too, because a shard has the limit "
+        "of its smallest node"
+        for budget in (*(["--cache"] if before.cache != after.cache and after.cache else []), *limits)
     ]
     if old != new:
         advice.append(

@@ -15,7 +15,11 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.databases import DATABASES_DEFAULT, check_databases
-from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noeviction, remote_primaries
+from pycluster.supervisor.provisioning.eviction_policies import (
+    ports_needing_noeviction,
+    replica_ports_needing_noeviction,
+    with_noeviction,
+)
 from pycluster.supervisor.provisioning.ports import (
     check_added_proxy_ports,
     check_bus_port,
@@ -25,10 +29,12 @@ from pycluster.supervisor.provisioning.ports import (
 from pycluster.supervisor.provisioning.proxy_ports import CLUSTER_DATABASES
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.settings.memory import POLICY_SETTING
+from pycluster.supervisor.startup.description import facts_for_other_hosts, losses_on_other_hosts
 from pycluster.supervisor.wording import join_with_and
 
 if TYPE_CHECKING:
-    from pycluster.cluster.map.cluster_map import ClusterMap
+    from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 
 
 def check_membership(directory: ClusterDirectory, config: ClusterConfig) -> None:
@@ -65,7 +71,12 @@ def plan_change(
         settings = {CLUSTER_DATABASES: str(DATABASES_DEFAULT), **up_options.settings}
         up_options = attrs.evolve(up_options, settings=settings)
     config = validated_config(directory, before, up_options)
-    up_options, ports = preserve_noeviction(directory, before, config, up_options)
+    needing = (
+        *ports_needing_noeviction(before, config),
+        *replica_ports_needing_noeviction(config, _remote_primaries(directory, before, up_options)),
+    )
+    ports = [port for port in needing if POLICY_SETTING not in up_options.port_settings.get(port, {})]
+    up_options = attrs.evolve(up_options, port_settings=with_noeviction(up_options.port_settings, ports))
     return (validated_config(directory, before, up_options) if ports else config), up_options, ports
 
 
@@ -73,7 +84,8 @@ def validated_config(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> ClusterConfig:
     """Return the config with the options applied. Raises `InputError` if the change is not possible now."""
-    primaries = {port: each.node_id for port, each in remote_primaries(directory, before, up_options).items()}
+    remote = _remote_primaries(directory, before, up_options)
+    primaries = {port: each.node_id for port, each in remote.items()}
     config = up_options.applied_to(directory, before, primaries).with_tls_directory(directory.path)
     if config.makes_certificates and not before.settings.get("tls-cert-file") and has_other_hosts(directory):
         _check_staged_tls_rollout(config)
@@ -89,6 +101,7 @@ def validated_config(
     if config.bus_port != before.bus_port:
         check_bus_port(config)
     leaving = {plan.plain_port for plan in config.nodes if plan.is_leaving and plan not in before.nodes}
+    leaving |= {*up_options.closed_shard_ports} & {*before.relayed_ports}
     if leaving and has_other_hosts(directory):
         ports = join_with_and(sorted(map(str, leaving)))
         raise InputError(
@@ -100,6 +113,22 @@ def validated_config(
     check_http_ports(before, config)
     check_databases(directory, before, config)
     return config
+
+
+def _remote_primaries(
+    directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
+) -> dict[int, "MemberRecord"]:
+    """Return the remote primaries of the ports that the options add to this host."""
+    ports = {*up_options.opened_shard_ports, *(each.port for each in up_options.memcached_ports or ())}
+    ports -= {*before.shared_ports, *before.plain_ports}
+    if not ports or not has_other_hosts(directory):
+        return {}
+    cluster_map = load_cluster_map(directory)
+    return {
+        shard.plain_port: cluster_map.members_by_id[shard.primary_id]
+        for shard in cluster_map.shards
+        if shard.plain_port in ports
+    }
 
 
 def check_new_ports(directory: ClusterDirectory, config: ClusterConfig, *, plain_advice: str) -> None:
@@ -158,6 +187,8 @@ def confirm_data_loss(
             all_hosts = cluster_map
             after = after.with_cluster_wide_change({"maxmemory": maxmemory})
     impact = predict_impact(directory, before, after, all_hosts=all_hosts, warns_of_oom=True)
+    if is_running and (facts := facts_for_other_hosts(before, after, up_options)):
+        impact = attrs.evolve(impact, losses=[*impact.losses, *losses_on_other_hosts(directory, facts)])
     if switches_off:
         losses = _predict_switching_off(directory, before, after, up_options, is_running=is_running)
         impact = impact.with_decompression(losses)

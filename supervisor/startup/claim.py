@@ -10,6 +10,8 @@ import attrs
 
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor
+from pycluster.supervisor.description.last_start import StartFacts
+from pycluster.supervisor.description.options import stated_facts
 from pycluster.supervisor.diagnostics.versions import check_process_versions, check_running_processes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import (
@@ -36,7 +38,6 @@ from pycluster.supervisor.provisioning.live_settings import (
     apply_to_running_nodes,
     drop_node_overrides,
 )
-from pycluster.supervisor.provisioning.noeviction_overrides import preserve_noeviction_on_join
 from pycluster.supervisor.provisioning.placement_options import PlacementOptions
 from pycluster.supervisor.provisioning.ports import check_ports
 from pycluster.supervisor.provisioning.secrets import without_weak_secrets
@@ -64,6 +65,7 @@ from pycluster.supervisor.startup.checks import (
     plan_change,
     validated_config,
 )
+from pycluster.supervisor.startup.description import adopt_description, review_start, with_side_effects
 from pycluster.supervisor.startup.reconfigure import (
     apply_cluster_wide_options,
     discard_replaced_limits,
@@ -87,6 +89,7 @@ class DirectoryClaim:
         initial_files: The initial persistence files that running nodes are writing for the new settings.
         named_users: The users whose password or rules the options of this start state.
         placement: The placement to change to once the cluster serves; None to keep it.
+        start_facts: The effect of this start's options on the cluster's description.
     """
 
     directory: ClusterDirectory
@@ -97,6 +100,7 @@ class DirectoryClaim:
     initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
     named_users: tuple[str, ...] = ()
     placement: PlacementOptions | None = None
+    start_facts: StartFacts = attrs.field(factory=StartFacts)
 
     def describe_origin(self) -> str:
         """Return the line of `up`'s output that distinguishes a new cluster from an existing one."""
@@ -170,11 +174,13 @@ def _claim_existing(
     check_process_versions(directory, before)
     check_membership(directory, before)
     check_join(directory, up_options)
+    is_start, start = adoption.running_supervisor(directory) is None, StartFacts()
+    if is_start or is_replacement:
+        up_options, start = review_start(directory, before, up_options)
     config, up_options, kept = plan_change(directory, before, up_options)
     check_running_nodes(directory, before, config)
     confirm_data_loss(directory, before, config, up_options, assume_yes=assume_yes)
     up_options.hosts.direct_bus(directory.path)
-    is_start = adoption.running_supervisor(directory) is None
     replaced_limits: list[PortEntry] = []
     if allow_running and not is_start:
         before, replaced_limits = apply_cluster_wide_options(directory, before, up_options)
@@ -218,7 +224,8 @@ def _claim_existing(
                 ]
             )
         claim = _resume_cluster(directory, before, config, lock, up_options, new_history)
-        return attrs.evolve(claim, named_users=named_users if is_start else ())
+        start = with_side_effects(start, before, config)
+        return attrs.evolve(claim, named_users=named_users if is_start else (), start_facts=start)
 
 
 def _claim_empty(directory: ClusterDirectory, up_options: UpOptions, *, assume_yes: bool) -> DirectoryClaim:
@@ -226,15 +233,18 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions, *, assume_y
     joiner = up_options.contact_cluster()
     if joiner is None:
         config = up_options.new_config().with_tls_directory(directory.path)
+        stated = stated_facts(up_options, config, config)
         plain_advice = "; choose another port with {option}"
     else:
         config = up_options.config_for_join(joiner).with_tls_directory(directory.path)
-        config, notes = preserve_noeviction_on_join(config, joiner.cluster)
+        stated = stated_facts(up_options, config, config)
+        config, notes = adopt_description(config, joiner.cluster)
         plain_advice = "; it is a {kind} port of the cluster, so it must be free on every host"
     check_new_ports(directory, config, plain_advice=plain_advice)
     if joiner is not None:
         confirm_join(directory, config, joiner.cluster.cluster_map, assume_yes=assume_yes)
     history = UserHistory(declared=declarations(up_options.settings, config.settings))
+    start = StartFacts(previous={}, stated=stated, is_joining=joiner is not None)
     lock = _lock_directory(directory, config, is_new=True)
     if lock is None:
         raise InputError(already_running_message(directory))
@@ -247,7 +257,9 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions, *, assume_y
             store_user_history(directory, history)
             if up_options.has_slots:
                 up_options.hosts.start_probation(directory.path)
-            return DirectoryClaim(directory=directory, config=config, lock=lock, origin="created")
+            return DirectoryClaim(
+                directory=directory, config=config, lock=lock, origin="created", start_facts=start
+            )
         cluster_map, config = joiner.join(config)
         config = config.with_cluster_wide_settings(cluster_map.settings)
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
@@ -259,6 +271,7 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions, *, assume_y
             lock=lock,
             origin="joined",
             named_users=tuple(history.declared),
+            start_facts=start,
         )
 
 
@@ -306,11 +319,6 @@ def _resume_cluster(
         raise InputError(
             f"{join_truncated(hidden)}: running as {adoption.OTHER_NAMESPACE_LABEL}; run `up` in "
             "that namespace"
-        )
-    if config.nodes != before.nodes and has_other_hosts(directory):
-        raise InputError(
-            "on a multi-host cluster, a port with its own nodes can only be added while this host is "
-            "running; start it without the new --redis-port, --memcached-port or --plain-port first"
         )
     if closed := (config.closing_ports - before.closing_ports).intersection(up_options.closed_shard_ports):
         raise InputError(

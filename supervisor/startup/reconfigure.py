@@ -26,6 +26,7 @@ from pycluster.supervisor.startup.change_messages import (
     plain_port_addresses,
     print_notes,
 )
+from pycluster.supervisor.startup.description import facts_for_other_hosts
 from pycluster.supervisor.wording import join_truncated, pluralize
 
 _LIMIT_SETTINGS = ("maxmemory", POLICY_SETTING)
@@ -44,7 +45,8 @@ def reconfigure_running_cluster(
     if up_options.settings.get("aclfile"):
         reloaded_files.append("aclfile")
         reloads.append("the nodes of this host have reloaded the ACL file")
-    is_new = config != before or dropped or reloaded_files
+    facts = facts_for_other_hosts(before, config, up_options)
+    is_new = config != before or dropped or reloaded_files or facts
     if not (is_new or up_options.has_settings):
         _print_already_running(directory, up_options)
         return
@@ -70,6 +72,7 @@ def reconfigure_running_cluster(
         "console_bind": config.console_bind,
         "makes_certificates": up_options.makes_certificates,
         "tls_names": up_options.tls_names,
+        "facts": facts,
     }
     reply = control.request(directory.control_socket, {**request, "dropped": [*dropped, *reloaded_files]})
     _check_options_applied(directory, config)

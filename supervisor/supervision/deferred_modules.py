@@ -10,6 +10,5 @@ DEFERRED_MODULES = (
     "node.settings.units",
     "runtime.own_certificate",
     "supervisor.provisioning.cluster_wide_options",
-    "supervisor.provisioning.data_loss",
     "supervisor.terminal",
 )

@@ -14,14 +14,15 @@ import trio
 
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime import clock
-from pycluster.supervisor.backups.options import BackupOptions
 from pycluster.supervisor.backups.scheduler import BackupScheduler
 from pycluster.supervisor.connections.control import ControlServer
+from pycluster.supervisor.description.replicas import predict_replica_losses
 from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
 from pycluster.supervisor.diagnostics.outage import Outage
 from pycluster.supervisor.directory.adoption import bus_startup_settings, bus_supports_proxy, running_nodes
 from pycluster.supervisor.directory.bus_state import load_cluster_map, recover_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.facts import facts_among
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.following.manager import StartResult
@@ -48,23 +49,25 @@ from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.redis_cache_ports import PortRequests
+from pycluster.supervisor.startup.backup_options import BackupOptions
 from pycluster.supervisor.startup.claim import DirectoryClaim
 from pycluster.supervisor.supervision.children import Child, ChildEvent
 from pycluster.supervisor.supervision.cluster_meet import meet
 from pycluster.supervisor.supervision.declared_users import STARTUP_TIMEOUT_S, DeclaredUsers
+from pycluster.supervisor.supervision.described_host import DescribedHost
+from pycluster.supervisor.supervision.description_sync import DescriptionSync
 from pycluster.supervisor.supervision.display import Display
 from pycluster.supervisor.supervision.join_password import current_join_password
 from pycluster.supervisor.supervision.membership import Membership
 from pycluster.supervisor.supervision.placement_agent import PlacementAgent
 from pycluster.supervisor.supervision.port_changes import PortChanges
 from pycluster.supervisor.supervision.process_tree import ProcessTree
-from pycluster.supervisor.supervision.redis_port_marks import RedisPortMarks
 from pycluster.supervisor.supervision.replaced_hosts import remove_replaced_hosts
 from pycluster.supervisor.supervision.reporter import ClusterReporter
 from pycluster.supervisor.supervision.restarts import NodeRestarter
 from pycluster.supervisor.supervision.secret_rotation import SecretRotation
 from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
-from pycluster.supervisor.supervision.settings_sync import SettingsSync
+from pycluster.supervisor.supervision.settings_sync import APPLY_TIMEOUT_S, SettingsSync
 from pycluster.supervisor.supervision.shard_recreation import recreate_shards
 from pycluster.supervisor.supervision.startup_monitor import StartupMonitor, start_timeout_s
 from pycluster.supervisor.supervision.unapplied_settings import UnappliedSettings
@@ -121,8 +124,11 @@ class SupervisorRun:
         )
         self._may_sync_settings = trio.Event()
         self._port_changes = PortChanges(self._tree, self._settings_sync)
-        self._redis_port_marks = RedisPortMarks(self._tree)
         self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
+        host = DescribedHost(
+            self._tree, self._membership, self._backups, self._switch_ports, self._change_lock
+        )
+        self._description = DescriptionSync(self._tree, self._settings_sync, host, claimed.start_facts)
         self._stopped = trio.Event()
         self._problems: list[str] = []
         self._is_interrupted = False
@@ -174,7 +180,7 @@ class SupervisorRun:
                 tasks.start_soon(self._settings_retrier.run)
                 self._may_sync_settings.set()
                 tasks.start_soon(self._users.commit)
-                tasks.start_soon(self._redis_port_marks.run)
+                tasks.start_soon(self._description.run)
                 tasks.start_soon(self._backups.run)
                 tasks.start_soon(self._placement.start_port_replicas)
                 tasks.start_soon(remove_replaced_hosts, self._directory)
@@ -352,32 +358,30 @@ class SupervisorRun:
                 result = await self._tree.follower.reload(restarts=bool(request.get("restarts")))
                 return {"t": "Done", **attrs.asdict(result)}
             case "ChangeFollower":
-                settings = FollowerSettings.from_plain(request["settings"]) if request["settings"] else None
-                return {"t": "Done", **attrs.asdict(await self._tree.follower.change(settings))}
+                return await self._description.change(partial(self._change_follower, request), request)
+            case "ChangeDescription":
+                return await self._description.change(None, request)
             case "GiveWay":
                 return await self._handle_replace(ReexecCommand.from_plain(request))
             case "Wait":
                 return await self._handle_wait(request.get("without_pids"))
             case "Configure":
-                reply = await self._configure(request)
-                await self._redis_port_marks.update()
-                return reply
+                return await self._description.change(partial(self._configure, request), request)
             case "TrySettings":
                 given, unset = request["given"], request["taken_back"]
                 check = partial(check_change, self._directory, self._config, given, unset)
+                if facts := facts_among(given):
+                    check = partial(predict_replica_losses, self._directory, self._config, facts)
                 return {"t": "Done", "losses": await trio.to_thread.run_sync(check)}
             case "AwaitSettings":
-                problem, settings_rejected = await self._settings_sync.wait_applied(request["since"])
-                return {"t": "Done", "problem": problem, "is_refused": settings_rejected}
+                return await self._await_settings(request["since"])
             case "SetPortSettings" | "SetUser" | "DeleteUsers":
                 return {"t": "Done", **await self._port_changes.commit(request)}
             case "ConfirmPortChange":
                 await self._port_changes.confirm(request)
                 return {"t": "Done"}
             case "ScheduleBackups":
-                wanted = BackupOptions(request["folder"], request["every"], request["keep"])
-                self._backups.set_schedule(wanted.applied_to(self._directory))
-                return {"t": "Done"}
+                return await self._description.change(partial(self._schedule_backups, request), request)
             case "AddNodes":
                 async with self._change_lock:
                     return await self._membership.handle_add(request)
@@ -404,6 +408,40 @@ class SupervisorRun:
                 return {"t": "Done", "problems": self._problems}
             case other:
                 raise InputError(f"unknown request {other!r}")
+
+    async def _await_settings(self, since: int) -> dict[str, Any]:
+        """Reply once this host has applied the settings and the description after version `since`."""
+        deadline_s = trio.current_time() + APPLY_TIMEOUT_S
+        problem, is_refused = await self._settings_sync.wait_applied(since)
+        if not problem:
+            problem = "it will apply the change as soon as it can"
+            with trio.move_on_at(deadline_s):
+                problem = await self._description.wait_applied(since)
+                is_refused = bool(problem)
+        return {"t": "Done", "problem": problem, "is_refused": is_refused}
+
+    async def _change_follower(self, request: dict[str, Any]) -> dict[str, Any]:
+        settings = FollowerSettings.from_plain(request["settings"]) if request["settings"] else None
+        result = await self._tree.follower.change(settings)
+        is_reverted = FollowerSettings.load(self._directory) != settings
+        return {"t": "Done", **attrs.asdict(result), "is_reverted": is_reverted}
+
+    async def _schedule_backups(self, request: dict[str, Any]) -> dict[str, Any]:
+        wanted = BackupOptions(request["folder"], request["every"], request["keep"])
+        self._backups.set_schedule(wanted.applied_to(self._directory))
+        return {"t": "Done"}
+
+    async def _switch_ports(self, after: ClusterConfig) -> list[str]:
+        """Use a config that differs in its ports, and return the problems. The caller must hold the lock."""
+        before = self._config
+        self._commit_config(after)
+        problems = []
+        if bus_startup_settings(before) != bus_startup_settings(after):
+            problems += await self._tree.restart_bus_with_timeout()
+        problems += await self._tree.proxy.wait_applied_with_timeout()
+        outcome = await trio.to_thread.run_sync(apply_to_running_nodes, self._directory, before, after)
+        self._settings_retrier.record(outcome)
+        return [*problems, *outcome.problems, *await self._restarter.restart_each(outcome.to_restart)]
 
     async def _handle_replace(self, replacement: ReexecCommand) -> dict[str, Any]:
         """Exit so that `replacement` can replace this supervisor. The bus and the nodes keep running."""
@@ -556,4 +594,6 @@ class SupervisorRun:
     async def report(self) -> ClusterReport:
         """Return a report on the current state of the cluster."""
         report = await self._reporter.report(measures_usage=self._serving)
-        return attrs.evolve(report, password_problem=self._users.problem)
+        return attrs.evolve(
+            report, password_problem=self._users.problem, description_problem=self._description.problem
+        )

@@ -4,6 +4,7 @@ write.
 
 import signal
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pymemcache
@@ -16,7 +17,6 @@ from support.waiting import wait_until
 from pycluster.chaos.namespaces import Lan
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.node_settings import eviction_policy
-from pycluster.supervisor.settings.port_entries import redis_port_mark
 
 PLAIN_PORT = 6379
 MEMCACHED_PORT = 11211
@@ -116,31 +116,17 @@ def test_every_host_answers_sentinel_queries(cluster_hosts: tuple[Host, ...]) ->
             }
 
 
-@pytest.mark.usefixtures("outside")
-def test_plain_port_reaches_a_primary_whose_host_has_converted_to_a_redis_port(
-    hosts: tuple[Host, ...],
-) -> None:
-    first, second, _ = hosts
-    first.up("--nodes", "1", "--replicas", "0", "--redis-port", f"{PLAIN_PORT},timeout=60")
-    second.join(first, "--nodes", "1")
-    assert second.cli.config.proxy_ports == first.cli.config.proxy_ports
-    second.cli.succeed("up", "--plain-port", str(PLAIN_PORT))
-    assert plain_client(second).set("by", "relay")
-    assert plain_client(first).get("by") == "relay"
-
-
-def test_redis_port_inherits_no_eviction_policy_on_hosts_that_lack_it(hosts: tuple[Host, ...]) -> None:
+def test_converted_port_inherits_no_eviction_policy_on_any_host(hosts: tuple[Host, ...]) -> None:
     def policies() -> list[str]:
         return [eviction_policy(host.cli.config, PLAIN_PORT) for host in hosts]
-
-    def is_marked() -> bool:
-        return redis_port_mark(PLAIN_PORT) in (each.name for each in first.cluster_map.settings.entries)
 
     first, second, third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--plain-port", str(PLAIN_PORT))
     second.join(first)
-    first.cli.succeed("up", "--redis-port", str(PLAIN_PORT))
-    wait_until(is_marked, "the Redis port's entry in the cluster map")
+    wait_for_replicas(first, 1)
+    wait_until(lambda: first.machine.run(lambda: plain_client(first).set("job", "queued")), "the write")
+    first.cli.succeed("up", "--redis-port", f"{PLAIN_PORT},timeout=60")
+    assert second.cli.config.proxy_ports == first.cli.config.proxy_ports
     first.cli.succeed("config", "set", "maxmemory-policy", "allkeys-lru")
     third.join(second)
     wait_until(
@@ -148,10 +134,14 @@ def test_redis_port_inherits_no_eviction_policy_on_hosts_that_lack_it(hosts: tup
     )
     assert policies() == ["noeviction"] * 3
 
-    for host in (second, third):
-        host.cli.succeed("up", "--plain-port", f"{PLAIN_PORT},maxmemory-policy=allkeys-lfu")
-    assert policies() == ["noeviction", "allkeys-lfu", "allkeys-lfu"]
-    assert is_marked()
-    first.cli.succeed("up", "--plain-port", str(PLAIN_PORT))
-    wait_until(lambda: not is_marked(), "the last conversion to remove the entry")
-    assert policies()[0] == "noeviction"
+    second.cli.succeed("up", "--plain-port", str(PLAIN_PORT))
+    assert [host.cli.config.open_plain_ports for host in hosts] == [(PLAIN_PORT,)] * 3
+    assert policies() == ["noeviction"] * 3
+    for host in hosts:
+        assert host.machine.run(partial(read_job, host)) == "queued"
+    third.cli.succeed("up", "--plain-port", f"{PLAIN_PORT},maxmemory-policy=allkeys-lfu")
+    assert policies() == ["allkeys-lfu"] * 3
+
+
+def read_job(host: Host) -> Any:
+    return plain_client(host).get("job")

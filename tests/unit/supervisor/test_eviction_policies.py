@@ -15,13 +15,11 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning import eviction_policies
-from pycluster.supervisor.provisioning.noeviction_overrides import (
-    preserve_noeviction,
-    preserve_noeviction_on_join,
-)
 from pycluster.supervisor.provisioning.settings_validation import check_change
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.settings.memory import POLICY_SETTING
+from pycluster.supervisor.startup.checks import plan_change
+from pycluster.supervisor.startup.description import adopt_description
 from pycluster.transfer.backup import cluster_changes
 from pycluster.transfer.backup.saved_settings import Settings
 
@@ -36,9 +34,7 @@ def make_config(cache: str | None, settings: dict[str, str]) -> ClusterConfig:
 
 
 def up(folder: Path, before: ClusterConfig, options: UpOptions) -> ClusterConfig:
-    directory = ClusterDirectory(folder)
-    options, _kept = preserve_noeviction(directory, before, options.applied_to(directory, before), options)
-    return options.applied_to(directory, before)
+    return plan_change(ClusterDirectory(folder), before, options)[0]
 
 
 def cluster_map_of(config: ClusterConfig) -> ClusterMap:
@@ -95,10 +91,10 @@ def test_host_joining_without_cache_keeps_noeviction(settings: dict[str, str]) -
         secret="",
         cache="120mb",
     )
-    local, lines = preserve_noeviction_on_join(attrs.evolve(remote, cache="", bus_port=17000), reply)
+    local, lines = adopt_description(attrs.evolve(remote, cache="", bus_port=17000), reply)
     assert local.port_settings == {QUEUE_PORT: {POLICY_SETTING: "noeviction"}}
-    assert lines[0].startswith("port 6379 keeps noeviction")
-    assert preserve_noeviction_on_join(remote, reply) == (remote, [])
+    assert lines[0].startswith("as on the other hosts, port 6379: maxmemory-policy is now noeviction")
+    assert adopt_description(remote, reply) == (remote, [])
 
 
 @pytest.mark.parametrize(("policy", "kept"), [("noeviction", [QUEUE_PORT]), ("allkeys-lru", [])])

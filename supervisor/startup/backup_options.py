@@ -10,8 +10,18 @@ import click
 
 from pycluster.supervisor.backups.schedule import INTERVAL_DEFAULT, KEEP_COUNT_DEFAULT, Schedule
 from pycluster.supervisor.connections import control
+from pycluster.supervisor.description.duties import (
+    BACKUP_COUNT,
+    BACKUP_INTERVAL,
+    describe_schedule,
+    schedule_with,
+)
+from pycluster.supervisor.description.last_start import StartFacts, outdated_warning
+from pycluster.supervisor.description.saved_duties import dismissed_duties, review_duties, saved_duties
+from pycluster.supervisor.directory.duties import BACKUPS
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
+from pycluster.supervisor.wording import join_truncated
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -44,11 +54,17 @@ class BackupOptions:
         schedule = self.applied_to(directory)
         if self.folder:
             _check_backup_dir(Path(self.folder))
+        request = {"t": "ScheduleBackups", **attrs.asdict(self), "facts": self.stated_facts(directory)}
         try:
-            control.request(directory.control_socket, {"t": "ScheduleBackups", **attrs.asdict(self)})
+            reply = control.request(directory.control_socket, request)
         except NotRunningError:
             return False
-        click.echo(schedule, err=True)
+        folders = dict.fromkeys(each.subject for each in saved_duties(directory, BACKUPS)[0])
+        if not schedule.folder and folders:
+            elsewhere = f"{join_truncated([*folders])} on other hosts"
+            schedule = attrs.evolve(schedule, folder=elsewhere)
+        for line in (schedule, *reply.get("problems", ())):
+            click.echo(line, err=True)
         return True
 
     def applied_to(self, directory: ClusterDirectory) -> Schedule:
@@ -59,7 +75,34 @@ class BackupOptions:
             if not self.folder:
                 raise
             before = Schedule()
-        return before.with_options(folder=self.folder, every=self.every, keep=self.keep)
+        duties, facts = saved_duties(directory, BACKUPS)
+        runs_elsewhere = bool(duties) and not before.folder
+        if not before.folder:
+            before = schedule_with(before, facts)
+        return before.with_options(
+            folder=self.folder, every=self.every, keep=self.keep, runs_elsewhere=runs_elsewhere
+        )
+
+    def stated_facts(self, directory: ClusterDirectory) -> dict[str, str]:
+        """Return the facts of the cluster's description that these options state. Raises `InputError`."""
+        given = {BACKUP_INTERVAL: self.every, BACKUP_COUNT: self.keep}
+        schedule = describe_schedule(self.applied_to(directory))
+        facts = {name: value for name, value in schedule.items() if given[name] is not None}
+        return facts | (dismissed_duties(directory, BACKUPS) if self.folder == "" else {})
+
+    def store_for_start(self, directory: ClusterDirectory, start: StartFacts) -> StartFacts:
+        """Store the options that are not outdated, and return `start` with their facts."""
+        current = BackupOptions(self.folder, None, None).applied_to(directory)
+        start, outdated = review_duties(
+            directory, start, self.stated_facts(directory), describe_schedule(current)
+        )
+        every, keep = (BACKUP_INTERVAL in outdated, BACKUP_COUNT in outdated)
+        for option, is_outdated in (("--backup-every", every), ("--backup-keep", keep)):
+            if is_outdated:
+                click.echo(outdated_warning(option), err=True)
+        remaining = BackupOptions(self.folder, None if every else self.every, None if keep else self.keep)
+        remaining.applied_to(directory).store(directory.path)
+        return start
 
 
 def _check_backup_dir(folder: Path) -> None:

@@ -1,0 +1,80 @@
+"""Groups the values of `up`'s options into records. Each function removes the values that it uses."""
+
+from typing import Any
+
+import attrs
+
+from pycluster.cli.options.common import settings_from_options
+from pycluster.cli.options.follow import FollowOptions
+from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
+from pycluster.supervisor.provisioning.placement_options import PlacementOptions
+from pycluster.supervisor.provisioning.ports import parse_console_port
+from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
+from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
+from pycluster.supervisor.settings.redis_cache_ports import parse_cache_ports, parse_redis_ports
+from pycluster.supervisor.settings.settings import normalize_units
+from pycluster.supervisor.settings.tls_settings import with_absolute_paths
+from pycluster.supervisor.startup.backup_options import BackupOptions
+
+_UNPARSED_OPTIONS = (
+    "nodes",
+    "replicas",
+    "port",
+    "bind",
+    "log_format",
+    "metrics_port",
+    "proxy_workers",
+    "makes_certificates",
+    "tls_names",
+)
+_HOST_OPTIONS = ("join", "bus_port", "announce_host", "primaries", "is_separate")
+
+
+def pop_backup_options(values: dict[str, Any]) -> BackupOptions:
+    """Return the options of the scheduled backups."""
+    return BackupOptions(values.pop("backup_dir"), values.pop("backup_every"), values.pop("backup_keep"))
+
+
+def pop_follow_options(values: dict[str, Any]) -> FollowOptions:
+    """Return the options of the supervised follower. Raises `InputError` or `SecretFileError`."""
+    given = {each.name: values.pop(f"follow_{each.name}") for each in attrs.fields(FollowOptions)}
+    return FollowOptions(**given).with_file(values.pop("follow_file"))
+
+
+def to_up_options(values: dict[str, Any], settings: dict[str, str]) -> UpOptions:
+    """Return the options of the cluster. The remaining `values` are added to `settings`.
+
+    Raises `InputError`.
+    """
+    placement, console, cache = (values.pop(name) for name in ("placement", "console_port", "cache"))
+    options = UpOptions(**{name: values.pop(name) for name in _UNPARSED_OPTIONS})
+    options = attrs.evolve(
+        _with_ports(options, values),
+        placement=PlacementOptions(placement, options.replicas) if placement else PlacementOptions(),
+        console=None if console is None else parse_console_port(console),
+        cache=None if cache is None else parse_cache_size(cache),
+        hosts=HostOptions(
+            secret=read_secret(values.pop("secret_file")),
+            **{name: values.pop(name) for name in _HOST_OPTIONS},
+        ),
+    )
+    settings = with_absolute_paths(normalize_units(settings | settings_from_options(values)))
+    return attrs.evolve(options, settings=settings)
+
+
+def _with_ports(options: UpOptions, values: dict[str, Any]) -> UpOptions:
+    wanted_ports, closed_ports = split_closed_ports(values.pop("plain_ports"))
+    plain, memcached = parse_plain_ports(wanted_ports), parse_memcached_ports(values.pop("memcached_ports"))
+    proxy, redis = parse_proxy_ports(values.pop("proxy_ports")), parse_redis_ports(values.pop("redis_ports"))
+    return attrs.evolve(
+        options,
+        redis_ports=redis,
+        cache_ports=parse_cache_ports(values.pop("cache_ports")),
+        plain_ports=tuple(plain),
+        closed_ports=closed_ports,
+        memcached_ports=memcached.ports,
+        proxy_ports=attrs.evolve(proxy, ports=(*proxy.ports, *memcached.proxied)),
+        port_settings={**plain, **redis.settings, **memcached.settings},
+    )

@@ -1,0 +1,44 @@
+"""Plans the replica that a host starts when another host opens a port with its own shard."""
+
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.supervisor.description.ports import with_port_facts
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.facts import Facts
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import check_maxmemory_share, eviction_policy
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.provisioning.data_loss import predict_impact
+from pycluster.supervisor.provisioning.eviction_policies import replica_ports_needing_noeviction
+from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
+from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
+
+
+def ports_needing_replicas(before: ClusterConfig, after: ClusterConfig, facts: Facts) -> list[int]:
+    """Return the new ports for which this host starts a replica under manual placement.
+
+    A port that the migration has described gets none, because nobody has confirmed the memory that it takes.
+    """
+    opened = (port for port in after.plain_ports if port not in before.plain_ports)
+    return [port for port in opened if facts.get(f"port {port} replica")]
+
+
+def predict_replica_losses(directory: ClusterDirectory, config: ClusterConfig, facts: Facts) -> list[str]:
+    """Describe the keys that this host evicts to make room for the replicas of new ports. Blocks."""
+    after = with_port_facts(config, facts)
+    for port in ports_needing_replicas(config, after, facts):
+        after = after.with_plain_port(port, [port])
+    return [*predict_impact(directory, config, after).losses]
+
+
+def plan_replica(
+    directory: ClusterDirectory, config: ClusterConfig, cluster_map: ClusterMap, port: int
+) -> tuple[NodePlan, ...]:
+    """Plan a replica of a port's shard. Blocks; raises `InputError` if this host cannot hold it."""
+    [primary_id] = (shard.primary_id for shard in cluster_map.shards if shard.plain_port == port)
+    plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
+    after = config.with_nodes(plans)
+    check_maxmemory_share(after)
+    check_maxmemory_shares(directory, config, after)
+    if replica_ports_needing_noeviction(after, {port: cluster_map.members_by_id[primary_id]}):
+        raise InputError(f"it would evict keys under {eviction_policy(after, port)}, unlike its primary")
+    return plans
