@@ -23,7 +23,7 @@ from support.cached_reads import MAX_LAG_S, CountedReads, suspended
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import Database
-from pycluster.client.patterns.database import transactions
+from pycluster.client.patterns.database import holders, transactions
 
 SITE = json.loads(os.environ["TEST_SITE"])
 DATABASE = {
@@ -355,3 +355,14 @@ def test_lookups_are_translated_to_columns_and_database_values():
 def test_unsupported_lookup_is_rejected(model, keyword, message):
     with pytest.raises(UsageError, match=message):
         db.rows(model, **{keyword: 1})
+
+
+def test_only_a_thread_with_a_connection_may_hold_one():
+    execute("SELECT 1")
+    assert holders.may_hold_connection()
+    assert not in_thread(holders.may_hold_connection)
+
+    async def check():
+        return holders.may_hold_connection()
+
+    assert in_thread(asyncio.run, check())

@@ -15,11 +15,12 @@ import attrs
 
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER
-from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, RENEWAL_INTERVAL_MS, Claim
+from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, RENEWAL_INTERVAL_MS, Claim, holder_count
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult
+from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.single_flight import InFlightLoad, LoadOutcome
-from pycluster.client.patterns.errors import LoadTimeoutError
+from pycluster.client.patterns.database.holders import running_loader
 from pycluster.client.patterns.steps.compare_and_set import Swap
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
@@ -27,7 +28,6 @@ from pycluster.client.patterns.steps.steps import (
     RunInBackground,
     Sleep,
     Steps,
-    WaitForEvent,
 )
 from pycluster.client.patterns.values.envelope import FLAG_ERROR
 from pycluster.client.patterns.values.values import EncodedValue
@@ -57,6 +57,8 @@ class BatchLoad:
     requests: Mapping[Any, CacheRequest]
     missing: Sequence[Any] = ()
     _found: dict[Any, Any] = attrs.field(factory=dict, init=False)
+    _patience: Patience = attrs.field(init=False)
+    _abandoned: set[InFlightLoad] = attrs.field(factory=set, init=False)
 
     def fetch(self) -> Steps[dict[Any, Any]]:
         """Return all values that exist, in the order of the keys."""
@@ -70,6 +72,7 @@ class BatchLoad:
         self._found |= dict.fromkeys(ruled_out, _ABSENT)
         self.read_through.counts.ruled_out += len(ruled_out)
         self.read_through.counts.misses += len(self.requests) - len(self._found)
+        self._patience = self.read_through.patience(next(iter(self.requests.values())).policy)
         while remaining := [name for name in self.requests if name not in self._found]:
             led, followed, unshared = dict[Any, InFlightLoad](), dict[Any, InFlightLoad](), []
             own = set(_active_flights.get())
@@ -78,7 +81,7 @@ class BatchLoad:
                 if is_leader:
                     led[name] = flight
                     own.add(flight)
-                elif flight in own:
+                elif flight in own or flight in self._abandoned:
                     unshared.append(name)
                 else:
                     followed[name] = flight
@@ -170,8 +173,10 @@ class BatchLoad:
         timeout_ms = 2 * next(iter(self.requests.values())).policy.load_timeout_ms
         until_ms = self.read_through.monotonic_ms() + timeout_ms
         for name, flight in followed.items():
-            if not (yield WaitForEvent(flight.done, max(0, until_ms - self.read_through.monotonic_ms()))):
-                raise LoadTimeoutError(self.requests[name].key, timeout_ms / 1_000)
+            wait = self.read_through.wait_for_flight(self.requests[name], flight, self._patience, until_ms)
+            if not (yield from wait):
+                self._abandoned.update(followed.values())
+                return
             outcome = flight.outcome_for(started_at, self.requests[name].tags)
             if outcome is not None:
                 if outcome.error is not None and outcome.batch_keys and outcome.batch_keys <= keys:
@@ -236,6 +241,8 @@ class BatchLoad:
         try:
             held = {self.requests[name].key: one.load_lock for name, one in current.items() if one.load_lock}
             dead = set(held) if is_late else (yield from locks.find_stale_locks(held))
+            if held and self._patience.should_load(max(map(holder_count, held.values()))):
+                dead = set(held)
             for name, one in current.items():
                 key = self.requests[name].key
                 if one.load_lock is not None and self.read_through.grants.withdraw_lock(one.load_lock.raw):
@@ -274,9 +281,10 @@ class BatchLoad:
         _active_flights.set(outer | set(flights.values()))
         try:
             try:
-                loaded: Mapping[Any, Any] = yield CallLoader(
-                    first.key, first.policy.cancel_after_ms, Renewal(renew, RENEWAL_INTERVAL_MS)
-                )
+                with running_loader():
+                    loaded: Mapping[Any, Any] = yield CallLoader(
+                        first.key, first.policy.cancel_after_ms, Renewal(renew, RENEWAL_INTERVAL_MS)
+                    )
             finally:
                 _active_flights.set(outer)
             for name in flights:

@@ -16,6 +16,7 @@ from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.database.holders import watch_pools
 from pycluster.client.patterns.freshness.rows import Dependency, Rows, selections_of
 from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, receiver_class
 from pycluster.client.patterns.values.serializers import NATIVE_TYPES_BY_SERIALIZER, Serializer
@@ -109,6 +110,7 @@ class CachedFunction:
         guard: GuardCheck | None = None,
         depends: Iterable[Rows] = (),
     ) -> None:
+        watch_pools()
         self.function = function
         self._keys = CallKeys(function, key, tags, prefix, registry)
         self.identify = self._keys.identify

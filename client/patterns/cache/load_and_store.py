@@ -15,6 +15,7 @@ from pycluster.client.patterns.cache.single_flight import (
     InFlightLoads,
     LoadOutcome,
 )
+from pycluster.client.patterns.database.holders import running_loader
 from pycluster.client.patterns.errors import SerializationError
 from pycluster.client.patterns.freshness.checks import is_in_load, is_in_transaction, loading
 from pycluster.client.patterns.freshness.loads import Load
@@ -57,7 +58,8 @@ class LoadAndStore(Lookup):
         result, value, flags = Result(), None, 0
         try:
             renewal = None if claim is None else self.load_locks.make_renewal(claim, policy.load_timeout_ms)
-            value = yield from self._call_loader(request, renewal, flight)
+            with running_loader():
+                value = yield from self._call_loader(request, renewal, flight)
             result = Result(value)
         except policy.absent_errors as exc:
             result, value, flags = (

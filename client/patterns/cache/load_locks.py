@@ -65,6 +65,11 @@ def wakeup_key(key: str, load_lock: LoadLock) -> str:
     return same_slot_key(key, f":wake:{load_lock.token[:_TOKEN_BYTES].decode('ascii', 'replace')}")
 
 
+def holder_count(load_lock: LoadLock) -> int:
+    """Return how many callers have started to load under this lock."""
+    return len(load_lock.token) // _TOKEN_BYTES
+
+
 def wakeup_commands(key: str, load_lock: LoadLock, message: bytes = NO_RESULT_MESSAGE) -> list[Request[Any]]:
     """Return the commands that wake all waiters of a finished load and pass them its result."""
     wake = wakeup_key(key, load_lock)

@@ -27,7 +27,8 @@ class PolicySettings(TypedDict, total=False):
         keep: A function that receives the value and returns True to cache it for ``ttl``, a duration to cache
             it for that long, or False to skip caching.
         load_timeout: A caller stops waiting for another caller's loader after twice this duration. If you set
-            the option explicitly, an async loader is also cancelled at that point. Default: 10 seconds.
+            the option explicitly, an async loader is also cancelled at that point. A caller that may
+            hold a database connection can stop after a tenth of it, within 1 to 5 s. Default: 10 seconds.
     """
 
     stale: Duration

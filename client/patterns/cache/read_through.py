@@ -22,8 +22,16 @@ from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.counts import CacheCounters
 from pycluster.client.patterns.cache.failures import encode_failure
 from pycluster.client.patterns.cache.load_and_store import LoadAndStore
-from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, Claim, LoadLocks, wakeup_key
+from pycluster.client.patterns.cache.load_locks import (
+    HOLDER_TIMEOUT_MS,
+    Claim,
+    LoadLocks,
+    holder_count,
+    wakeup_key,
+)
 from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, ReadResult, Result
+from pycluster.client.patterns.cache.patience import Patience
+from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.shared_reads import SharedReads
 from pycluster.client.patterns.cache.single_flight import (
     NEVER,
@@ -32,6 +40,7 @@ from pycluster.client.patterns.cache.single_flight import (
     InFlightLoads,
     LoadOutcome,
 )
+from pycluster.client.patterns.database import holders
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import are_current, is_in_transaction
 from pycluster.client.patterns.freshness.loads import running_loads, warn_about_unfollowed_input
@@ -54,13 +63,16 @@ class WaitLimits(TypedDict):
 
     wait_slice_s: float
     blocked_max: int
+    may_hold_connection: Callable[[], bool]
 
 
 def wait_limits(options: ClientOptions) -> WaitLimits:
     """Derive wait limits that leave connections for other commands and stay within the command timeout."""
+    holders.watch_pools()
     return {
         "wait_slice_s": min(1.0, options.timeout_s / 2),
         "blocked_max": min(BLOCKED_CONNECTIONS_MAX, options.pool_size_max // 4),
+        "may_hold_connection": holders.may_hold_connection,
     }
 
 
@@ -74,6 +86,7 @@ class ReadThrough(LoadAndStore):
         outage: Whether a failed read bypasses the cache or raises its error.
         wait_slice_s: How long one blocking command may wait for another process.
         blocked_max: How many callers may wait in a blocking command at once. Additional callers poll.
+        may_hold_connection: Returns whether the caller may hold a database connection.
         now_ms: Returns the Unix time.
         monotonic_ms: The monotonic clock.
         random_share: Returns a random number in [0, 1).
@@ -88,6 +101,7 @@ class ReadThrough(LoadAndStore):
         outage: CacheOutage = "allow",
         wait_slice_s: float = 1.0,
         blocked_max: int = BLOCKED_CONNECTIONS_MAX,
+        may_hold_connection: Callable[[], bool] = lambda: False,
         now_ms: Callable[[], int] = clock.unix_ms,
         monotonic_ms: Callable[[], int] = clock.monotonic_ms,
         random_share: Callable[[], float] = random.random,
@@ -95,7 +109,7 @@ class ReadThrough(LoadAndStore):
         super().__init__(values, breaker, now_ms, monotonic_ms, outage)
         self.flights, self.counts = InFlightLoads(event), CacheCounters()
         self._shared_reads = SharedReads(event)
-        self._random_fraction = random_share
+        self._random_fraction, self._may_hold_connection = random_share, may_hold_connection
         self.load_locks = LoadLocks(wait_slice_s, blocked_max, random_share, now_ms)
         _caches.add(self)
 
@@ -168,23 +182,57 @@ class ReadThrough(LoadAndStore):
 
     # Loading a missing value.
 
+    def patience(self, policy: Policy) -> Patience:
+        """Start a call's wait for other callers' loads."""
+        return Patience(policy, self.monotonic_ms, self._may_hold_connection)
+
+    def wait_for_flight(
+        self, request: CacheRequest, flight: InFlightLoad, patience: Patience, until_ms: int
+    ) -> Steps[bool]:
+        """Wait for a load in this process. Return False if the caller should stop waiting for it.
+
+        Raises:
+            LoadTimeoutError: the load is still running at ``until_ms``.
+        """
+        while True:
+            remaining_ms = max(0, until_ms - self.monotonic_ms())
+            wait_ms = patience.limit_ms(remaining_ms)
+            if (yield WaitForEvent(flight.done, wait_ms)):
+                return True
+            if patience.should_load(flight.loader_count):
+                flight.loader_count += 1
+                return False
+            if flight.is_overtaken:
+                return False
+            if wait_ms == remaining_ms:
+                raise LoadTimeoutError(request.key, 2 * request.policy.load_timeout_ms / 1_000)
+
     def _load(self, request: CacheRequest, seen: ReadResult | None, started_at: int) -> Steps[Any]:
         """Return the value, either as the single-flight leader or by waiting for this process's leader."""
-        timeout_ms, read_at = 2 * request.policy.load_timeout_ms, started_at
+        patience, read_at = self.patience(request.policy), started_at
+        abandoned: InFlightLoad | None = None
         while True:
-            flight, is_leader = self.flights.join(request.key, request.tags.variant, request.databases)
+            if abandoned is None:
+                flight, is_leader = self.flights.join(request.key, request.tags.variant, request.databases)
+            else:
+                flight, is_leader = InFlightLoad(self.flights.event()), True
             if is_leader:
                 outcome: LoadOutcome | None = None
                 try:
-                    result, outcome = yield from self._load_as_leader(request, seen, read_at, flight)
+                    result, outcome = yield from self._load_as_leader(
+                        request, seen, read_at, flight, patience
+                    )
                 except Exception as exc:
                     outcome = LoadOutcome(error=exc)
                     raise
                 finally:
                     self.flights.complete(request.key, flight, outcome)
+                if abandoned is not None:
+                    abandoned.is_overtaken = True
                 return result.get()
-            if not (yield WaitForEvent(flight.done, timeout_ms)):
-                raise LoadTimeoutError(request.key, timeout_ms / 1_000)
+            until_ms = self.monotonic_ms() + 2 * request.policy.load_timeout_ms
+            if not (yield from self.wait_for_flight(request, flight, patience, until_ms)):
+                abandoned = flight
             outcome = flight.outcome_for(started_at, request.tags, request.databases)
             if outcome is not None and outcome.error is not None and not outcome.batch_keys:
                 raise outcome.error
@@ -201,7 +249,12 @@ class ReadThrough(LoadAndStore):
                 seen = ReadResult(seen.raw)
 
     def _load_as_leader(
-        self, request: CacheRequest, seen: ReadResult | None, read_at: int, flight: InFlightLoad
+        self,
+        request: CacheRequest,
+        seen: ReadResult | None,
+        read_at: int,
+        flight: InFlightLoad,
+        patience: Patience,
     ) -> Steps[tuple[Result, LoadOutcome | None]]:
         """Get the value for all callers in this process: wait for another process's load, or load it here.
 
@@ -219,7 +272,7 @@ class ReadThrough(LoadAndStore):
                 seen = ReadResult(seen.raw)
             granted = None if seen.load_lock is None else self.grants.take_granted_lock(seen.raw, new)
             claim = granted or new
-            wait_ms = 0 if granted else (yield from self._wait_ms(claim, seen, until_ms))
+            wait_ms = 0 if granted else (yield from self._wait_ms(claim, seen, until_ms, patience))
             if not wait_ms:
                 try:
                     is_acquired = yield from self._acquire_load_lock(claim, seen)
@@ -250,15 +303,15 @@ class ReadThrough(LoadAndStore):
                 locked_after = previous_at
         return (yield from self._load_and_store(request, None, flight))
 
-    def _wait_ms(self, claim: Claim, seen: ReadResult, until_ms: int) -> Steps[int]:
+    def _wait_ms(self, claim: Claim, seen: ReadResult, until_ms: int, patience: Patience) -> Steps[int]:
         """Return the maximum time to wait before reading the key again.
 
-        Return 0 if the caller should load now: no other process is loading, the lock's holder is dead, or the
-        wait has timed out.
+        Return 0 if the caller should load now: no other process is loading, the lock's holder is dead, the
+        wait has timed out, or the caller may be blocking the holder.
         """
         if seen.load_lock is None or seen.raw is None or claim.is_ours(seen.raw):
             return 0
-        if self.monotonic_ms() >= until_ms:
+        if self.monotonic_ms() >= until_ms or patience.should_load(holder_count(seen.load_lock)):
             return 0
         try:
             life_ms = yield from self.load_locks.remaining_lease_ms(claim.key, seen.load_lock)

@@ -54,6 +54,8 @@ class InFlightLoad:
             leases nor its transactions.
         has_stale_inputs: Whether the loader's own cached calls may miss commits from before its start.
         is_private: Whether the outcome may differ from the committed state, so it must not be shared.
+        loader_count: The leader, and the waiters that have stopped waiting in order to load.
+        is_overtaken: Whether such a waiter has finished first, so the others need not wait either.
         loaded_at: A tick before the loader started.
         verified_at: A tick at which the key had not been deleted, overwritten or invalidated since the loader
             started.
@@ -66,6 +68,8 @@ class InFlightLoad:
     databases: frozenset[object] = frozenset()
     has_stale_inputs: bool = False
     is_private: bool = False
+    loader_count: int = 1
+    is_overtaken: bool = False
     loaded_at: int = NEVER
     verified_at: int = NEVER
     verified_tags: Tags | None = None
@@ -97,7 +101,7 @@ class InFlightLoads:
     """
 
     def __init__(self, event: Callable[[], Event]) -> None:
-        self._event: Final = event
+        self.event: Final = event
         self._flights: dict[str, InFlightLoad] = {}
         self.tick: Final = itertools.count().__next__
         """Advances the logical clock and returns its value."""
@@ -109,7 +113,7 @@ class InFlightLoads:
 
         The leader must perform the load and call :meth:`complete`.
         """
-        candidate = InFlightLoad(self._event(), variant, databases)
+        candidate = InFlightLoad(self.event(), variant, databases)
         flight = self._flights.setdefault(key, candidate)
         return flight, flight is candidate
 

@@ -72,6 +72,14 @@ def caller_state(database: str) -> TransactionState:
     return worst
 
 
+def has_open_transaction() -> bool:
+    """Return whether the calling thread or task takes part in a transaction of a watched connection."""
+    connections = (
+        key[0] for key, report in _joined.get().items() if type(key) is tuple and report() is not None
+    )
+    return any(one.in_transaction() for one in connections)
+
+
 def join(key: Hashable, report: Report) -> None:
     """Make the calling thread or task, and the tasks that it starts, take part in a transaction."""
     joined = _joined.get()

@@ -6,6 +6,7 @@ from client_servers.shells import SHELLS
 from client_servers.timeouts import long_default_timeouts, long_holder_timeout, restore_outage_budget  # noqa: F401
 from client_servers.valkey import ValkeyCluster, send_command
 
+from pycluster.client.patterns.database import holders
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
@@ -32,6 +33,12 @@ def empty_clusters(valkey_cluster: ValkeyCluster, pycluster_cluster: LocalCluste
     for cluster in (valkey_cluster, pycluster_cluster):
         with redis.RedisCluster(*cluster.address) as client:
             client.flushall()
+
+
+@pytest.fixture(autouse=True)
+def no_database_drivers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Ignore the drivers that other test files have imported, which would shorten waits for a load."""
+    monkeypatch.setattr(holders, "DRIVERS", ())
 
 
 @pytest.fixture(params=["valkey", "pycluster"])

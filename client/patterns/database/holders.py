@@ -1,0 +1,97 @@
+"""Detects whether a caller may hold a database connection or lock. It needs no ``Database``.
+
+Only a library that shows its connections can rule that out, so any other imported driver counts as holding.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import sys
+import weakref
+from collections.abc import Iterator
+from contextvars import ContextVar
+from typing import Any, Final
+
+from pycluster.client.patterns.database import transactions
+
+DRIVERS: Final = (
+    *("psycopg", "psycopg2", "asyncpg", "pg8000", "aiopg"),
+    *("MySQLdb", "pymysql", "mysql", "mariadb", "aiomysql", "asyncmy"),
+    *("oracledb", "cx_Oracle", "pyodbc", "pymssql", "aiosqlite"),
+)
+
+_own_loader: ContextVar[object] = ContextVar("_own_loader", default=None)
+_running_loaders: set[object] = set()
+_checkouts: dict[weakref.ref[Any], object] = {}
+"""The connections that are checked out of SQLAlchemy's pools, each with the loader that took it, or None."""
+_sqlalchemy_drivers: set[str] = set()
+
+
+def may_hold_connection() -> bool:
+    """Return whether the calling thread or task may hold a connection, and with it database locks."""
+    # A session can move between threads and tasks unnoticed, so any checkout may be the caller's.
+    others = _running_loaders - {_own_loader.get()}
+    if transactions.has_open_transaction() or not others.issuperset(_checkouts.copy().values()):
+        return True
+    known_drivers = set(_sqlalchemy_drivers)
+    for wrapper in _django_connections():
+        # Async code uses the connections of another thread.
+        if wrapper.connection is not None or asyncio._get_running_loop() is not None:
+            return True
+        known_drivers.add(_package(getattr(getattr(wrapper, "Database", None), "__name__", "")))
+    return any(sys.modules.get(name) and name not in known_drivers for name in DRIVERS)
+
+
+@contextlib.contextmanager
+def running_loader() -> Iterator[None]:
+    """Run a loader. Until it ends, the connections that it takes are known not to be another caller's."""
+    outer, loader = _own_loader.get(), object()
+    if outer in _running_loaders:
+        yield
+        return
+    _own_loader.set(loader)
+    _running_loaders.add(loader)
+    try:
+        yield
+    finally:
+        _running_loaders.discard(loader)
+        _own_loader.set(outer)
+
+
+def watch_pools() -> None:
+    """Start tracking SQLAlchemy's checkouts, if the application has imported it."""
+    if hasattr(sys.modules.get("sqlalchemy"), "Pool"):
+        _listen_to_pools()
+
+
+@functools.cache
+def _listen_to_pools() -> None:
+    from sqlalchemy import Pool, event
+
+    def forget(reference: weakref.ref[Any]) -> None:
+        _checkouts.pop(reference, None)
+
+    def on_checkout(_connection: Any, record: Any, _proxy: Any) -> None:
+        _sqlalchemy_drivers.add(_package(type(record.driver_connection).__module__))
+        _checkouts[weakref.ref(record, forget)] = _own_loader.get()
+
+    def on_return(_connection: Any, record: Any) -> None:
+        if record is not None:
+            forget(weakref.ref(record))
+
+    event.listen(Pool, "checkout", on_checkout)
+    event.listen(Pool, "checkin", on_return)
+    event.listen(Pool, "detach", on_return)
+
+
+def _django_connections() -> list[Any]:
+    connections = getattr(sys.modules.get("django.db"), "connections", None)
+    if connections is None or not sys.modules["django.conf"].settings.configured:
+        return []
+    return [one for one in connections.all() if one.settings_dict["ENGINE"] != "django.db.backends.dummy"]
+
+
+def _package(module: str) -> str:
+    return module.partition(".")[0]
