@@ -23,7 +23,8 @@ from support.cached_reads import MAX_LAG_S, CountedReads, suspended
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import Database
-from pycluster.client.patterns.database import holders, transactions
+from pycluster.client.patterns.cache import holders
+from pycluster.client.patterns.database import transactions
 
 SITE = json.loads(os.environ["TEST_SITE"])
 DATABASE = {
@@ -199,7 +200,7 @@ def test_uncommitted_write_is_seen_only_by_its_transaction(user, name):
         assert "new" in items(user)
         assert in_thread(reads.is_hit, user)
         transaction.set_rollback(True)
-    db._tracker.last_commit = None  # as in another process
+    db._tracker.last_commit, db._tracker.table_commits = None, {}  # as in another process
     assert items(user) == ["old"]
 
 

@@ -10,8 +10,7 @@ from sqlalchemy.orm import Session
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client.patterns import Cache
-from pycluster.client.patterns.cache import patience
-from pycluster.client.patterns.database import holders
+from pycluster.client.patterns.cache import holders, patience
 
 WAITERS = 4
 

@@ -11,10 +11,12 @@ import weakref
 from concurrent.futures import ThreadPoolExecutor
 
 import anyio
+import fastapi
 import psycopg
 import psycopg_pool
 import pytest
 import sqlalchemy as sa
+from fastapi.testclient import TestClient
 from psycopg.sql import SQL, Literal
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, relationship, synonym
@@ -303,6 +305,39 @@ def test_session_uses_the_cache_until_it_has_pending_changes(shop, user):
         assert shop.in_other_thread(shop.items, user) == ["old"]
         session.commit()
         assert "new" in shop.in_other_thread(shop.items, user)
+
+
+@pytest.mark.parametrize("change", ["add", "assign", "flush in dependency", "add in dependency"])
+def test_fastapi_def_endpoint_sees_the_changes_of_its_session(shop, user, change):
+    app = fastapi.FastAPI()
+
+    def open_session():
+        with Session(shop.engine) as session:
+            order = session.scalars(sa.select(Order).filter_by(user=user)).one()
+            if change.endswith("dependency"):
+                session.add(Order(user=user, item="new"))
+            if change.startswith("flush"):
+                session.flush()
+            yield session, order
+
+    dependency = fastapi.Depends(open_session)
+
+    @app.get("/read")
+    def read():
+        return shop.is_hit(user)
+
+    @app.get("/change")
+    def write(opened=dependency):
+        session, order = opened
+        if change == "add":
+            session.add(Order(user=user, item="new"))
+        elif change == "assign":
+            order.item = "new"
+        return shop.items(user, session)
+
+    with TestClient(app) as client:
+        assert client.get("/read").json() is True
+        assert "new" in client.get("/change").json()
 
 
 @pytest.mark.parametrize("level", ["READ COMMITTED", "AUTOCOMMIT"])

@@ -26,6 +26,7 @@ from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
 from pycluster.client.patterns.cache.store import Store
+from pycluster.client.patterns.cache.switch import is_switched_off
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.freshness.rows import Rows, literal_dependencies
 from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
@@ -112,7 +113,7 @@ class AsyncCache:
             compression.
         near: A near cache that keeps local copies of hot values in this process.
         enabled: If False, functions are always called and nothing is cached, which is useful in tests. Can be
-            changed later.
+            changed later. With ``PYCLUSTER_NO_CACHE=1`` in the environment, every cache starts disabled.
         outage: If the cache cannot be read, "allow" calls the loader, whose database may lack pending
             write-behind changes. "raise" raises the error instead.
 
@@ -131,7 +132,7 @@ class AsyncCache:
         enabled: bool = True,
         outage: CacheOutage = "allow",
     ) -> None:
-        self.prefix, self.near, self.enabled = prefix, near, enabled
+        self.prefix, self.near, self.enabled = prefix, near, enabled and not is_switched_off()
         serializer = resolve_serializer(serializer)
         self._registry, self._serializer = FunctionRegistry(), serializer
         self._native = NATIVE_TYPES_BY_SERIALIZER.get(serializer.code)

@@ -15,12 +15,12 @@ import attrs
 
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER
+from pycluster.client.patterns.cache.holders import running_loader
 from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, RENEWAL_INTERVAL_MS, Claim, holder_count
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult
 from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.single_flight import InFlightLoad, LoadOutcome
-from pycluster.client.patterns.database.holders import running_loader
 from pycluster.client.patterns.steps.compare_and_set import Swap
 from pycluster.client.patterns.steps.steps import (
     CallLoader,

@@ -12,11 +12,11 @@ from typing import Any, Final
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.call_keys import ARGS_LENGTH_MAX, CallKeys
 from pycluster.client.patterns.cache.guard_filter import GuardCheck, is_guard_id, validate_guard
+from pycluster.client.patterns.cache.holders import watch_pools
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.database.holders import watch_pools
 from pycluster.client.patterns.freshness.rows import Dependency, Rows, selections_of
 from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, receiver_class
 from pycluster.client.patterns.values.serializers import NATIVE_TYPES_BY_SERIALIZER, Serializer

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import logging
+from collections.abc import Sequence
 from typing import Any
 
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, encode_absent_error, encode_failure
+from pycluster.client.patterns.cache.holders import running_loader
 from pycluster.client.patterns.cache.load_locks import Claim, LoadLocks
 from pycluster.client.patterns.cache.lookup import CacheRequest, Lookup, Result
 from pycluster.client.patterns.cache.single_flight import (
@@ -15,10 +17,11 @@ from pycluster.client.patterns.cache.single_flight import (
     InFlightLoads,
     LoadOutcome,
 )
-from pycluster.client.patterns.database.holders import running_loader
 from pycluster.client.patterns.errors import SerializationError
+from pycluster.client.patterns.freshness import schemas
 from pycluster.client.patterns.freshness.checks import is_in_load, is_in_transaction, loading
 from pycluster.client.patterns.freshness.loads import Load
+from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, Steps
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED
@@ -73,10 +76,10 @@ class LoadAndStore(Lookup):
                     yield from self._release_load_lock(request, claim, message, flight)
                 return result, LoadOutcome(error=exc)
         encode, fresh_ms = self.encode(request, value, started_us, tags, flags)
-        if flight.is_private:
+        if flight.is_private or flight.has_other_tables:
             if claim is not None:
                 yield from self._release_load_lock(request, claim, NO_RESULT_MESSAGE, flight)
-            return result, None
+            return result, None if flight.is_private else LoadOutcome(encode.entry)
         if claim is not None and fresh_ms:
             yield from self._store(request, claim, encode, fresh_ms + policy.stale_ms, flight)
         elif claim is not None:  # cache neither this value nor the old one, but pass this one to the waiters
@@ -96,10 +99,20 @@ class LoadAndStore(Lookup):
             return (yield step)
         # Inner calls wait for the follower only if the value ends up in the cache, here or in an outer load.
         flight.has_stale_inputs = renewal is None and not is_in_load()
-        flight.is_private, load = True, Load()  # it stays private if a check raises
+        # A call without checks may lack them because it does not know yet which tables the names mean.
+        resolves = renewal is not None or not request.tags.checks
+        known = [one for one in request.dependencies if resolves and one.tracker.subscription is not None]
+        load = Load(one.selection.table for one in known)
+        flight.is_private = True  # it stays private if a check raises
         try:
             with load, contextlib.nullcontext() if flight.has_stale_inputs else loading():
-                return (yield step)
+                value = yield step
+        except request.policy.absent_errors:
+            yield from self._verify_tables(request, known, load, flight)
+            raise
+        else:
+            yield from self._verify_tables(request, known, load, flight)
+            return value
         finally:
             # The outcome may be from an older state, or include writes that are rolled back later.
             load.check_sources([one.subscription for one in request.tags.checks])
@@ -107,6 +120,18 @@ class LoadAndStore(Lookup):
                 flight.is_private = is_in_transaction(request.databases, TransactionState.WRITING)
             elif renewal is not None:
                 request.dependencies[0].tracker.warn_once(f"not caching a value, because {load.problem}")
+
+    def _verify_tables(
+        self, request: CacheRequest, dependencies: Sequence[Dependency], load: Load, flight: InFlightLoad
+    ) -> Steps[None]:
+        """Compare the loader's tables with the checked ones, and store them for later calls."""
+        flight.has_other_tables = not schemas.verify(dependencies, request.resolution, load)
+        found = {name: sorted(tables) for name, tables in load.tables.items() if tables}
+        if found and any(map(schemas.is_ambiguous, dependencies)) and not self._breaker.is_open:
+            try:
+                yield from schemas.write_resolution(request.key, found, request.policy.ttl_ms)
+            except ClusterError as exc:
+                self.handle_cluster_error(exc, request.key)
 
     def encode(
         self, request: CacheRequest, value: Any, started_us: int, tags: bytes, flags: int = 0
@@ -161,7 +186,7 @@ class LoadAndStore(Lookup):
         self, request: CacheRequest, claim: Claim, message: bytes, flight: InFlightLoad
     ) -> Steps[None]:
         """Release the load lock and notify the waiters."""
-        if flight.is_private:
+        if flight.is_private or flight.has_other_tables:
             message = NO_RESULT_MESSAGE
         try:
             steps = self.load_locks.release(claim, message, request.tags.read_commands)

@@ -23,6 +23,7 @@ from pycluster.client.patterns.cache.guard_filter import GuardCheck
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PatternError, UnreadableValueError
+from pycluster.client.patterns.freshness import schemas
 from pycluster.client.patterns.freshness.checks import plan_checks
 from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
@@ -73,6 +74,7 @@ class CacheRequest:
         databases: The databases of the dependencies.
         checked: The last copy of this request whose tags include the checks of the dependencies. Later calls
             reuse it while the checks are current.
+        resolution: The tables that the checks are for, if a name in the dependencies is ambiguous.
         command: The GET command for the key, once a read has built it.
     """
 
@@ -85,6 +87,7 @@ class CacheRequest:
     databases: frozenset[FreshnessTracker] = frozenset()
     checked: CacheRequest | None = None
     command: PackedRead | None = None
+    resolution: schemas.Resolution | None = None
 
     @property
     def failure_variant(self) -> bytes:
@@ -187,6 +190,8 @@ class Lookup:
             except ClusterError as exc:
                 self.handle_read_error(exc, tracker.keys.subscription)
                 return request
+        if any(map(schemas.is_ambiguous, request.dependencies)):
+            return (yield from self._with_resolved_checks(request))
         last, tags = request.checked, request.tags
         checks = plan_checks(request.dependencies, () if last is None else last.tags.checks)
         if not checks:
@@ -201,6 +206,20 @@ class Lookup:
             command=None if last is None else last.command,
         )
         return checked
+
+    def _with_resolved_checks(self, request: CacheRequest) -> Steps[CacheRequest]:
+        """Like :meth:`_with_checks`, for the tables that the value's last loader has read."""
+        request.checked, tags = None, request.tags
+        if not (yield from self.is_available(request.key)):
+            return request
+        try:
+            resolution = yield from schemas.read_resolution(request.key)
+        except ClusterError as exc:
+            self.handle_read_error(exc, request.key)
+            return request
+        is_unknown = not resolution and any(map(schemas.has_no_default, request.dependencies))
+        checks = () if is_unknown else plan_checks(list(schemas.resolve(request.dependencies, resolution)))
+        return attrs.evolve(request, tags=attrs.evolve(tags, checks=checks), resolution=resolution)
 
     def _try_read(self, request: CacheRequest, locking: bool = False) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cluster is unavailable, or the dependencies cannot be checked.

@@ -18,7 +18,7 @@ from typing import Any, Final, TypedDict
 from pycluster.client.errors import ClusterError
 from pycluster.client.forks import after_fork
 from pycluster.client.options import ClientOptions
-from pycluster.client.patterns.cache import shared_reads
+from pycluster.client.patterns.cache import holders, shared_reads
 from pycluster.client.patterns.cache.counts import CacheCounters
 from pycluster.client.patterns.cache.failures import encode_failure
 from pycluster.client.patterns.cache.load_and_store import LoadAndStore
@@ -40,7 +40,6 @@ from pycluster.client.patterns.cache.single_flight import (
     InFlightLoads,
     LoadOutcome,
 )
-from pycluster.client.patterns.database import holders
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import are_current, is_in_transaction
 from pycluster.client.patterns.freshness.loads import running_loads, warn_about_unfollowed_input

@@ -54,6 +54,7 @@ class InFlightLoad:
             leases nor its transactions.
         has_stale_inputs: Whether the loader's own cached calls may miss commits from before its start.
         is_private: Whether the outcome may differ from the committed state, so it must not be shared.
+        has_other_tables: Whether the loader has read tables that the leader's tags do not cover.
         loader_count: The leader, and the waiters that have stopped waiting in order to load.
         is_overtaken: Whether such a waiter has finished first, so the others need not wait either.
         loaded_at: A tick before the loader started.
@@ -68,6 +69,7 @@ class InFlightLoad:
     databases: frozenset[object] = frozenset()
     has_stale_inputs: bool = False
     is_private: bool = False
+    has_other_tables: bool = False
     loader_count: int = 1
     is_overtaken: bool = False
     loaded_at: int = NEVER
@@ -77,7 +79,8 @@ class InFlightLoad:
 
     def mark_verified(self, tick: int, tags: Tags) -> None:
         """Record that commands which were sent after ``tick`` found the key and ``tags`` unchanged."""
-        self.verified_at, self.verified_tags = tick, tags
+        if not self.has_other_tables:
+            self.verified_at, self.verified_tags = tick, tags
 
     def outcome_for(
         self, started_at: int, tags: Tags, databases: frozenset[object] = frozenset()

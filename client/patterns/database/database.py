@@ -44,8 +44,8 @@ class Database(Generic[Done_co]):
     Django's and SQLAlchemy's connections are watched automatically. See :meth:`watch`.
 
     Args:
-        cache: A :class:`Cache`, an :class:`AsyncCache`, or Django's ``cache`` with the ``ClusterCache``
-            backend.
+        cache: A :class:`Cache`, an :class:`AsyncCache`, or Django's ``cache``. With another backend than
+            ``ClusterCache``, cached functions always run their body.
         name: The follower's ``--name``, which defaults to the name of the database.
         max_lag: The bound on staleness, in seconds or as a timedelta. At least 0.5 s.
 
@@ -54,10 +54,10 @@ class Database(Generic[Done_co]):
     """
 
     def __init__(self, cache: StepRunner[Done_co], name: str, *, max_lag: Duration = 2) -> None:
+        libraries.adapt_cache(cache)
         if not hasattr(cache, "enabled"):
             raise UsageError(
-                f"expected a Cache, an AsyncCache or a Django cache whose BACKEND is ClusterCache, "
-                f"got a {type(cache).__name__}"
+                f"expected a Cache, an AsyncCache or a Django cache, got a {type(cache).__name__}"
             )
         max_lag_ms = to_milliseconds(max_lag, "max_lag")
         if max_lag_ms < MAX_LAG_MIN_MS:
@@ -109,7 +109,8 @@ class Database(Generic[Done_co]):
 
         With an :class:`AsyncCache`, await the result. The wait usually takes a few milliseconds. If the
         follower or the cluster is down, it takes ``max_lag``, after which no process uses older values. If
-        a cache failover then loses recent writes, only ``max_lag`` applies to other processes.
+        a cache failover then loses recent writes, only ``max_lag`` applies to other processes. It does
+        nothing if the cache is disabled, or if Django's tests use another database.
 
         Args:
             connection: The psycopg, Django or SQLAlchemy connection or session that has committed.
@@ -119,12 +120,16 @@ class Database(Generic[Done_co]):
         """
         if self._is_async:
             return cast(Done_co, self.sync_async(connection))
+        if self._is_unused():
+            return cast(Done_co, None)
         if connection is not None and libraries.has_uncommitted_writes(connection):
             raise transactions.uncommitted_writes_error()
         return self._cache.run(self._wait_for_follower(self._record_commit()))
 
     async def sync_async(self, connection: object = None) -> None:
         """Like :meth:`sync`, but awaitable with every kind of cache, such as Django's in an async view."""
+        if self._is_unused():
+            return
         if connection is not None and await libraries.has_uncommitted_writes_async(connection):
             raise transactions.uncommitted_writes_error()
         steps = self._wait_for_follower(self._record_commit())
@@ -133,6 +138,9 @@ class Database(Generic[Done_co]):
             if self._is_async
             else anyio.to_thread.run_sync(self._cache.run, steps)
         )
+
+    def _is_unused(self) -> bool:
+        return not self._cache.enabled or transactions.is_replaced_by_tests(self._tracker.keys.name)
 
     def _record_commit(self) -> Barrier:
         """Return the barrier that later calls must pass, so that they need no heartbeat of their own."""

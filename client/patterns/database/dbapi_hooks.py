@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import functools
+import sys
 from collections.abc import Iterator
 from typing import Any, Final
 
 from pycluster.client.patterns.database.statements import Effects, classify
 from pycluster.client.patterns.database.transactions import (
-    HAS_WRITTEN_SQL,
     WatchedConnection,
     is_snapshot_level,
 )
@@ -16,6 +17,8 @@ from pycluster.client.patterns.database.transactions import (
 _PSYCOPG2_SNAPSHOT_LEVELS: Final = (2, 3)
 _PSYCOPG2_BUSY: Final = (1, 2, 3)
 _WRITING_METHODS: Final = frozenset({"callproc", "copy_expert", "copy_from"})
+_SENDING_METHODS: Final = _WRITING_METHODS | {"execute", "executemany"}
+_ATTRIBUTE: Final = "_pycluster_watched"
 
 
 def is_psycopg(connection: object) -> bool:
@@ -84,34 +87,69 @@ class DbapiConnection(WatchedConnection):
         """Record the statement that the block sends through ``cursor``."""
         self.observe()
         # In a failed transaction, a probe would fail like a query, but ROLLBACK TO must succeed.
-        while effects.reads and (probe := self.next_probe()):
-            self.learn(probe, self.query_value(probe))
+        while (effects.reads or effects.table) and (probe := self.next_probe(effects)):
+            self.learn(probe, self.query_value(probe), effects.table)
         self.start(effects)
         if getattr(cursor, "name", None) or getattr(cursor, "server_side", False):
             self.open_cursor(effects)
         try:
             yield
-            if self.should_verify(effects):
-                self.learn_written(self.query_value(HAS_WRITTEN_SQL))
+            for sql, learn in self.checks(effects):
+                learn(self.query_value(sql))
         finally:
             self.finish(effects)
 
 
+def prepare_cursors(connection: Any) -> None:
+    """Make a psycopg2 connection create cursors that :func:`watch_cursor` need not wrap.
+
+    Helpers such as ``execute_values`` and ``as_string`` reject a proxy.
+    """
+    factory = getattr(connection, "cursor_factory", False)
+    if factory is None and "psycopg2.extensions" in sys.modules:
+        factory = sys.modules["psycopg2.extensions"].cursor
+    if isinstance(factory, type) and not hasattr(factory, _ATTRIBUTE):
+        connection.cursor_factory = _watched_class(factory)
+
+
+def watch_cursor(cursor: Any, watched: DbapiConnection) -> Any:
+    """Return the cursor, or a proxy for it, such that its statements are recorded."""
+    if not hasattr(type(cursor), _ATTRIBUTE):
+        return WatchedCursor(cursor, watched)
+    setattr(cursor, _ATTRIBUTE, watched)
+    return cursor
+
+
+@functools.lru_cache(maxsize=64)
+def _watched_class(base: type) -> type:
+    def wrap(name: str) -> Any:
+        def send(self: Any, *args: Any, **kwargs: Any) -> Any:
+            watched = getattr(self, _ATTRIBUTE)
+            with watched.statement(_effects(name, args), self) if watched else contextlib.nullcontext():
+                return getattr(base, name)(self, *args, **kwargs)
+
+        return send
+
+    return type(base.__name__, (base,), {_ATTRIBUTE: None} | {name: wrap(name) for name in _SENDING_METHODS})
+
+
+def _effects(method: str, args: tuple[Any, ...]) -> Effects:
+    return Effects(writes=True) if method in _WRITING_METHODS or not args else classify(args[0])
+
+
 class WatchedCursor:
-    """A proxy for a psycopg2 cursor that records its statements."""
+    """A proxy that records the statements of a cursor whose class cannot be replaced."""
 
     def __init__(self, cursor: Any, watched: DbapiConnection) -> None:
         vars(self).update(_cursor=cursor, _watched=watched)
 
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._cursor, name)
-        if name not in _WRITING_METHODS and name not in ("execute", "executemany"):
+        if name not in _SENDING_METHODS:
             return found
 
         def send(*args: Any, **kwargs: Any) -> Any:
-            is_write = name in _WRITING_METHODS or not args
-            effects = Effects(writes=True) if is_write else classify(args[0])
-            with self._watched.statement(effects, self._cursor):
+            with self._watched.statement(_effects(name, args), self._cursor):
                 return found(*args, **kwargs)
 
         return send

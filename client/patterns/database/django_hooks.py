@@ -15,7 +15,12 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.utils.connection import ConnectionProxy
 
 from pycluster.client.patterns.database import transactions
-from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, WatchedCursor, is_psycopg
+from pycluster.client.patterns.database.dbapi_hooks import (
+    DbapiConnection,
+    is_psycopg,
+    prepare_cursors,
+    watch_cursor,
+)
 from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, WatchedConnection
 from pycluster.client.patterns.freshness.tracker import TransactionState
 
@@ -28,7 +33,9 @@ def is_connection(candidate: object) -> bool:
 
 
 def has_uncommitted_writes(wrapper: Any) -> bool:
-    """Query the server if a transaction is open."""
+    """Query the server if a transaction is open. The transaction of a ``TestCase`` does not count."""
+    if wrapper.atomic_blocks and getattr(wrapper.atomic_blocks[-1], "_from_testcase", False):
+        return False
     if (watched := _watch(wrapper)) is None or not watched.in_transaction():
         return False
     return bool(wrapper.needs_rollback or _query_value(wrapper, watched, transactions.HAS_WRITTEN_SQL))
@@ -45,6 +52,7 @@ def _watch(wrapper: Any) -> WatchedConnection | None:
     watched: DbapiConnection | None = getattr(wrapper, _ATTRIBUTE, None)
     if watched is None or watched.connection is not connection:
         setattr(wrapper, _ATTRIBUTE, watched := DbapiConnection(connection, connection))
+    prepare_cursors(connection)
     return watched
 
 
@@ -80,11 +88,12 @@ def _install() -> None:
         _detect_tests(self)
         watched = _watch(self)
         return prepare_cursor(
-            self, WatchedCursor(cursor, watched) if isinstance(watched, DbapiConnection) else cursor
+            self, watch_cursor(cursor, watched) if isinstance(watched, DbapiConnection) else cursor
         )
 
     @functools.wraps(set_autocommit)
     def set_watched_autocommit(self: Any, autocommit: bool, *args: Any, **kwargs: Any) -> None:
+        _detect_tests(self)
         if not autocommit and not self.in_atomic_block:
             self.close_if_health_check_failed()
             self.ensure_connection()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import inspect
+import logging
 import sys
 from collections.abc import Mapping
 from typing import Any, Final
@@ -12,13 +13,28 @@ from pycluster.client.errors import UsageError
 from pycluster.client.patterns.database.dbapi_hooks import is_psycopg
 from pycluster.client.patterns.freshness.rows import Selection
 
+log = logging.getLogger(__name__)
+
 _ORMS: Final = ("django", "sqlalchemy")
 
 
 def install_orm_hooks() -> None:
     """Install the hooks of each ORM that the application has imported."""
+    importlib.import_module(f"{__package__}.worker_threads")
     for orm in _ORMS:
         _module(orm, "hooks")
+
+
+def adapt_cache(cache: Any) -> None:
+    """Make a Django cache with another backend than ``ClusterCache`` act as a disabled cache."""
+    if (django := sys.modules.get("django.core.cache")) is None:
+        return
+    backend = django.caches[cache._alias] if isinstance(cache, django.ConnectionProxy) else cache
+    if isinstance(backend, django.BaseCache) and not hasattr(backend, "enabled"):
+        from pycluster.client.patterns.django.other_backends import add_disabled_methods
+
+        add_disabled_methods(type(backend))
+        log.warning("cached functions always run, because Django's cache backend is not ClusterCache")
 
 
 def model_selections(model: object, equal: Mapping[str, Any]) -> tuple[Selection, ...]:

@@ -121,8 +121,8 @@ def _decode(value: Any) -> Any:
     return value.decode() if isinstance(value, bytes) else value  # SQL_ASCII connections return bytes
 
 
-def _next_probe(connection: Any, watched: WatchedConnection) -> str | None:
-    probe = watched.next_probe()
+def _next_probe(connection: Any, watched: WatchedConnection, effects: Effects) -> str | None:
+    probe = watched.next_probe(effects)
     return probe if probe and _can_query(connection) else None
 
 
@@ -144,15 +144,16 @@ def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> It
     if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
         yield
         return
-    while probe := _next_probe(connection, watched):
-        watched.learn(probe, query_value(connection, probe))
-    watched.start(effects := _effects(cursor, args, kwargs))
+    effects = _effects(cursor, args, kwargs)
+    while probe := _next_probe(connection, watched, effects):
+        watched.learn(probe, query_value(connection, probe), effects.table)
+    watched.start(effects)
     if isinstance(cursor, _SERVER_CURSORS):
         watched.open_cursor(effects, cursor.name)
     try:
         yield
-        if watched.should_verify(effects) and _can_query(connection):
-            watched.learn_written(query_value(connection, HAS_WRITTEN_SQL))
+        for sql, learn in watched.checks(effects) if _can_query(connection) else ():
+            learn(query_value(connection, sql))
     finally:
         watched.finish(effects)
 
@@ -163,15 +164,16 @@ async def _statement_async(cursor: Any, args: tuple[Any, ...], kwargs: dict[str,
     if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
         yield
         return
-    while probe := _next_probe(connection, watched):
-        watched.learn(probe, await _query_value_async(connection, probe))
-    watched.start(effects := _effects(cursor, args, kwargs))
+    effects = _effects(cursor, args, kwargs)
+    while probe := _next_probe(connection, watched, effects):
+        watched.learn(probe, await _query_value_async(connection, probe), effects.table)
+    watched.start(effects)
     if isinstance(cursor, _SERVER_CURSORS):
         watched.open_cursor(effects, cursor.name)
     try:
         yield
-        if watched.should_verify(effects) and _can_query(connection):
-            watched.learn_written(await _query_value_async(connection, HAS_WRITTEN_SQL))
+        for sql, learn in watched.checks(effects) if _can_query(connection) else ():
+            learn(await _query_value_async(connection, sql))
     finally:
         watched.finish(effects)
 

@@ -126,7 +126,19 @@ def _is_snapshot(bind: Engine | Connection) -> bool:
     return transactions.is_snapshot_level(level or getattr(bind.dialect, "default_isolation_level", None))
 
 
-def _join_session(session: Session, _transaction: object = None) -> None:
+def _on_execute(
+    _connection: Any, _cursor: Any, _sql: str, _parameters: Any, context: Any, _many: bool
+) -> None:
+    """Record the tables that a loader's ``schema_translate_map`` substitutes."""
+    for load in running_loads.get():
+        schemas = getattr(context, "execution_options", {}).get("schema_translate_map") or {}
+        for name in load.tables:
+            schema, _, table = name.rpartition(".")
+            if translated := schemas.get(schema or None):
+                load.add_table(name, f"{translated}.{table}")
+
+
+def _join_session(session: Session, _cause: object = None) -> None:
     reference = weakref.ref(session)
     transactions.join(reference, functools.partial(_report_session, reference))
 
@@ -177,6 +189,8 @@ def _install() -> None:
 
     Session.__init__ = initialize_and_join  # type: ignore[method-assign]
     event.listen(Session, "after_transaction_create", _join_session)
+    event.listen(Session, "before_attach", _join_session)
+    event.listen(Engine, "before_cursor_execute", _on_execute)
     event.listen(Pool, "checkout", _on_checkout)
     event.listen(Engine, "begin", _on_begin)
     event.listen(Engine, "begin_twophase", lambda connection, _xid: _on_begin(connection))

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import functools
+import itertools
 import re
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from pycluster.client.patterns.database.read_only_names import READ_ONLY_NAMES
 
@@ -22,6 +23,10 @@ class Effects(NamedTuple):
         begins: It starts a transaction, to which the driver's isolation level does not apply.
         sets_snapshot: It selects REPEATABLE READ or SERIALIZABLE for the transaction.
         sets_default: It may change the session's default isolation level.
+        sets_path: It may change the search path.
+        alters: It may be DDL.
+        table: The only table that it writes to directly, without its schema. It is empty if the statement
+            only locks rows, and None if it is not such a simple write.
     """
 
     reads: bool = False
@@ -30,9 +35,12 @@ class Effects(NamedTuple):
     begins: bool = False
     sets_snapshot: bool = False
     sets_default: bool = False
+    sets_path: bool = False
+    alters: bool = False
+    table: str | None = None
 
 
-UNKNOWN: Final = Effects(writes=True, commits=True, sets_default=True)
+UNKNOWN: Final = Effects(writes=True, commits=True, sets_default=True, sets_path=True, alters=True)
 _WRITE: Final = Effects(writes=True)
 
 _FIND_TOKENS: Final = re.compile(
@@ -46,6 +54,12 @@ _FIND_TOKENS: Final = re.compile(
 _UNPARSED: Final = frozenset({"/*", "'", '"'})
 """The start of a nested comment, or of an unterminated comment, string or identifier."""
 _MATCH_SIMPLE_WRITE: Final = re.compile(r"\s*(?:insert|update|delete)\b[^;]*+\Z", re.IGNORECASE).match
+_MATCH_TARGET: Final = re.compile(
+    r"""\s* (?:insert\s+into|update|delete\s+from) \s+ (?:only\s+)?+ (?:(?:\w+|"\w+")\.)?+
+    (?P<quote>"?) (?P<table>\w{1,63}) (?P=quote) (?=\s*\(|\s+\w|\s*\Z)""",
+    re.VERBOSE | re.IGNORECASE | re.ASCII,
+).match
+_WRITE_SYNTAX: Final = frozenset({"conflict", "set", "returning", "nextval"})
 _QUERIES: Final = frozenset({"select", "with", "values", "table", "(", "declare", "explain"})
 _WRITING_WORDS: Final = frozenset(
     {"insert", "update", "delete", "merge", "into", "share", "create", "execute", "refresh"}
@@ -63,23 +77,30 @@ def classify(sql: object) -> Effects:
         sql = sql.decode("utf-8", "replace")
     if not isinstance(sql, str):
         return UNKNOWN
-    if _MATCH_SIMPLE_WRITE(sql):
-        return _WRITE
-    return _classify_memoized(sql) if len(sql) <= MEMOIZED_LENGTH_MAX else _classify(sql)
+    if len(sql) <= MEMOIZED_LENGTH_MAX:
+        return _classify_memoized(sql)
+    return _WRITE if _MATCH_SIMPLE_WRITE(sql) else _classify(sql)
 
 
 def _classify(sql: str) -> Effects:
-    text = sql.lower()
+    target = _MATCH_TARGET(sql) if _MATCH_SIMPLE_WRITE(sql) else None
+    text = sql[target.end() if target else 0 :].lower()
     statements: list[list[str]] = [[]]
     for match in _FIND_TOKENS(text):
         if (token := match["token"]) in _UNPARSED:
-            return UNKNOWN
+            return _WRITE if target else UNKNOWN
         if token == ";":
             statements.append([])
         elif token:
             statements[-1].append(token)
+    if target:
+        calls = _calls_unknown_function(["," if one in _WRITE_SYNTAX else one for one in statements[0]])
+        return _WRITE if calls else Effects(writes=True, table=target["table"])
     found = [_classify_tokens(tokens, text) for tokens in statements if tokens]
-    return Effects(*map(any, zip(*found, strict=True)))
+    if len(found) == 1:
+        return found[0]
+    flags: list[Any] = [any(values) for values in zip(*found, strict=True)]
+    return Effects(*flags)._replace(table=None)
 
 
 _classify_memoized: Final = functools.lru_cache(MEMOIZED_STATEMENTS_MAX)(_classify)
@@ -93,13 +114,24 @@ def _classify_tokens(tokens: list[str], text: str) -> Effects:
             begins=first in ("begin", "start"),
             sets_snapshot=not is_default and ("repeatable" in text or "serializable" in text),
             sets_default=is_default or first in ("reset", "discard"),
+            sets_path=first not in ("begin", "start"),
         )
     if first in _COMMITS:
-        return Effects(writes="prepared" in tokens, commits=True)
+        return Effects(writes="prepared" in tokens, commits=True, sets_path=True)
     if first in _HARMLESS:
-        return Effects()
-    is_read = first in _QUERIES and _WRITING_WORDS.isdisjoint(tokens) and not _calls_unknown_function(tokens)
-    return Effects(reads=is_read, writes=not is_read, sets_default="default_transaction_isolation" in text)
+        return Effects(sets_path=first in ("rollback", "abort"))
+    is_query = first in _QUERIES and not _calls_unknown_function(tokens)
+    is_read = is_query and _WRITING_WORDS.isdisjoint(tokens)
+    unlocked = (word for before, word in itertools.pairwise(tokens) if before not in ("for", "key"))
+    only_locks = is_query and not is_read and first == "select" and _WRITING_WORDS.isdisjoint(unlocked)
+    return Effects(
+        reads=is_read,
+        writes=not is_read,
+        sets_default="default_transaction_isolation" in text,
+        sets_path=not is_query or "set_config" in tokens,
+        alters=first in ("create", "alter", "drop", "do"),
+        table="" if only_locks and "into" not in tokens else None,
+    )
 
 
 def _calls_unknown_function(tokens: list[str]) -> bool:

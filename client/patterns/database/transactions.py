@@ -9,15 +9,18 @@ from __future__ import annotations
 import abc
 import functools
 import gc
+import json
 import time
 import weakref
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Collection, Hashable, Mapping
 from contextvars import ContextVar
 from typing import Any, Final, TypeAlias
 
 from pycluster.client.errors import UsageError
+from pycluster.client.patterns.cache import holders
+from pycluster.client.patterns.database import written_tables
 from pycluster.client.patterns.database.statements import Effects
-from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.loads import Load, running_loads
 from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker, TransactionState
 
 Report: TypeAlias = Callable[[], TransactionState | None]
@@ -29,8 +32,14 @@ WRITING: Final = TransactionState.WRITING
 HAS_WRITTEN_SQL: Final = "SELECT txid_current_if_assigned() IS NOT NULL"
 _SHOW_DEFAULT: Final = "SHOW default_transaction_isolation"
 _SHOW_CURRENT: Final = "SHOW transaction_isolation"
+_RESOLVE_SQL: Final = """
+SELECT json_object_agg(relname, nspname)::text
+FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
+WHERE c.oid IN ({oids})
+"""
 
-_joined: ContextVar[Mapping[Hashable, Report]] = ContextVar("_joined", default={})  # noqa: B039  never mutated
+joined_transactions: ContextVar[Mapping[Hashable, Report]] = ContextVar("joined", default={})  # noqa: B039
+"""The transactions that the calling thread or task takes part in. A mapping is never mutated."""
 _adopted: dict[Hashable, Report] = {}
 _trackers: set[weakref.ref[FreshnessTracker]] = set()
 _last_commit_ns = 0
@@ -41,26 +50,38 @@ test_databases: dict[str, str] = {}
 def register(tracker: FreshnessTracker) -> None:
     """Report this process's transactions and commits to ``tracker`` for as long as it exists."""
     tracker.transaction_checks.append(functools.partial(caller_state, tracker.keys.name))
+    holders.transaction_checks.add(has_open_transaction)
     _trackers.add(weakref.ref(tracker, _trackers.discard))
     if _last_commit_ns:
         tracker.last_commit = Barrier(_last_commit_ns)
 
 
-def record_commit() -> None:
-    """Make later cached calls in this process reflect everything that has been committed by now."""
+def record_commit(tables: Collection[str] | None = None) -> None:
+    """Make later cached calls in this process reflect the commits so far, to these tables or to all."""
     global _last_commit_ns
     _last_commit_ns = time.monotonic_ns()
     for reference in _trackers.copy():
         if (tracker := reference()) is not None:
-            tracker.record_commit()
+            tracker.record_commit(tables)
+
+
+def is_followed(database: str) -> bool:
+    """Return whether a cached call has found a follower of a database with this name."""
+    subscriptions = (one.subscription for reference in _trackers.copy() if (one := reference()) is not None)
+    return any(one is not None and database in (one.dbname, one.database.name) for one in subscriptions)
+
+
+def is_replaced_by_tests(database: str) -> bool:
+    """Return whether Django runs tests that use another database."""
+    return bool(test_databases) and database not in test_databases.values()
 
 
 def caller_state(database: str) -> TransactionState:
     """Return the worst state of the transactions that the calling thread or task takes part in."""
-    if test_databases and database not in test_databases.values():
+    if test_databases and is_replaced_by_tests(database):
         return WRITING  # like uncommitted rows, test data must not be mixed with the followed database's
     worst = CURRENT
-    for report in _joined.get().values():
+    for report in joined_transactions.get().values():
         if (state := report()) and state > worst:
             worst = state
     if _adopted:
@@ -75,16 +96,20 @@ def caller_state(database: str) -> TransactionState:
 def has_open_transaction() -> bool:
     """Return whether the calling thread or task takes part in a transaction of a watched connection."""
     connections = (
-        key[0] for key, report in _joined.get().items() if type(key) is tuple and report() is not None
+        key[0]
+        for key, report in joined_transactions.get().items()
+        if type(key) is tuple and report() is not None
     )
     return any(one.in_transaction() for one in connections)
 
 
 def join(key: Hashable, report: Report) -> None:
     """Make the calling thread or task, and the tasks that it starts, take part in a transaction."""
-    joined = _joined.get()
+    joined = joined_transactions.get()
     if key not in joined:
-        _joined.set({other: one for other, one in joined.items() if one() is not None} | {key: report})
+        joined_transactions.set(
+            {other: one for other, one in joined.items() if one() is not None} | {key: report}
+        )
 
 
 def instances_of(*classes: type) -> list[Any]:
@@ -108,17 +133,20 @@ def uncommitted_writes_error() -> UsageError:
 class WatchedConnection(abc.ABC):
     """The transaction state of one connection.
 
-    For each statement, a hook runs the queries that :meth:`next_probe` requests, and calls :meth:`start`,
-    :meth:`should_verify` and :meth:`finish`. After anything else that can begin or end a transaction, it
-    calls :meth:`observe`.
+    For each statement, a hook runs the queries that :meth:`next_probe` requests, and calls :meth:`start`.
+    Afterwards, it runs the :meth:`checks` and calls :meth:`finish`. After anything else that can begin or end
+    a transaction, it calls :meth:`observe`.
     """
 
     def __init__(self) -> None:
-        self._number = self._running = 0
+        self._number = self._running = self._path_version = 0
         self._default_is_snapshot: bool | None = None
+        self._written: frozenset[str] | None  # the transaction's tables; None stands for any table
         self._reset()
         # The earlier statements of an open transaction are unknown.
         self._is_open = self._wrote = self.in_transaction()
+        if self._wrote:
+            self._written = None
 
     @abc.abstractmethod
     def is_closed(self) -> bool:
@@ -146,15 +174,20 @@ class WatchedConnection(abc.ABC):
 
     def _reset(self) -> None:
         self._is_open = self._wrote = self._began_by_sql = self._set_snapshot = self._set_default = False
-        self._has_writing_cursor = False
+        self._has_writing_cursor = self._set_path = self._has_altered = False
+        self._written = frozenset()
         self._verified_snapshot: bool | None = None
         self._started_ns = 0
 
-    def next_probe(self) -> str | None:
-        """Return a query to run before the next statement, if any. Pass its result to :meth:`learn`.
+    def next_probe(self, effects: Effects) -> str | None:
+        """Return a query to run before a statement, if any. Pass its result to :meth:`learn`."""
+        if (probe := self._isolation_probe()) or not effects.table or self._written is None:
+            return probe
+        database = self.database_name() or ""
+        return written_tables.query(database, effects.table) if is_followed(database) else None
 
-        SHOW takes no snapshot, so the application can still send SET TRANSACTION.
-        """
+    def _isolation_probe(self) -> str | None:
+        # SHOW takes no snapshot, so the application can still send SET TRANSACTION.
         if self._wrote or (not self._is_open and self.is_autocommit()):
             return None
         if self._default_is_snapshot is None:
@@ -164,12 +197,14 @@ class WatchedConnection(abc.ABC):
         is_older = self._is_open and loads and self._started_ns < loads[-1].started_ns
         return _SHOW_CURRENT if is_older and self._verified_snapshot is None else None
 
-    def learn(self, probe: str, level: str) -> None:
+    def learn(self, probe: str, result: str | None, table: str | None = None) -> None:
         """Record the result of a query from :meth:`next_probe`."""
         if probe == _SHOW_DEFAULT:
-            self._default_is_snapshot = is_snapshot_level(level)
-        else:
-            self._verified_snapshot = is_snapshot_level(level)
+            self._default_is_snapshot = is_snapshot_level(result)
+        elif probe == _SHOW_CURRENT:
+            self._verified_snapshot = is_snapshot_level(result)
+        elif table:
+            written_tables.learn(self.database_name() or "", table, result)
 
     def default_probe(self) -> str | None:
         """Return the query for the session's default isolation level, unless that is known."""
@@ -190,7 +225,11 @@ class WatchedConnection(abc.ABC):
         self._running += 1
         if not self._is_open:
             self._started_ns = time.monotonic_ns()
+        self._path_version += effects.sets_path
+        self._set_path |= effects.sets_path
         for load in running_loads.get():
+            if (effects.reads or _is_query(effects)) and load.unqualified_names:
+                load.search_paths.setdefault((self, self._path_version), False)
             load.has_read_standby |= self.is_standby()
             if name := self.database_name():
                 load.databases.add(name)
@@ -200,21 +239,49 @@ class WatchedConnection(abc.ABC):
                 )
             if effects.writes and (self._is_open or not self.is_autocommit() or effects.begins):
                 load.writing.add((self, self._number))
-        self._wrote |= effects.writes
+        if effects.writes:
+            self._record_write(effects)
         self._began_by_sql |= effects.begins
         self._set_snapshot |= effects.sets_snapshot
         self._set_default |= effects.sets_default
+
+    def _record_write(self, effects: Effects) -> None:
+        self._wrote = True
+        self._has_altered |= effects.alters
+        if effects.table is None:
+            self._written = None
+        elif effects.table and self._written is not None:
+            tables = written_tables.reach(self.database_name() or "", effects.table)
+            self._written = None if tables is None else self._written | tables
+
+    def checks(self, effects: Effects) -> list[tuple[str, Callable[[Any], None]]]:
+        """Return the queries to run after a loader's statement, each with the recipient of its result."""
+        found: list[tuple[str, Callable[[Any], None]]] = []
+        if self.should_verify(effects):
+            found.append((HAS_WRITTEN_SQL, self.learn_written))
+        path = self, self._path_version
+        loads = [one for one in running_loads.get() if one.search_paths.get(path) is False]
+        if loads and (effects.reads or _is_query(effects)):
+            names = sorted({name for load in loads for name in load.unqualified_names})
+            sql = _RESOLVE_SQL.format(oids=", ".join(map(_oid_expression, names)))
+            found.append((sql, functools.partial(_learn_schemas, loads, path)))
+        return found
 
     def should_verify(self, effects: Effects) -> bool:
         """Return whether to run ``HAS_WRITTEN_SQL`` after a statement, and call :meth:`learn_written`.
 
         A statement's text does not show whether its views and functions write, so a loader's are verified.
         """
-        is_query = (effects.reads or effects.writes) and not (effects.commits or effects.begins)
-        return is_query and any(not load.problem for load in running_loads.get()) and self.in_transaction()
+        return (
+            _is_query(effects)
+            and any(not load.problem for load in running_loads.get())
+            and self.in_transaction()
+        )
 
     def learn_written(self, has_written: bool) -> None:
         """Record whether the open transaction has written so far."""
+        if has_written and not self._written:
+            self._written = None
         self._wrote = has_written or self._has_writing_cursor
         for load in running_loads.get():
             (load.writing.add if self._wrote else load.writing.discard)((self, self._number))
@@ -238,7 +305,7 @@ class WatchedConnection(abc.ABC):
         """Record that the statement has succeeded or failed."""
         self._running -= 1
         if effects.commits and self._wrote:
-            record_commit()
+            self._record_commit()
         self.observe()
 
     def observe(self) -> None:
@@ -249,16 +316,22 @@ class WatchedConnection(abc.ABC):
             self.join()
             return
         if self._wrote:
-            record_commit()
+            self._record_commit()
         if not self._running and (self._is_open or self._started_ns):
             if self._set_default:
                 self._default_is_snapshot = None
             self._number += 1
+            self._path_version += self._set_path  # SET LOCAL has ended
             self._reset()
+
+    def _record_commit(self) -> None:
+        if self._has_altered:
+            written_tables.forget()
+        record_commit(self._written)
 
     def join(self) -> None:
         """Make the caller take part in the open transaction, or else in the next one."""
-        if (key := (self, self._number)) not in _joined.get():
+        if (key := (self, self._number)) not in joined_transactions.get():
             join(key, functools.partial(self.report, self._number))
 
     def adopt(self) -> None:
@@ -275,3 +348,19 @@ class WatchedConnection(abc.ABC):
         if not self._is_open:
             return CURRENT
         return WRITING if self._wrote else SNAPSHOT if self.uses_snapshot() else CURRENT
+
+
+def _is_query(effects: Effects) -> bool:
+    return (effects.reads or effects.writes) and not (effects.commits or effects.begins)
+
+
+def _oid_expression(name: str) -> str:
+    # Hexadecimal digits are safe with every driver's placeholders and every setting for string literals.
+    return f"to_regclass(quote_ident(convert_from(decode('{name.encode().hex()}', 'hex'), 'UTF8')))"
+
+
+def _learn_schemas(loads: list[Load], path: Hashable, result: str | None) -> None:
+    for load in loads:
+        load.search_paths[path] = True
+        for name, schema in json.loads(result or "{}").items():
+            load.add_table(name, f"{schema}.{name}")

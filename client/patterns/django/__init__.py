@@ -14,6 +14,13 @@ Django itself caches objects such as responses and querysets, which only pickle 
 anyone who can write to the cache can execute code in your application, so it is opt-in. The default is JSON.
 """
 
+from django.core.cache.backends.dummy import DummyCache
+from django.core.cache.backends.locmem import LocMemCache
+
 from pycluster.client.patterns.django.cache import ClusterCache
+from pycluster.client.patterns.django.other_backends import add_disabled_methods
 
 __all__ = ["ClusterCache"]
+
+add_disabled_methods(DummyCache)
+add_disabled_methods(LocMemCache)

@@ -13,6 +13,7 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.patterns.cache.switch import is_switched_off
 from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
 from pycluster.client.patterns.django.deletion import DELETE_BATCH_SIZE, KeyDeletion
 from pycluster.client.patterns.django.key_pattern import (
@@ -59,7 +60,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     """Configuration and cluster access for a Django cache. The subclass implements the cache API."""
 
     enabled = True
-    """Required by ``Database``."""
+    """If False, cached functions always run, reads miss and writes are dropped. Locks still work."""
 
     def __init__(self, location: str | list[str], params: dict[str, Any]) -> None:
         super().__init__(params)
@@ -67,6 +68,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         settings = {
             _OPTION_ALIASES.get(name, name): value for name, value in params.get("OPTIONS", {}).items()
         }
+        self.enabled = bool(settings.pop("enabled", True)) and not is_switched_off()
         serializer = resolve_serializer(settings.pop("serializer", "json"), SERIALIZERS)
         for option in _IGNORED_OPTIONS:
             settings.pop(option, None)
@@ -91,13 +93,17 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return CLIENTS.blocking_driver(self._config).run(steps)
 
     def _run(self, key: str, steps: Steps[R], fallback: R) -> R:
-        """Run ``steps``. Return ``fallback`` if the cluster is unavailable and ``ignore_exceptions`` is
-        set.
+        """Run ``steps``. Return ``fallback`` if the cache is disabled, or if the cluster is unavailable and
+        ``ignore_exceptions`` is set.
         """
+        if not self.enabled:
+            return fallback
         driver = CLIENTS.blocking_driver(self._config)
         return driver.run(self._with_fallback(driver.client, key, steps, fallback))
 
     async def _arun(self, key: str, steps: Steps[R], fallback: R) -> R:
+        if not self.enabled:
+            return fallback
         driver = CLIENTS.async_driver(self._config)
         return await driver.run(self._with_fallback(driver.client, key, steps, fallback))
 
@@ -175,6 +181,8 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         """Yield the keys that match ``pattern``. With ``ignore_exceptions``, yield nothing during an
         outage.
         """
+        if not self.enabled:
+            return
         driver = CLIENTS.blocking_driver(self._config)
         if self._ignore_exceptions and not driver.run(is_available(driver.client.breaker, pattern)):
             return
@@ -184,6 +192,8 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     async def _ascan(
         self, pattern: str, itersize: int | None, type: str | None = None
     ) -> AsyncIterator[bytes | str]:
+        if not self.enabled:
+            return
         driver = CLIENTS.async_driver(self._config)
         if self._ignore_exceptions and not await driver.run(is_available(driver.client.breaker, pattern)):
             return
@@ -201,6 +211,8 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     def _delete_matching(
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
+        if not self.enabled:
+            return 0
         driver = CLIENTS.blocking_driver(self._config)
         deletion = self._start_deletion(pattern)
         with self._suppress_outages():
@@ -213,6 +225,8 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     async def _adelete_matching(
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
+        if not self.enabled:
+            return 0
         driver = CLIENTS.async_driver(self._config)
         deletion = self._start_deletion(pattern)
         with self._suppress_outages():

@@ -24,9 +24,9 @@ class ClusterCache(CachingBackend):
     """A Django cache backend for a pycluster, Redis or Valkey cluster, or for a standalone server.
 
     ``LOCATION`` is a URL, a list of URLs, or a comma-separated string of URLs. ``OPTIONS`` accepts
-    ``serializer`` ("json", "msgpack" or "pickle"), ``compress_above``, ``ignore_exceptions``, and any client
-    setting. With ``ignore_exceptions``, the cache behaves as if it were empty while the cluster is
-    unavailable.
+    ``serializer`` ("json", "msgpack" or "pickle"), ``compress_above``, ``ignore_exceptions``, ``enabled``,
+    and any client setting. With ``ignore_exceptions``, the cache behaves as if it were empty while the
+    cluster is unavailable.
     """
 
     # Django's cache API, sync and async.

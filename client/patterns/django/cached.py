@@ -104,6 +104,8 @@ class DjangoCached(DecoratedFunction, Generic[P, R]):
         call_args = self._bound + args
         if self._is_async:
             return self._call_async(call_args, kwargs)  # type: ignore[return-value]  # R is a coroutine
+        if not self._backend.enabled:
+            return self._load(call_args, kwargs)  # type: ignore[no-any-return]
         cache = CLIENTS.blocking_cache(self._backend._config, self._backend._cache_options)
         result: R = cache.fetch(
             self._request(call_args, kwargs), functools.partial(self._load, call_args, kwargs)
@@ -111,6 +113,8 @@ class DjangoCached(DecoratedFunction, Generic[P, R]):
         return result
 
     async def _call_async(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
+        if not self._backend.enabled:
+            return await self._load_async(args, kwargs)
         cache = CLIENTS.async_cache(self._backend._config, self._backend._cache_options)
         return await cache.fetch(
             self._request(args, kwargs), functools.partial(self._load_async, args, kwargs)

@@ -19,6 +19,7 @@ from pycluster.client.patterns.freshness.subscription import (
     LEASE_GENERATION_OFFSET,
     LEASE_TIME_OFFSET,
     Subscription,
+    table_key,
 )
 from pycluster.client.patterns.freshness.tracker import (
     Barrier,
@@ -47,6 +48,7 @@ class PartitionCheck:
         partition: The partition's index.
         keys: The key of the lease, followed by those of the tags.
         command: The command that reads the keys.
+        tables: The ``table_key`` of each table that the call depends on.
         barrier: The barrier that the lease must have passed, if any.
     """
 
@@ -55,6 +57,7 @@ class PartitionCheck:
     partition: int
     keys: tuple[bytes, ...]
     command: PackedRead = attrs.field(eq=False)
+    tables: tuple[str, ...]
     barrier: Barrier | None
 
     def versions(self, reply: Sequence[Any]) -> bytes | None:
@@ -75,7 +78,10 @@ class PartitionCheck:
             # Without this, a stalled follower would delay the first calls after every commit.
             if lease_ms == tracker.stalled_ms:
                 return False
-            if (yield from tracker.wait_for(self.barrier, [self.partition], BARRIER_TIMEOUT_MS)):
+            # A loader on a replica sees this process's commit only once the lease has passed it.
+            needs_replicas = self.subscription.replicas and self.barrier is not _enclosing_load.get()
+            timeout_ms = tracker.max_lag_ms if needs_replicas else BARRIER_TIMEOUT_MS
+            if (yield from tracker.wait_for(self.barrier, [self.partition], timeout_ms)):
                 return True
             tracker.stalled_ms = lease_ms
             return False
@@ -95,7 +101,7 @@ def are_current(checks: Sequence[PartitionCheck]) -> bool:
         tracker = check.tracker
         if (
             check.subscription is not tracker.subscription
-            or check.barrier is not _latest_barrier(tracker)
+            or check.barrier is not _latest_barrier(tracker, check.tables)
             or tracker.is_poll_due()
         ):
             return False
@@ -117,7 +123,8 @@ def plan_checks(
                 one.partition,
                 one.keys,
                 one.command,
-                _latest_barrier(one.tracker),
+                one.tables,
+                _latest_barrier(one.tracker, one.tables),
             )
             for one in previous
         )
@@ -142,9 +149,16 @@ def plan_checks(
             keys[subscription.prefixes[index] + tag] = None
             if tag != table.tag:
                 keys[subscription.prefixes[index] + table.all_rows_tag] = None
+    tables = tuple(dict.fromkeys([table_key(one.selection.table) for one in dependencies]))
     return tuple(
         PartitionCheck(
-            tracker, subscription, index, tuple(keys), packed_read("MGET", *keys), _latest_barrier(tracker)
+            tracker,
+            subscription,
+            index,
+            tuple(keys),
+            packed_read("MGET", *keys),
+            tables,
+            _latest_barrier(tracker, tables),
         )
         for (tracker, index), (subscription, keys) in groups.items()
     )
@@ -177,8 +191,12 @@ def loading() -> Iterator[None]:
         _enclosing_load.set(outer)
 
 
-def _latest_barrier(tracker: FreshnessTracker) -> Barrier | None:
+def _latest_barrier(tracker: FreshnessTracker, tables: Iterable[str]) -> Barrier | None:
     commit, load = tracker.last_commit, _enclosing_load.get()
+    for table in tables:
+        other = tracker.table_commits.get(table)
+        if other is not None and (commit is None or other.at_ns > commit.at_ns):
+            commit = other
     return commit if load is None or (commit is not None and commit.at_ns > load.at_ns) else load
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from contextvars import ContextVar
 from typing import Self
 
@@ -21,6 +21,9 @@ running_loads: ContextVar[tuple[Load, ...]] = ContextVar("running_loads", defaul
 class Load:
     """One run of a loader, which takes place inside the ``with`` block.
 
+    Args:
+        names: The table names whose meaning the hooks must determine.
+
     Attributes:
         started_ns: The start, on the monotonic clock.
         problem: Why the result may differ from the committed state at the start, or "".
@@ -29,9 +32,13 @@ class Load:
         writing: The transactions that may have had uncommitted writes while the loader used them. They may
             have been rolled back since, which no follower sees.
         fresh_objects: The ORM objects that were read from the database during the load.
+        tables: For each of the names, the full names of the tables that it means on the loader's connections.
+        search_paths: Identifies each search path that the loader has used, and whether ``tables`` covers it.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, names: Iterable[str] = ()) -> None:
+        self.tables: dict[str, set[str]] = {name: set() for name in names}
+        self.search_paths: dict[Hashable, bool] = {}
         self.started_ns, self.problem, self.has_read_standby = time.monotonic_ns(), "", False
         self.databases: set[str] = set()
         self.writing: set[Hashable] = set()
@@ -46,8 +53,24 @@ class Load:
         running_loads.set(self._outer)
         if self.writing:
             self.problem = "its loader has used a transaction that may have written, or left a cursor open"
+        elif not all(self.search_paths.values()):
+            self.problem = (
+                "its loader has run a query in a pipeline or has not completed it, so the schemas of its "
+                "tables are unknown; pass SCHEMA.TABLE to rows()"
+            )
         self.writing.clear()
         self.fresh_objects.clear()
+        self.search_paths.clear()
+
+    @property
+    def unqualified_names(self) -> list[str]:
+        """The names whose meaning depends on the search path."""
+        return [name for name in self.tables if "." not in name]
+
+    def add_table(self, name: str, table: str) -> None:
+        """Record that ``name`` has meant this table."""
+        if name in self.tables:
+            self.tables[name].add(table)
 
     def check_sources(self, subscriptions: Sequence[Subscription]) -> None:
         """Set :attr:`problem` if the loader has read from a server or a database that is not followed."""

@@ -42,6 +42,11 @@ the generation began.
 _MATCH_NAME: Final = re.compile(r"[^{}:/\s\x00-\x1f]{1,63}").fullmatch
 
 
+def table_key(name: str) -> str:
+    """Return the name by which commits and dependencies are matched. Several tables may share it."""
+    return name.rpartition(".")[2].lower()
+
+
 @attrs.frozen
 class DatabaseKeys:
     """The keys of one database that do not depend on its subscription.
@@ -177,6 +182,11 @@ class Subscription:
         """The tables by their names and aliases."""
         aliases = {alias: table for table in self.tables for alias in table.aliases}
         return aliases | {table.name: table for table in self.tables}
+
+    @functools.cached_property
+    def ambiguous_names(self) -> frozenset[str]:
+        """The names without a schema of the tables that are outside the follower's search path."""
+        return frozenset(one.name.partition(".")[2] for one in self.tables if not one.aliases)
 
     @functools.cached_property
     def prefixes(self) -> tuple[bytes, ...]:

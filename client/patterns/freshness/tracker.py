@@ -33,6 +33,7 @@ CLOCK_TOLERANCE_MS: Final = 50
 _MARGIN_MS: Final = CLOCK_TOLERANCE_MS + 2  # the two readings are also rounded down
 WARNING_INTERVAL_NS: Final = 60_000_000_000
 WARNINGS_MAX: Final = 1_000
+TABLE_COMMITS_MAX: Final = 10_000
 _ACL_FIX: Final = (
     "database dependencies read and write the keys cdc:* with GET, MGET, PTTL, SET, PEXPIREAT and XADD, so "
     "allow those commands and add ~cdc:* to the ACL user"
@@ -76,7 +77,9 @@ class FreshnessTracker:
 
     Attributes:
         subscription: The subscription at the last poll, if there was one.
-        last_commit: The latest commit of this process, if any.
+        last_commit: The latest commit of this process that may have changed any table, if any.
+        table_commits: The latest of its other commits to each table, by ``table_key``.
+        moved_names: The table names that a loader has resolved differently from the follower.
         transaction_checks: Functions that report on the calling thread's or task's transactions.
         stalled_ms: The time of the last lease that did not advance while a call waited for it.
     """
@@ -85,15 +88,25 @@ class FreshnessTracker:
         self.keys, self.max_lag_ms = keys, max_lag_ms
         self.subscription: Subscription | None = None
         self.last_commit: Barrier | None = None
+        self.table_commits: dict[str, Barrier] = {}
+        self.moved_names: set[str] = set()
         self.transaction_checks: list[Callable[[], TransactionState]] = []
         self.stalled_ms = 0
         self._reading = (0, 0, 0)  # the reference time, and the monotonic and wall clocks before it was read
         self._polled_ns = self._poll_due_ns = 0
         self._warned_ns: dict[str, int] = {}
 
-    def record_commit(self) -> None:
-        """Make later calls in this process reflect everything that has been committed by now. Does no I/O."""
-        barrier = Barrier()
+    def record_commit(self, tables: Collection[str] | None = None) -> None:
+        """Make later calls in this process reflect everything that has been committed by now. Does no I/O.
+
+        With ``tables``, this applies only to calls that depend on one of them.
+        """
+        barrier, commits = Barrier(), self.table_commits
+        if tables is not None and len(commits) < TABLE_COMMITS_MAX:
+            for table in tables:
+                if table not in commits or commits[table].at_ns <= barrier.at_ns:
+                    commits[table] = barrier
+            return
         # Another thread may have recorded a later commit meanwhile. No call separates this comparison from
         # the assignment, so the interpreter cannot switch threads between them.
         if self.last_commit is None or self.last_commit.at_ns <= barrier.at_ns:

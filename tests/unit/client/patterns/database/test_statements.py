@@ -51,6 +51,28 @@ def test_possible_writes_are_writes(sql):
     assert classify(sql).writes
 
 
+@pytest.mark.parametrize(
+    ("sql", "table"),
+    [
+        ('INSERT INTO "Visit" ("n") VALUES (%s) ON CONFLICT ("n") DO UPDATE SET (a) = ROW(now())', "Visit"),
+        ("update only app.visit set n = n + 1", "visit"),
+        ("DELETE FROM visit", "visit"),
+        ("SELECT * FROM a FOR NO KEY UPDATE", ""),
+        ("INSERT INTO visit VALUES (add_order(1))", None),
+        ("WITH gone AS (DELETE FROM a RETURNING id) SELECT * FROM gone FOR UPDATE", None),
+        ("SELECT 1 AS key INTO b", None),
+        ("DELETE FROM a; DELETE FROM b", None),
+        ('DELETE FROM "a\'b"', None),
+        ('DELETE FROM "a""b"', None),
+        ("DELETE FROM shop.app.visit", None),
+        ("DELETE FROM visit$2", None),
+    ],
+)
+def test_only_a_simple_write_names_its_table(sql, table):
+    assert classify(sql).writes
+    assert classify(sql).table == table
+
+
 def test_patterns_import_no_database_library():
     program = """
 import sys

@@ -10,17 +10,18 @@ import contextlib
 import functools
 import sys
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any, Final
-
-from pycluster.client.patterns.database import transactions
 
 DRIVERS: Final = (
     *("psycopg", "psycopg2", "asyncpg", "pg8000", "aiopg"),
     *("MySQLdb", "pymysql", "mysql", "mariadb", "aiomysql", "asyncmy"),
     *("oracledb", "cx_Oracle", "pyodbc", "pymssql", "aiosqlite"),
 )
+
+transaction_checks: set[Callable[[], bool]] = set()
+"""Functions that return whether the caller is in a transaction of a watched connection."""
 
 _own_loader: ContextVar[object] = ContextVar("_own_loader", default=None)
 _running_loaders: set[object] = set()
@@ -31,9 +32,11 @@ _sqlalchemy_drivers: set[str] = set()
 
 def may_hold_connection() -> bool:
     """Return whether the calling thread or task may hold a connection, and with it database locks."""
+    if any(check() for check in transaction_checks.copy()):
+        return True
     # A session can move between threads and tasks unnoticed, so any checkout may be the caller's.
     others = _running_loaders - {_own_loader.get()}
-    if transactions.has_open_transaction() or not others.issuperset(_checkouts.copy().values()):
+    if not others.issuperset(_checkouts.copy().values()):
         return True
     known_drivers = set(_sqlalchemy_drivers)
     for wrapper in _django_connections():

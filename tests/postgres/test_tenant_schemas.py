@@ -1,0 +1,119 @@
+"""Dependencies on a table that exists in several schemas."""
+
+import contextlib
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from support.cached_reads import MAX_LAG_S, CountedReads
+from support.followed_database import FollowedDatabase
+
+from pycluster.client.patterns import Cache, Database
+from pycluster.client.patterns.freshness import checks
+
+SCHEMAS = ("public", "first", "second", "unfollowed")
+PRODUCT = sa.Table("product", sa.MetaData(), sa.Column("id", sa.Integer), sa.Column("price", sa.Integer))
+
+
+@pytest.fixture(scope="module")
+def tenants(postgres, cache_cluster, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("follower")
+    with contextlib.closing(FollowedDatabase(postgres, cache_cluster.url, directory)) as database:
+        for schema in SCHEMAS:
+            database.execute(f"CREATE SCHEMA IF NOT EXISTS {schema}")
+            for table in ("product", "stock", "invoice")[: 2 if schema == "public" else 3]:
+                database.execute(f"CREATE TABLE {schema}.{table} (id int PRIMARY KEY, price int)")
+                database.execute(f"INSERT INTO {schema}.{table} VALUES (1, 0)")
+        products = [f"{schema}.product:id" for schema in SCHEMAS[:3]]
+        database.follow(*products, "public.stock:id", "first.invoice:id", "second.invoice:id")
+        yield database
+
+
+@pytest.fixture
+def process(tenants, request, monkeypatch):
+    """Returns a function that creates the state of a process, whose cached function takes a schema."""
+    monkeypatch.setattr(checks, "BARRIER_TIMEOUT_MS", 60_000)
+    engine = sa.create_engine(tenants.dsn.replace("postgresql", "postgresql+psycopg"))
+
+    def create(table, how="SET search_path = {}, public"):
+        cache, reads = Cache(tenants.client, prefix=f"{tenants.name}:{request.node.name}:"), CountedReads()
+        db = Database(cache, tenants.name, max_lag=MAX_LAG_S)
+
+        @cache.cached(600, key="price:{schema}", depends=[db.rows(table, id=1)])
+        def price(schema):
+            if how == "unwatched":
+                return reads.loaded(tenants.execute(f"SELECT price FROM {schema}.{table}")[0][0])
+            with engine.connect() as connection:
+                if how == "translate":
+                    connection.execution_options(schema_translate_map={None: schema})
+                    return reads.loaded(connection.scalar(sa.select(PRODUCT.c.price)))
+                connection.exec_driver_sql(how.format(schema))
+                return reads.loaded(connection.exec_driver_sql(f"SELECT price FROM {table}").scalar())
+
+        reads.function = price
+        return db, reads
+
+    yield create
+    engine.dispose()
+
+
+def raise_price(tenants, db, table):
+    ((price,),) = tenants.execute(f"UPDATE {table} SET price = price + 1 RETURNING price")
+    db.sync()
+    return price
+
+
+@pytest.mark.parametrize(
+    ("table", "how"),
+    [
+        ("product", "SET search_path = {}, public"),
+        ("product", "SELECT set_config('search_path', '{}', true)"),
+        ("product", "translate"),
+        ("invoice", "SET LOCAL search_path = {}"),
+    ],
+)
+def test_value_depends_on_the_table_that_its_loader_has_read(tenants, process, table, how):
+    db, reads = process(table, how)
+    for schema in ("first", "second"):
+        reads.warm(schema)
+    assert process(table, how)[1].is_hit("first")
+    price = raise_price(tenants, db, f"first.{table}")
+    assert reads.function("first") == price
+    assert [reads.is_hit("first"), reads.is_hit("second")] == [True, True]
+
+
+@pytest.mark.parametrize("table", ["product", "stock"])
+def test_unfollowed_table_that_hides_a_followed_one_is_not_cached(process, table, caplog):
+    _, reads = process(table)
+    reads.warm("public")
+    assert not any(reads.is_hit("unfollowed") for _ in range(3))
+    assert f"table unfollowed.{table} is not followed" in caplog.text
+    assert reads.is_hit("public")
+
+
+def test_ambiguous_name_is_not_cached_without_a_watched_connection(process, caplog):
+    _, reads = process("product", "unwatched")
+    assert not any(reads.is_hit("first") for _ in range(3))
+    assert "pass SCHEMA.product" in caplog.text
+
+
+def test_outer_value_depends_on_the_tables_of_an_inner_hit(tenants, process):
+    (db, inner), outer = process("product"), CountedReads()
+    inner.warm("first")
+    cached = db._cache.cached(600, key="outer", depends=[db.rows("product")])
+    outer.function = cached(lambda: outer.loaded(inner.function("first")))
+    outer.warm()
+    assert raise_price(tenants, db, "first.product") == outer.function()
+
+
+def test_query_in_a_pipeline_is_cached_only_with_the_full_name(tenants, process):
+    db, reads = process("stock")
+    with db.watch(psycopg.connect(tenants.dsn, autocommit=True)) as connection:
+
+        def load():
+            with connection.pipeline():
+                return reads.loaded(connection.execute("SELECT price FROM stock").fetchall()[0][0])
+
+        reads.function = lambda name: db._cache.get_or_load(name, load, 600, depends=[db.rows(name)])
+        reads.warm("public.stock")
+        assert not any(reads.is_hit("stock") for _ in range(2))
