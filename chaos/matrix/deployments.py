@@ -53,7 +53,8 @@ _PORT_OFFSETS = {
     Port.MEMCACHED: 16,
     Port.MEMCACHED_PROXY: 17,
 }
-_METRICS_OFFSET = 18
+_SPARE_OFFSET = 18
+_METRICS_OFFSET = 19
 
 
 @attrs.frozen(kw_only=True)
@@ -211,6 +212,11 @@ class Deployment(ABC):
     def address(self, port: Port) -> tuple[str, int]:
         """Return the address to which clients of ``port`` connect first."""
         return self._addresses[1 if port is Port.RELAY else 0], self._base_port + _PORT_OFFSETS.get(port, 0)
+
+    @property
+    def spare_port(self) -> int:
+        """A port number that is free on every host."""
+        return self._base_port + _SPARE_OFFSET
 
     def connect(self, port: Port, **settings: Any) -> Cluster[str]:
         """Create a client for a port that uses the Redis protocol."""

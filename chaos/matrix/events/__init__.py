@@ -96,6 +96,7 @@ _UNCOMPRESSED = {
     **{f"restart-{kind}": _terminate(kind) for kind in ("bus", "fork-server", "relay", "metrics")},
     "restart-rolling": _RESTART_ROLLING,
     "restart-host": Event(processes.restart_host, is_planned=True, closes_ports=True),
+    "change-ports": Event(processes.change_ports, is_planned=True),
     "migration": _MIGRATION,
     "backup": Event(partial(data.backup_and_restore, source=None), is_planned=True),
     **{f"backup-from-{port}": _backup_from(port) for port in Port if port is not Port.UNIX},

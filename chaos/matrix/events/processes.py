@@ -7,9 +7,11 @@ from pycluster.chaos import planned_steps
 from pycluster.chaos.faults import paused
 from pycluster.chaos.matrix.deployments import Deployment
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
+from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.processes import PROCESSES
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.polling import poll
+from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.processes.process import wait_for_exit
 
 SUSPENSION_S = 3.0
@@ -66,6 +68,18 @@ def rolling_restart(stage: Stage) -> None:
 def try_rolling_restart(stage: Stage) -> None:
     """Start a rolling restart that may fail with an error, as long as the host recovers."""
     stage.deployment.run_command("restart", "--rolling")
+
+
+def change_ports(stage: Stage) -> None:
+    """Open and close ports with commands on the first host. Every host restarts its bus and some nodes."""
+    deployment = stage.deployment
+    spare, (_host, plain) = deployment.spare_port, deployment.address(Port.PLAIN)
+    for option, value in (("--cache-port", f"{spare}"), ("--memcached-port", f"{spare}={plain}/1")):
+        for definition, is_open in ((value, True), (f"{spare}=0", False)):
+            stage.run("up", option, definition)
+            for directory in deployment.directories:
+                if (spare in open_cluster(directory.path)[1].held_ports) != is_open:
+                    raise NotCarriedOutError(f"{directory.path} has not applied {option} {definition}")
 
 
 def restart_host(stage: Stage) -> None:
