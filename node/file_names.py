@@ -5,3 +5,6 @@ RESTART_FILE_NAME = "restart.rdb"
 
 NODE_RECORD_FILE_NAME = "node.json"
 """The file that records a node's id and its current process."""
+
+SETTINGS_SOCKET_NAME = "conf-{port}.sock"
+"""The socket in the cluster directory at which the supervisor assigns settings to a node."""

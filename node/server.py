@@ -176,10 +176,10 @@ class Server:
             self._replication.handle_events()
         flush_engine_log()
         if self._engine.config_changes != self._config_changes:
-            self._apply_settings()
+            self.apply_settings()
         self._turns.notify()
 
-    def _apply_settings(self) -> None:
+    def apply_settings(self) -> None:
         """Apply changed settings that are implemented in Python rather than in the engine."""
         self._config_changes = self._engine.config_changes
         settings = self._engine.config_get("*")

@@ -27,6 +27,7 @@ class NodeSpec:
         directory: The node's directory, which must exist.
         bus_socket: The bus's Unix socket.
         settings: Redis-style setting names and values for the engine.
+        settings_version: The version of the cluster-wide settings in ``settings``, or an earlier one.
         user_versions: The version of each cluster-wide user in ``settings``, by its name in the cluster map.
         secret: The secret with which the cluster's processes authenticate each other. If empty, they use the
             users' passwords.
@@ -48,6 +49,7 @@ class NodeSpec:
     directory: Path = attrs.field(validator=instance_of(Path))
     bus_socket: Path = attrs.field(validator=instance_of(Path))
     settings: Mapping[str, str] = attrs.field(factory=dict)
+    settings_version: int = 0
     user_versions: Mapping[str, int] = attrs.field(factory=dict)
     secret: str = attrs.field(default="", validator=instance_of(str), repr=False)
     cpu: int | None = attrs.field(default=None, validator=optional(ge(0)))

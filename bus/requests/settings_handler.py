@@ -14,11 +14,13 @@ from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.settings import (
+    HostSettingsReport,
     SettingsReply,
     SettingsRequest,
     SettingsUpdate,
     ValidateSettings,
 )
+from pycluster.cluster.wire import from_plain
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.sockets.supervisor_request import RefusedError, request_supervisor
 
@@ -53,7 +55,7 @@ async def query_supervisor_settings(directory: Path, query: SettingsRequest) -> 
     if isinstance(query, ValidateSettings):
         request = {"t": "TrySettings", **attrs.asdict(query.change)}
     else:
-        request = {"t": "AwaitSettings", "since": query.base_version}
+        request = {"t": "AwaitSettings", "since": query.base_version, "wants_report": query.wants_report}
     try:
         reply = await request_supervisor(directory, request)
     except RefusedError as exc:
@@ -64,4 +66,5 @@ async def query_supervisor_settings(directory: Path, query: SettingsRequest) -> 
         problem=str(reply.get("problem", "")),
         is_failure=bool(reply.get("is_refused")),
         losses=tuple(map(str, reply.get("losses", ()))),
+        report=from_plain(HostSettingsReport, reply["report"], "report") if "report" in reply else None,
     )

@@ -30,6 +30,7 @@ from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.outage import REMOVAL, Outage, find_outage
 from pycluster.supervisor.diagnostics.refused_clients import describe_refused_clients
 from pycluster.supervisor.diagnostics.rejoining import check_addresses
+from pycluster.supervisor.diagnostics.settings_lag import SettingsProgress, query_settings_progress
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
 from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
 from pycluster.supervisor.directory import adoption
@@ -185,7 +186,15 @@ def cluster_report(host: HostState) -> ClusterReport:
         records = [each.record for each in bus.nodes if each.record.node_id not in leaving]
         report = with_remote_nodes(report, records)
     history, cluster_map = collect_recent_history(directory)
-    known = with_history(report.all_nodes, history.failovers, cluster_map)
+    progress = SettingsProgress()
+    if cluster_map and bus is not None and report.supervisor_answers:
+        progress = query_settings_progress(directory, cluster_map)
+    known = tuple(
+        attrs.evolve(node, settings_version=each.version, settings_problem=each.problem)
+        if (each := progress.nodes.get(node.node_id))
+        else node
+        for node in with_history(report.all_nodes, history.failovers, cluster_map)
+    )
     backfills = bus.backfills if bus else ()
     has_sockets = listeners_match_pids(directory.path, {node.port: node.pid for node in report.nodes})
     return attrs.evolve(
@@ -201,6 +210,8 @@ def cluster_report(host: HostState) -> ClusterReport:
         else (),
         emptied_shards=describe_emptied_shards(history.failovers),
         missing_history=history.missing,
+        settings_version=cluster_map.settings.version if cluster_map else 0,
+        host_settings=progress.hosts,
         versions=known_versions(host),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
         ended_duties=tuple(each.ended_problem for each in ended_duties(cluster_map)) if cluster_map else (),
@@ -286,7 +297,8 @@ def status_text(
         if node.plain_port and node.role == "replica" and node.primary is None and node.link in ("up", "sync")
     ]
     problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
-    problems += [f"{node.name} {node.settings_problem}" for node in report.nodes if node.settings_problem]
+    problems += [f"{node.name} {node.settings_problem}" for node in report.all_nodes if node.settings_problem]
+    problems += [f"host {each.name} {each.problem}" for each in report.host_settings if each.problem]
     problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
     problems += [describe_crash(node) for node in report.nodes if node.died_in]
     problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes or node.unknown_losses]
@@ -298,7 +310,9 @@ def status_text(
         for port, stats in report.proxy_stats.items()
         if (problem := describe_refused_clients(stats))
     ]
-    problems += filter(None, (report.backup_problem, report.password_problem, report.description_problem))
+    problems += filter(None, (report.backup_problem, report.password_problem))
+    if report.description_problem and not any(report.description_problem in each for each in problems):
+        problems.append(report.description_problem)
     problems += report.ended_duties
     problems += mixed_version_notes(report.versions)
     problems += notes

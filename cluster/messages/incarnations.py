@@ -107,6 +107,8 @@ class ReplicationState:
         is_oversized: It does not compress, and its data far exceeds its `maxmemory`. Measured only while it
             is fenced.
         save: The outcome of its last `SaveRequest`. None in releases before 0.6.0, which ignore the request.
+        settings_version: The latest `ClusterSettings.version` that it has applied completely. None in
+            releases before 0.6.0.
     """
 
     upstream_run_id: RunId | None = None
@@ -130,6 +132,7 @@ class ReplicationState:
     compresses: bool = attrs.field(default=False, metadata={LATER: True})
     is_oversized: bool = attrs.field(default=False, metadata={LATER: True})
     save: SaveReport | None = attrs.field(default=None, metadata={LATER: True})
+    settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:

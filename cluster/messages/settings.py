@@ -52,13 +52,32 @@ class ValidateSettings:
 @attrs.frozen(kw_only=True)
 class AwaitSettings:
     """A long poll: the host replies when its nodes have applied settings newer than `base_version`, or on a
-    timeout.
+    timeout. With `wants_report`, the timeout is short and the reply has a `HostSettingsReport`.
     """
 
     wire_name = "AwaitSettings"
 
     host_id: HostId = attrs.field(validator=is_hex_id)
     base_version: int = attrs.field(validator=is_counter)
+    wants_report: bool = attrs.field(default=False, metadata={LATER: True})
+
+
+@attrs.frozen(kw_only=True)
+class NodeSettingsReport:
+    """The settings version that a node has applied (None if unknown), and why it lacks any settings."""
+
+    node_id: str
+    version: int | None
+    problem: str
+
+
+@attrs.frozen(kw_only=True)
+class HostSettingsReport:
+    """The settings version that a host's supervisor has applied (-1 if none), and why it cannot apply all."""
+
+    version: int
+    problem: str
+    nodes: tuple[NodeSettingsReport, ...]
 
 
 @message_class
@@ -72,6 +91,7 @@ class SettingsReply:
         is_failure: The error is operational and not due to an invalid change, or nodes have rejected settings
             that were already committed.
         losses: The harm that a valid change would do on the host, which the user must confirm.
+        report: The reply to `wants_report`. None from a witness and from releases before 0.6.0.
     """
 
     wire_name = "SettingsAnswer"
@@ -80,6 +100,7 @@ class SettingsReply:
     is_unreachable: bool = attrs.field(default=False, metadata={LATER: True})
     is_failure: bool = attrs.field(default=False, metadata={LATER: True})
     losses: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})
+    report: HostSettingsReport | None = attrs.field(default=None, metadata={LATER: True})
 
 
 SettingsRequest = ValidateSettings | AwaitSettings

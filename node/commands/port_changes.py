@@ -6,19 +6,15 @@ therefore commits the change to the cluster map. The engine has validated the co
 arguments as each handler describes.
 """
 
-import logging
 from collections.abc import Awaitable, Mapping
 from pathlib import Path
 from typing import Any
 
-from pycluster.node._engine import EngineError
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import OK, CommandError, CommandReply
 from pycluster.node.settings.entries import EarlyChange, NodeEntries, rules_of
 from pycluster.runtime.sockets.supervisor_request import RefusedError, UnknownOutcomeError, request_supervisor
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
-
-log = logging.getLogger(__name__)
 
 PLAIN_PORT_TIMEOUT_S = 10.0
 PROXY_PORT_TIMEOUT_S = 4.0
@@ -111,18 +107,10 @@ class PortChangeCommands:
         self._entries.keep(early)
         if "since" not in commit:
             return result
-        # The supervisor cannot connect to a node that has reached `maxclients`.
-        applied = commit["missed"]
+        # A supervisor of release 0.5.0 requires `applied`.
+        confirmation = {"since": commit["since"], "applied": [], "timeout_s": self._timeout_s}
         try:
-            self._entries.apply(applied)
-        except EngineError as exc:
-            log.error("cannot apply a committed %s: %s", command, exc)
-            applied = {}
-        versions = {key: commit[key] for key in ("since", "version")}
-        try:
-            await self._request(
-                {"t": "ConfirmPortChange", **versions, "applied": [*applied], "timeout_s": self._timeout_s}
-            )
+            await self._request({"t": "ConfirmPortChange", **confirmation})
         except RefusedError as exc:
             raise CommandError(f"ERR {command} is committed, but not in effect on all nodes - {exc}") from exc
         return result

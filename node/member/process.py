@@ -23,6 +23,7 @@ from pycluster.node.commands.sentinel import SentinelCommands, client_independen
 from pycluster.node.commands.server_import import ImportCapableLink
 from pycluster.node.commands.slots import SlotCommands
 from pycluster.node.commands.startup import deferred_until
+from pycluster.node.file_names import SETTINGS_SOCKET_NAME
 from pycluster.node.member.bus_link import BusLink
 from pycluster.node.member.cluster_users import ClusterUsers
 from pycluster.node.member.engine_setup import create_member_engine
@@ -30,6 +31,7 @@ from pycluster.node.member.member import Member
 from pycluster.node.member.peer_links import PeerLinks, link_path
 from pycluster.node.member.plain_port import PlainPort
 from pycluster.node.member.pubsub_link import NoPubSubLink, PubSubLink
+from pycluster.node.member.settings_socket import serve_assignment
 from pycluster.node.member.shutdown_coordinator import ShutdownCoordinator
 from pycluster.node.member.switch_master import SwitchMasterNotifier
 from pycluster.node.member.view_saver import ViewSaver
@@ -45,6 +47,7 @@ from pycluster.node.replication.primary_link import PrimaryLink
 from pycluster.node.replication.shard_state import ShardState
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.server import Server, prepare_process
+from pycluster.node.settings.assignment import Assignment
 from pycluster.node.settings.baseline import current_settings
 from pycluster.node.settings.entries import NodeEntries
 from pycluster.node.settings.override_file import SettingOverrides
@@ -204,6 +207,17 @@ async def serve_member(
         member.apply_settings()
         shard_state.report_state_change()
 
+    def report_settings_version(version: int) -> None:
+        shard_state.settings_version = version
+        shard_state.report_state_change()
+
+    async def serve_settings() -> None:
+        path = spec.bus_socket.with_name(SETTINGS_SOCKET_NAME.format(port=spec.port))
+        assignment = Assignment(spec.settings, spec.settings_version)
+        await serve_assignment(path, assignment, entries, server.apply_settings, report_settings_version)
+
+    shard_state.settings_version = spec.settings_version
+    background_tasks.append(serve_settings)
     incarnation = Incarnation(node_id=spec.node_id, run_id=spec.run_id)
     restart_file = RestartFile(spec.directory, engine, shard_state, turns)
     server = Server(

@@ -97,6 +97,7 @@ class ShardState:
         self._directive_received = trio.Event()
         self.reachability = ReachabilityProber()
         self.saver = ShardSaver(engine)
+        self.settings_version: int | None = None
         self.backfills = BackfillMonitor(engine)
         self.changed = trio.Event()
         """Set, and then replaced, when the result of :meth:`replication_state` may have changed."""
@@ -126,6 +127,7 @@ class ShardState:
                 entry_version=self._entry_version,
                 is_syncing=is_syncing,
                 probe=probe,
+                settings_version=self.settings_version,
             )
         data_version, history, offset, _ = state["place"]
         return ReplicationState(
@@ -151,6 +153,7 @@ class ShardState:
             compresses=self._engine.config_get(COMPRESSION_SETTING)[COMPRESSION_SETTING] == "yes",
             is_oversized=self.is_fenced and is_oversized(self._engine),
             save=self.saver.report,
+            settings_version=self.settings_version,
         )
 
     def report_state_change(self) -> None:

@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 import attrs
-import trio
 
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.runtime.parsing.text import split_lines
@@ -46,7 +45,6 @@ from pycluster.supervisor.diagnostics.process_checks import (
 )
 from pycluster.supervisor.diagnostics.proxy_load import check_proxy_load
 from pycluster.supervisor.diagnostics.refused_clients import check_refused_clients
-from pycluster.supervisor.diagnostics.rejected_settings import hosts_rejecting_settings
 from pycluster.supervisor.diagnostics.rejoining import check_addresses, check_probation
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
@@ -62,7 +60,9 @@ from pycluster.supervisor.diagnostics.setting_checks import (
     check_cache_overrides,
     check_database_counts,
     check_setting_drift,
+    check_settings_lag,
 )
+from pycluster.supervisor.diagnostics.settings_lag import query_settings_progress
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_auto_placement, state_file_problem
@@ -259,8 +259,8 @@ def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[F
 
 
 def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
-    """Report nodes that differ from a cluster-wide setting or in their number of databases. Nodes behind
-    plain ports may override settings.
+    """Report lagging hosts and nodes, and nodes that differ from a cluster-wide setting or in their number
+    of databases. Nodes behind plain ports may override settings.
     """
     if host.saved is None:
         return []
@@ -270,22 +270,25 @@ def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Findi
     ]
     if len(cluster_map.hosts) > 1:
         names.append("cluster-databases")
+    progress = query_settings_progress(host.directory, cluster_map)
+    lagging = {
+        member_display_name(member, config): each
+        for member in cluster_map.members
+        if (each := progress.nodes.get(member.node_id)) and each.problem
+    }
+    local_ids = {plan.node_id for plan in config.nodes}
+    remote = {name: each.problem for name, each in lagging.items() if each.node_id not in local_ids}
+    findings = [*check_settings_lag(progress.hosts, remote)]
     if not names:
-        return []
+        return findings
     observed, _unreachable = query_settings(config, cluster_map, names)
     plain = [
         member_display_name(member, config)
         for member in cluster_map.members
         if cluster_map.shards_by_id[member.shard_id].plain_port
     ]
-    findings = list(check_database_counts(observed))
-    if not any(each.is_common and each.others for each in observed):
-        return findings
-    hosts = trio.run(hosts_rejecting_settings, host.directory, cluster_map)
-    refusing = [
-        member_display_name(member, config) for member in cluster_map.members if member.host_id in hosts
-    ]
-    return [*findings, *check_setting_drift(observed, plain, refusing, format_cmd)]
+    drift = check_setting_drift(observed, plain, lagging, format_cmd)
+    return [*findings, *check_database_counts(observed), *drift]
 
 
 def _configured_users(directory: ClusterDirectory, config: ClusterConfig, name: str) -> Users:

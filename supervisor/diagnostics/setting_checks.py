@@ -1,7 +1,7 @@
 """Finds nodes whose settings differ from the rest of the cluster or from `--cache`, for `doctor`. No I/O."""
 
 import shlex
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from pycluster.node.settings.layers import Source
 from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
@@ -10,7 +10,24 @@ from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.node_settings import maxmemory_bytes, shard_settings
 from pycluster.supervisor.report.limits import describe_limit
+from pycluster.supervisor.report.report import HostSettings
 from pycluster.supervisor.settings.port_entries import port_entries
+
+
+def check_settings_lag(hosts: Iterable[HostSettings], remote_nodes: Mapping[str, str]) -> Iterator[Finding]:
+    """Report the hosts that lag, and the nodes of other hosts, whose problems are given by node name."""
+    for each in hosts:
+        if each.problem:
+            yield Finding(
+                kind="settings-lag",
+                where=f"host {each.name}",
+                problem=each.problem,
+                remedy=Remedy("fix the cause on that host; its supervisor then catches up"),
+                is_note=not each.has_failed,
+            )
+    for name, problem in remote_nodes.items():
+        remedy = Remedy("fix the cause and repeat the change, or restart the node on its host")
+        yield Finding(kind="rejected-setting", where=name, problem=problem, remedy=remedy)
 
 
 def check_setting_drift(

@@ -107,6 +107,8 @@ class ClusterConfig:
             empty, the settings determine each node's limit.
         port_settings: Setting overrides for the nodes of each plain port.
         common: The cluster-wide settings (`config set`) that this host has applied. They override `given`.
+        common_version: Not stored. The `ClusterSettings.version` of `common`. None if `common` does not come
+            from the cluster map, in which case running nodes may have newer settings.
         makes_certificates: Whether this host generates its TLS files in its own directory.
         tls_names: Names for the certificate in addition to the host's addresses.
         supervisor_pid: Not stored. The running supervisor, whose cgroup determines the available memory. None
@@ -138,6 +140,7 @@ class ClusterConfig:
     cache: str = ""
     port_settings: dict[int, dict[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
     common: dict[str, ClusterWideValue] = attrs.field(factory=dict, converter=_cluster_wide_values)
+    common_version: int | None = attrs.field(default=None, eq=False)
     makes_certificates: bool = False
     tls_names: tuple[str, ...] = attrs.field(default=(), converter=_to_name_tuple)
     supervisor_pid: int | None = attrs.field(default=None, eq=False)
@@ -423,7 +426,7 @@ class ClusterConfig:
         values = {
             each.name: ClusterWideValue(value=each.value, version=each.version) for each in common.entries
         }
-        return attrs.evolve(self, common=values)
+        return attrs.evolve(self, common=values, common_version=common.version)
 
     def with_cluster_wide_change(self, given: Mapping[str, str], unset: Collection[str] = ()) -> Self:
         """Preview a change of the cluster-wide settings that is not committed yet."""
@@ -505,7 +508,7 @@ def to_plain(config: ClusterConfig) -> dict[str, Any]:
     fields = attrs.asdict(config)
     fields["settings"] = fields.pop("given")
     fields["proxy_ports"] = ProxyPort.serialize_all(config.proxy_ports)
-    del fields["supervisor_pid"]
+    del fields["supervisor_pid"], fields["common_version"]
     return {"format": CONFIG_FORMAT_VERSION, **_without_defaults(fields, *_OPTIONAL_FIELDS), "nodes": nodes}
 
 

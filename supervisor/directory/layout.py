@@ -9,11 +9,11 @@ processes can find it.
 - `bus.state`, `lease`, `history.jsonl`, `history.pending`, `history.proposed`, `history.replica`,
   `restarts.jsonl`, `seed`, `probation` and `final-positions/`: see `shared_state`.
 - `backups.json`: the backup schedule and the failed backups.
-- `unapplied-settings.json`: the settings that running nodes have missed or rejected.
 - `restart.json`: the progress of a restart that another host has requested.
 - `nodes/PORT/node.conf`: the settings saved by CONFIG REWRITE.
 - `nodes/PORT/moved.json`: the shards that the node has left.
 - `proxy.sock`, `relay.sock`: the control sockets of the proxy and the relay.
+- `conf-PORT.sock`: the socket at which the supervisor assigns settings to a node.
 - `node-PORT.sock`, `hosts.sock`: pub/sub links to a node, and to the bus for other hosts.
 """
 

@@ -36,6 +36,8 @@ def node_request(
             "directory": str(directory.node_directory(plan)),
             "bus_socket": str(directory.bus_socket),
             "settings": effective_settings(config, plan),
+            "settings_version": config.common_version
+            or max((each.version for each in config.common.values()), default=0),
             "user_versions": {
                 name: each.version
                 for name, each in config.common.items()

@@ -1,16 +1,34 @@
-"""Changes the settings of running nodes with CONFIG SET, or with a restart for immutable settings."""
+"""Reconciles the settings of running nodes, with CONFIG SET or, for immutable settings, with a restart.
 
+A node's process knows which settings it lacks (`node/settings/assignment.py`). The supervisor assigns the
+wanted settings, sends the commands for the pending ones, and confirms those that succeeded.
+"""
+
+import json
+import socket
 import time
 from collections.abc import Callable, Collection, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Any
 
 import attrs
 import hiredis
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.node.file_names import SETTINGS_SOCKET_NAME
 from pycluster.node.settings.layers import member_settings
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, users_in_setting_names
-from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
+from pycluster.supervisor.connections.probe import (
+    CONCURRENT_PROBES_MAX,
+    PROBE_TIMEOUT_S,
+    Target,
+    execute,
+    reply_to_dict,
+)
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
@@ -23,14 +41,51 @@ from pycluster.supervisor.settings.port_entries import names_at_port
 from pycluster.supervisor.settings.settings import setting_default
 from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.settings.users import default_user_rules
-from pycluster.supervisor.wording import group_by_problem
+from pycluster.supervisor.wording import group_by_problem, join_truncated
 
 # The error text for a setting that is only read at startup.
 _IMMUTABLE_CONFIG_ERROR = "can't set immutable config"
 # The error prefix of a node that is running a script.
 _BUSY_ERROR = "BUSY"
+_UNAFFECTED_TIMEOUT_S = 0.25
+"""How long a change waits for a node that it does not affect."""
 _LIMITS_TIMEOUT_S = 2.0
 _LIMITS_POLL_INTERVAL_S = 0.01
+
+
+@attrs.frozen(kw_only=True)
+class NodeProgress:
+    """The outcome of the latest attempt to reconcile a node's process.
+
+    Attributes:
+        version: The version of the cluster-wide settings that the node has applied; None if it is unknown.
+        pending: Maps each setting or user (`user NAME`) that the node lacks to the version that changed it.
+        errors: The node's error for each pending name that it has rejected or only reads at startup. These
+            names are not sent again until they change.
+        silence: Why the node has not responded; empty if it has.
+    """
+
+    version: int | None = None
+    pending: Mapping[str, int] = attrs.field(factory=dict)
+    errors: Mapping[str, str] = attrs.field(factory=dict)
+    silence: str = ""
+
+    def rejections(self, since: int = -1) -> dict[str, str]:
+        """Return the errors for the values that the node has rejected among those newer than `since`."""
+        return {
+            name: text
+            for name, text in self.errors.items()
+            if self.pending[name] > since and _IMMUTABLE_CONFIG_ERROR not in text
+        }
+
+    def describe(self, since: int = -1) -> str:
+        """Describe why the node lacks changes that are newer than version `since`; empty if it lacks none."""
+        if rejected := [f"{name} ({text})" for name, text in self.rejections(since).items()]:
+            return f"rejected the new value of {join_truncated(rejected)}"
+        names = [name for name, version in self.pending.items() if version > since]
+        if missed := [name for name in names if name not in self.errors]:
+            return f"has not applied {join_truncated(missed)}: {_describe_silence(self.silence)}"
+        return f"needs a restart to apply {join_truncated(names)}" if names else ""
 
 
 @attrs.frozen
@@ -40,21 +95,14 @@ class ApplyResult:
     Attributes:
         to_restart: Nodes that need a restart to apply the whole change.
         problems: Messages about nodes that keep their old settings for another reason.
-        unapplied_settings: By node id, the settings that were not applied because the node did not respond.
-        sent_settings: By node id, the settings that a responding node has applied or rejected.
-        rejections: By node id, the error for each setting that the node rejected.
+        settings_rejected: A node has rejected a setting in this attempt.
+        progress: The progress of each running node.
     """
 
     to_restart: tuple[NodePlan, ...] = ()
     problems: tuple[str, ...] = ()
-    unapplied_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
-    sent_settings: Mapping[str, Collection[str]] = attrs.field(factory=dict)
-    rejections: Mapping[str, Mapping[str, str]] = attrs.field(factory=dict)
-
-    @property
-    def settings_rejected(self) -> bool:
-        """True if a node rejected a setting."""
-        return any(self.rejections.values())
+    settings_rejected: bool = False
+    progress: Mapping[ProcessIdentity, NodeProgress] = attrs.field(factory=dict)
 
 
 def ack_replicas_delta(before: ClusterConfig, after: ClusterConfig) -> int:
@@ -75,73 +123,152 @@ def apply_to_running_nodes(
     after: ClusterConfig,
     *,
     dropped: Collection[str] = (),
-    only: Collection[NodePlan] = (),
+    previous: Mapping[ProcessIdentity, NodeProgress] | None = None,
 ) -> ApplyResult:
-    """Apply the changed settings to all running nodes. Blocks until each has replied or timed out.
+    """Give all running nodes the settings of `after`. Blocks until each has replied or timed out.
 
-    `only` restricts the change to these nodes. `dropped` names settings to apply even if unchanged, because
-    their per-node overrides were removed (`drop_overrides`) or their files have new contents. If `dropped`
-    names individual users (`user NAME`), all other users are left untouched.
+    `dropped` names settings to apply even if unchanged, because their per-node overrides were removed
+    (`drop_overrides`) or their files have new contents. If `dropped` names individual users (`user NAME`),
+    all other users are left untouched. `previous` is the progress after the previous call.
     """
-    # A node reports its address to the bus only once, when it joins.
-    address_changed = before.public_host != after.public_host
     to_restart: list[NodePlan] = []
     problems: list[tuple[str, str]] = []
-    unapplied_settings: dict[str, Collection[str]] = {}
-    sent_settings: dict[str, Collection[str]] = {}
-    rejections: dict[str, dict[str, str]] = {}
-    selected_users = users_in_setting_names(dropped)
-    # A node receives its listening sockets only at startup.
-    ports_changed = {
-        plan
-        for plan in before.nodes
-        if before.memcached_databases(plan.plain_port) != after.memcached_databases(plan.plain_port)
-        or (plan.plain_port in before.redis_ports) != (plan.plain_port in after.redis_ports)
-    }
-    changes_by_node = {
-        plan: changes
-        for plan in only or before.nodes
-        if (changes := changed_settings(before, after, plan, dropped))
-        or address_changed
-        or plan in ports_changed
-    }
-    alive = adoption.running_nodes(directory, before) if changes_by_node else {}
-    for plan, changes in changes_by_node.items():
+    resized: list[Target] = []
+    settings_rejected = False
+    for plan in before.nodes:
+        changes = changed_settings(before, after, plan, dropped)
         if COMPRESSION_SETTING in changes and not is_compression_on(changes):
             problems += [(plan.name, text) for text in _remove_compression_markers(directory, plan)]
-        if plan.node_id not in alive:
-            continue
-        lines = changes.pop(USERS, None)
-        changed_users = (
-            () if lines is None else [USER_SETTING_PREFIX + name for name in selected_users] or [USERS]
-        )
-        names = (*changes, *changed_users)
-        target = Target.for_local_node(before, plan)
-        try:
-            errors = _config_set(target, changes)
-            if user_errors := _change_users(target, lines, after.settings, selected_users):
-                errors |= dict.fromkeys(changed_users, "; ".join(dict.fromkeys(user_errors)))
-            busy = next((text for text in errors.values() if text.startswith(_BUSY_ERROR)), "")
-        except OSError as exc:
-            errors, busy = {}, f"{_BUSY_ERROR} {exc}"
-        if busy:
-            reason = busy.removeprefix(_BUSY_ERROR).strip()
-            problems.append(
-                (plan.name, f"not responding ({reason}); the settings will be applied once it responds")
-            )
-            errors, unapplied_settings[plan.node_id] = {}, names
-        else:
-            sent_settings[plan.node_id] = names
-        rejected = {name: text for name, text in errors.items() if _IMMUTABLE_CONFIG_ERROR not in text}
-        if address_changed or plan in ports_changed or rejected != errors:
+    alive = adoption.running_nodes(directory, before)
+    plans = [plan for plan in before.nodes if plan.node_id in alive]
+    identities = [alive[plan.node_id].identity for plan in plans]
+    known = [
+        _with_changes((previous or {}).get(identity, NodeProgress()), before, after, plan, dropped)
+        for plan, identity in zip(plans, identities, strict=True)
+    ]
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        results = list(pool.map(partial(_reconcile, directory, after), plans, known))
+    for plan, old, new in zip(plans, known, results, strict=True):
+        failed = new.errors.keys() - old.errors.keys()
+        rejected = [text for name, text in new.rejections().items() if name in failed]
+        settings_rejected |= bool(rejected)
+        problems += [(plan.name, text) for text in dict.fromkeys(rejected)]
+        if new.pending.keys() - new.errors.keys():
+            problems.append((plan.name, _describe_silence(new.silence)))
+        if len(rejected) < len(failed) or _startup_inputs(before, plan) != _startup_inputs(after, plan):
             to_restart.append(plan)
-        rejections[plan.node_id] = rejected
-        problems += [(plan.name, text) for text in dict.fromkeys(rejected.values())]
-    resized = [plan for plan in changes_by_node if "maxmemory" in sent_settings.get(plan.node_id, ())]
+        if "maxmemory" in old.pending.keys() - new.pending.keys():
+            resized.append(Target.for_local_node(after, plan))
     if resized and not has_other_hosts(directory):
-        _wait_for_equal_limits([Target.for_local_node(after, plan) for plan in resized])
-    lines_by_problem = tuple(group_by_problem(problems, ": "))
-    return ApplyResult(tuple(to_restart), lines_by_problem, unapplied_settings, sent_settings, rejections)
+        _wait_for_equal_limits(resized)
+    progress = dict(zip(identities, results, strict=True))
+    return ApplyResult(
+        tuple(to_restart), tuple(group_by_problem(problems, ": ")), settings_rejected, progress
+    )
+
+
+def _startup_inputs(config: ClusterConfig, plan: NodePlan) -> object:
+    """Return what determines a node's announced address and its sockets, which it only gets at startup."""
+    port = plan.plain_port
+    return config.public_host, config.memcached_databases(port), port in config.redis_ports
+
+
+def _describe_silence(reason: str) -> str:
+    return f"not responding ({reason}); the settings will be applied once it responds"
+
+
+def _with_changes(
+    known: NodeProgress, before: ClusterConfig, after: ClusterConfig, plan: NodePlan, dropped: Collection[str]
+) -> NodeProgress:
+    """Add a change to the pending names. A node before release 0.6.0 cannot determine them itself."""
+    names = [*changed_settings(before, after, plan, dropped)]
+    if users := users_in_setting_names(dropped):
+        names = [name for name in names if name != USERS] + [USER_SETTING_PREFIX + name for name in users]
+    errors = {
+        name: text
+        for name, text in known.errors.items()
+        if name not in names and not (USERS in names and name.startswith(USER_SETTING_PREFIX))
+    }
+    pending = {**known.pending, **dict.fromkeys(names, after.common_version or 0)}
+    return NodeProgress(version=known.version, pending=pending, errors=errors)
+
+
+def _reconcile(
+    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, progress: NodeProgress
+) -> NodeProgress:
+    """Assign `config` to one node, and send the settings that it lacks. Blocks."""
+    path = directory.path / SETTINGS_SOCKET_NAME.format(port=plan.port)
+    settings, version = member_settings(effective_settings(config, plan)), config.common_version
+
+    def request(timeout_s: float = PROBE_TIMEOUT_S, **fields: object) -> None:
+        nonlocal progress
+        if reply := _request_node(path, fields, timeout_s):
+            pending = {name: progress.pending.get(name, version or 0) for name in sorted(reply["pending"])}
+            errors = {name: text for name, text in progress.errors.items() if name in pending}
+            progress = NodeProgress(version=reply["version"], pending=pending, errors=errors)
+
+    try:
+        is_unaffected = progress.version is not None and progress.pending.keys() <= progress.errors.keys()
+        timeout_s = _UNAFFECTED_TIMEOUT_S if is_unaffected else PROBE_TIMEOUT_S
+        request(timeout_s, settings=settings, version=version, stale=[*progress.pending])
+        if not (names := [name for name in progress.pending if name not in progress.errors]):
+            return progress
+        changes = {
+            name: settings[name] if name in settings else setting_default(name)
+            for name in names
+            if name != USERS and not name.startswith(USER_SETTING_PREFIX)
+        }
+        users = [name for name in names if name not in changes]
+        try:
+            errors = {**progress.errors, **_send(Target.for_local_node(config, plan), changes, users, config)}
+        except (ConnectionError, PermissionError) as exc:
+            if str(exc).startswith(_BUSY_ERROR):
+                raise
+            # The node refuses connections at `maxclients`. It can apply most changes without commands.
+            changes.pop("aclfile", None)
+            if not settings.get("aclfile"):
+                changes |= {name: config.common[name].value for name in users if name in config.common}
+            request(apply=changes)
+            if progress.pending.keys() - progress.errors.keys():
+                raise
+        else:
+            pending = {name: each for name, each in progress.pending.items() if name in errors}
+            progress = attrs.evolve(progress, pending=pending, errors=errors)
+            request(applied=[name for name in names if name not in errors])
+    except OSError as exc:
+        return attrs.evolve(progress, silence=str(exc).removeprefix(_BUSY_ERROR).strip() or repr(exc))
+    return progress
+
+
+def _request_node(path: Path, request: Mapping[str, object], timeout_s: float) -> Any:
+    """Send a request to a node's settings socket. Return None if it has none. Raises `OSError`."""
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(timeout_s)
+        try:
+            connection.connect(str(path))
+        except (FileNotFoundError, ConnectionRefusedError):
+            # The node runs an earlier release, or is reconciled again once it has started.
+            return None
+        connection.sendall(json.dumps(request).encode())
+        connection.shutdown(socket.SHUT_WR)
+        with connection.makefile("rb") as reply:
+            try:
+                return json.load(reply)
+            except ValueError as exc:
+                raise ConnectionError("the node closed the connection") from exc
+
+
+def _send(
+    target: Target, changes: Mapping[str, str], users: Collection[str], config: ClusterConfig
+) -> dict[str, str]:
+    """Apply settings and users with commands, and return the errors by name. Raises `OSError`."""
+    errors = _config_set(target, changes)
+    selected_users = () if USERS in users else users_in_setting_names(users)
+    if users and (user_errors := _change_users(target, config.settings, selected_users)):
+        errors |= dict.fromkeys(users, "; ".join(dict.fromkeys(user_errors)))
+    if busy := next((text for text in errors.values() if text.startswith(_BUSY_ERROR)), ""):
+        raise OSError(busy)
+    return errors
 
 
 def _wait_for_equal_limits(targets: list[Target]) -> None:
@@ -224,20 +351,18 @@ def acl_user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
     return [("ACL", "SETUSER", name, "reset", *given) for name, given in rules.items()]
 
 
-def _change_users(
-    target: Target, lines: str | None, settings: Mapping[str, str], selected_users: Collection[str]
-) -> list[str]:
-    """Replace a node's users with those in `lines`, and return the errors. Raises `OSError`.
+def _change_users(target: Target, settings: Mapping[str, str], selected_users: Collection[str]) -> list[str]:
+    """Replace a node's users with those in `settings`, and return the errors. Raises `OSError`.
 
     If `selected_users` is not empty, only the users in it are changed.
     """
-    if lines is None or settings.get("aclfile"):
+    if settings.get("aclfile"):
         # Users from an ACL file are loaded by the restart that `aclfile` requires.
         return []
     try:
         commands = [
             _with_stored_rules(command, settings)
-            for command in acl_user_commands(lines, settings.get("requirepass", ""))
+            for command in acl_user_commands(settings.get(USERS, ""), settings.get("requirepass", ""))
             if not selected_users or command[2] in selected_users
         ]
     except InputError as exc:

@@ -73,7 +73,8 @@ class NodeReport:
         memory_warning: Describes a primary or smallest replica that is nearly full and cannot evict.
         memory_advice: A change that would raise the hit rate, if any.
         link_problem: Describes stalled replication, if any.
-        settings_problem: Describes the committed settings that the node has rejected, if any.
+        settings_problem: Describes the settings that the node lacks, and the reason, if it lacks any.
+        settings_version: The version of the cluster-wide settings that the node has applied.
         maxclients: The connection limit; 0 if unknown.
         leads_since_unix_ms: When the node became primary.
         leads_because: Why the node became primary.
@@ -114,6 +115,7 @@ class NodeReport:
     memory_advice: str = ""
     link_problem: str = ""
     settings_problem: str = ""
+    settings_version: int | None = None
     maxclients: int = 0
     leads_since_unix_ms: int | None = None
     leads_because: str = ""
@@ -143,6 +145,19 @@ class NodeReport:
         if self.plain_port and self.role == "primary":
             return f"port {self.plain_port}"
         return " ".join(str(start) if start == end else f"{start}-{end}" for start, end in self.slots)
+
+
+@attrs.frozen(kw_only=True)
+class HostSettings:
+    """The version of the cluster-wide settings that a host has applied; None if it is unknown.
+
+    `problem` describes why the host lags, if it does. With `has_failed`, it cannot apply node settings.
+    """
+
+    name: str
+    version: int | None
+    problem: str
+    has_failed: bool
 
 
 @attrs.frozen(kw_only=True)
@@ -187,6 +202,8 @@ class ClusterReport:
         password_problem: Reports the changed passwords and users that this host's start has not applied.
         description_problem: Reports the ports and duties in which this host differs from the cluster map.
         ended_duties: Reports the backups and followers whose only host has left.
+        settings_version: The version of the cluster-wide settings in the cluster map; 0 if there are none.
+        host_settings: The progress of each host that has reported its settings.
         memcached_ports: The ports for memcached clients, except those of the proxy.
         proxy_ports: The ports that the proxy serves.
         proxy: The proxy process; None without proxy ports, and in the supervisor's own report.
@@ -219,6 +236,8 @@ class ClusterReport:
     password_problem: str = ""
     description_problem: str = ""
     ended_duties: tuple[str, ...] = ()
+    settings_version: int = 0
+    host_settings: tuple[HostSettings, ...] = ()
     memcached_ports: tuple[MemcachedPort, ...] = ()
     unix_sockets: str = ""
     replication_stalls: tuple[str, ...] = ()
@@ -247,6 +266,7 @@ class ClusterReport:
         is `degraded`.
         """
         has_faults = bool(self.hosts_away or self.waits or self.replication_stalls or self.index_faults)
+        has_faults |= any(each.has_failed for each in self.host_settings)
         has_faults |= self.proxy is not None and self.proxy.state != SERVING
         if self.outage or (not self.nodes and self.bus.state != SERVING):
             return "down"

@@ -2,7 +2,7 @@
 
 A proxy sends a command to all of its nodes, so the same change arrives several times, also on other hosts.
 Only the first request commits it. A node sends a second request to wait until all nodes have applied the
-change. Between the two requests, the node applies the change itself if the supervisor could not connect.
+change.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -33,7 +33,7 @@ from pycluster.supervisor.provisioning.cluster_wide_change import (
     change_cluster_settings,
     unapplied_problems,
 )
-from pycluster.supervisor.settings.port_entries import PortEntry, port_entries
+from pycluster.supervisor.settings.port_entries import PortEntry
 from pycluster.supervisor.settings.settings import hash_password_rule, setting_default
 from pycluster.supervisor.settings.user_rules import apply_user_rules
 from pycluster.supervisor.settings.users import login_rule
@@ -68,9 +68,8 @@ class PortChanges:
     async def commit(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Commit a change, and try to apply it. Raises `SupervisorError` unless it is known to be committed.
 
-        In the result, `since` is a settings version before the change. `missed` has the changed settings and
-        users that the requesting node still lacks, with their values at `version`. The result is empty if
-        the command changes nothing.
+        In the result, `since` is a settings version before the change. The result is empty if the command
+        changes nothing.
         """
         compute = partial(_COMPUTE_ENTRIES[request["t"]], request)
         applied_version = self._sync.version
@@ -80,19 +79,11 @@ class PortChanges:
             return {}
         with trio.move_on_after(APPLY_TIMEOUT_S):
             await self._sync.wait_for_version(since + 1)
-        common, pending = self._tree.config.common, self._sync.pending_names(request["node"])
-        settings = {each.name: each.setting for each in port_entries(names)}
-        missed = {
-            name_at_node: common[name].value
-            for name in names
-            if name in common and (name_at_node := settings.get(name, name)) in pending
-        }
-        return {"since": since, "version": self._sync.version, "missed": missed}
+        # A node of release 0.5.0 requires `version` and `missed`.
+        return {"since": since, "version": self._sync.version, "missed": {}}
 
     async def confirm(self, request: Mapping[str, Any]) -> None:
         """Wait until the running nodes of all hosts have applied a change. Raises `SupervisorError`."""
-        if request["applied"]:
-            await self._sync.record_applied(request["node"], request["applied"], request["version"])
         deadline_s = trio.current_time() + request["timeout_s"]
         while problems := await unapplied_problems(self._tree.directory, request["since"]):
             if trio.current_time() >= deadline_s:

@@ -16,7 +16,7 @@ from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.report_builder import build_report
 from pycluster.supervisor.supervision.children import Child, State
 from pycluster.supervisor.supervision.process_tree import ProcessTree
-from pycluster.supervisor.supervision.unapplied_settings import UnappliedSettings
+from pycluster.supervisor.supervision.settings_sync import SettingsSync
 
 # CPU usage is computed from two samples taken this far apart.
 USAGE_INTERVAL_S = 0.1
@@ -28,10 +28,10 @@ CRASH_REPORT_TTL_MS = 600_000
 class ClusterReporter:
     """Probes the nodes of a process tree and measures their resource usage."""
 
-    def __init__(self, directory: ClusterDirectory, tree: ProcessTree, unapplied: UnappliedSettings) -> None:
+    def __init__(self, directory: ClusterDirectory, tree: ProcessTree, settings: SettingsSync) -> None:
         self._directory = directory
         self._tree = tree
-        self._unapplied = unapplied
+        self._settings = settings
         self._meter = UsageMeter()
         self._loads = CommandRateMeter()
 
@@ -73,7 +73,7 @@ class ClusterReporter:
                 )
                 processes[each.plan.node_id] = attrs.evolve(
                     _process_report(each, SILENT if is_unresponsive else str(each.state)),
-                    settings_problem=self._unapplied.describe_rejections(each.plan.node_id),
+                    settings_problem=self._settings.progress_of(each).describe(),
                 )
         return build_report(
             self._directory.path,

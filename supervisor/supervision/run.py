@@ -12,6 +12,7 @@ from typing import Any
 import attrs
 import trio
 
+from pycluster.cluster.wire import to_plain
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime import clock
 from pycluster.supervisor.backups.scheduler import BackupScheduler
@@ -37,11 +38,7 @@ from pycluster.supervisor.provisioning.initial_persistence import (
     poll_all,
 )
 from pycluster.supervisor.provisioning.joining import write_joined_state
-from pycluster.supervisor.provisioning.live_settings import (
-    ApplyResult,
-    ack_replicas_delta,
-    apply_to_running_nodes,
-)
+from pycluster.supervisor.provisioning.live_settings import ApplyResult, ack_replicas_delta
 from pycluster.supervisor.provisioning.settings_validation import check_change
 from pycluster.supervisor.provisioning.shared_ports import ports_with_existing_shards
 from pycluster.supervisor.provisioning.up_options import UpOptions
@@ -66,11 +63,9 @@ from pycluster.supervisor.supervision.replaced_hosts import remove_replaced_host
 from pycluster.supervisor.supervision.reporter import ClusterReporter
 from pycluster.supervisor.supervision.restarts import NodeRestarter
 from pycluster.supervisor.supervision.secret_rotation import SecretRotation
-from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
 from pycluster.supervisor.supervision.settings_sync import APPLY_TIMEOUT_S, SettingsSync
 from pycluster.supervisor.supervision.shard_recreation import recreate_shards
 from pycluster.supervisor.supervision.startup_monitor import StartupMonitor, start_timeout_s
-from pycluster.supervisor.supervision.unapplied_settings import UnappliedSettings
 
 log = logging.getLogger(__name__)
 
@@ -108,20 +103,20 @@ class SupervisorRun:
         self._restarter = NodeRestarter(directory, self._tree)
         self._membership = Membership(self._tree, self._rebalance_memory)
         self._startup = StartupMonitor(self._tree, self.report)
-        self._unapplied = UnappliedSettings(self._tree)
-        self._reporter = ClusterReporter(directory, self._tree, self._unapplied)
         self._stop_requested = trio.Event()
         self._serving = False
         self._change_lock = trio.Lock()
         self._placement = PlacementAgent(directory, lambda: self._config, self._membership, self._change_lock)
         self._secrets = SecretRotation(self._tree, self._change_lock)
-        self._settings_retrier = SettingsRetrier(
-            self._tree, self._unapplied, self._restarter.restart_each, self._change_lock
-        )
         self._users = DeclaredUsers(directory, lambda: self._config)
         self._settings_sync = SettingsSync(
-            self._tree, self._settings_retrier, self._change_lock, self._users.record_change
+            self._tree,
+            claimed.applied.progress,
+            self._restarter.restart_each,
+            self._change_lock,
+            self._users.record_change,
         )
+        self._reporter = ClusterReporter(directory, self._tree, self._settings_sync)
         self._may_sync_settings = trio.Event()
         self._port_changes = PortChanges(self._tree, self._settings_sync)
         self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
@@ -176,8 +171,6 @@ class SupervisorRun:
                 tasks.start_soon(self._resume_change, self._membership.complete_removals)
                 tasks.start_soon(self._restarter.restart_each, self._claimed.applied.to_restart)
                 tasks.start_soon(self._secrets.rotate_weak_secrets)
-                self._settings_retrier.record(self._claimed.applied)
-                tasks.start_soon(self._settings_retrier.run)
                 self._may_sync_settings.set()
                 tasks.start_soon(self._users.commit)
                 tasks.start_soon(self._description.run)
@@ -294,6 +287,8 @@ class SupervisorRun:
     def _on_child_event(self, each: Child, event: ChildEvent) -> None:
         if not self._serving:
             self._startup.handle(each, event)
+        if event is ChildEvent.SERVING:
+            self._settings_sync.schedule_retry()
         self._display.show_event(
             each, event, lambda: self._startup.progress_report(self._reporter.cached_report())
         )
@@ -373,6 +368,13 @@ class SupervisorRun:
                 if facts := facts_among(given):
                     check = partial(predict_replica_losses, self._directory, self._config, facts)
                 return {"t": "Done", "losses": await trio.to_thread.run_sync(check)}
+            case "AwaitSettings" if request.get("wants_report"):
+                report = await self._settings_sync.report(request["since"], self._description.problem)
+                return {
+                    "t": "Done",
+                    "report": to_plain(report),
+                    "is_refused": bool(self._settings_sync.failure),
+                }
             case "AwaitSettings":
                 return await self._await_settings(request["since"])
             case "SetPortSettings" | "SetUser" | "DeleteUsers":
@@ -439,8 +441,7 @@ class SupervisorRun:
         if bus_startup_settings(before) != bus_startup_settings(after):
             problems += await self._tree.restart_bus_with_timeout()
         problems += await self._tree.proxy.wait_applied_with_timeout()
-        outcome = await trio.to_thread.run_sync(apply_to_running_nodes, self._directory, before, after)
-        self._settings_retrier.record(outcome)
+        outcome = await self._settings_sync.apply_to_nodes(before, after)
         return [*problems, *outcome.problems, *await self._restarter.restart_each(outcome.to_restart)]
 
     async def _handle_replace(self, replacement: ReexecCommand) -> dict[str, Any]:
@@ -527,13 +528,13 @@ class SupervisorRun:
             self._users.dismiss_refusals(given.settings)
             # A repeated `up` must not succeed without applying what a node has rejected.
             rejected = {
-                name for plan in before.nodes for name in self._unapplied.rejected_names(plan.node_id)
+                name for each in self._tree.nodes for name in self._settings_sync.progress_of(each).errors
             }
             dropped = [*request.get("dropped", ()), *rejected.intersection(given.settings)]
-            change = partial(apply_to_running_nodes, self._directory, dropped=dropped)
+            change = partial(self._settings_sync.apply_to_nodes, dropped=dropped)
             outcome: ApplyResult | None = None
             if ack_replicas_delta(before, after) > 0:
-                outcome = await trio.to_thread.run_sync(change, before, after)
+                outcome = await change(before, after)
             failures = (
                 await self._tree.restart_bus_with_timeout()
                 if bus_startup_settings(before) != bus_startup_settings(after)
@@ -551,12 +552,9 @@ class SupervisorRun:
             failures += await self._tree.proxy.wait_applied_with_timeout()
             if outcome is None:
                 # Use the current config, whose memory shares include the new nodes.
-                outcome = await trio.to_thread.run_sync(change, before, self._config)
-            self._settings_retrier.record(outcome)
+                outcome = await change(before, self._config)
             failures += await self._restarter.restart_each(outcome.to_restart)
             problems = [*outcome.problems, *failures]
-            if not outcome.unapplied_settings:
-                problems += await self._settings_retrier.retry_once()
         restarted = 0 if failures else len(outcome.to_restart)
         has_failed = outcome.settings_rejected or bool(failures)
         return {"t": "Done", "problems": problems, "has_failed": has_failed, "restarted": restarted}
@@ -575,11 +573,9 @@ class SupervisorRun:
         """Redistribute `--cache` after nodes were added or removed. `before` is the previous config."""
         if not before.cache:
             return
-        change = partial(apply_to_running_nodes, self._directory, before, self._config)
-        outcome = await trio.to_thread.run_sync(change)
+        outcome = await self._settings_sync.apply_to_nodes(before, self._config)
         for problem in outcome.problems:
             log.warning("%s", problem)
-        self._settings_retrier.record(outcome)
 
     async def _handle_wait(self, without_pids: object) -> dict[str, Any]:
         if not isinstance(without_pids, list):

@@ -1,9 +1,11 @@
-"""Applies cluster-wide settings to this host's nodes as the bus receives them."""
+"""Reconciles this host's nodes with its settings, and those with the cluster map."""
 
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 
+import attrs
 import trio
 
 from pycluster.cluster.map.cluster_settings import ClusterSettings
@@ -14,24 +16,41 @@ from pycluster.cluster.messages.local import (
     decode,
     encode,
 )
-from pycluster.cluster.messages.settings import SettingsUpdate, WatchSettings
+from pycluster.cluster.messages.settings import (
+    HostSettingsReport,
+    NodeSettingsReport,
+    SettingsUpdate,
+    WatchSettings,
+)
 from pycluster.runtime.frames import FrameError, FrameStream
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, users_in_setting_names
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.provisioning.initial_persistence import start_initial_files
-from pycluster.supervisor.provisioning.live_settings import apply_to_running_nodes, drop_node_overrides
+from pycluster.supervisor.provisioning.live_settings import (
+    ApplyResult,
+    NodeProgress,
+    apply_to_running_nodes,
+    drop_node_overrides,
+)
 from pycluster.supervisor.settings.port_entries import names_at_port, port_entries
 from pycluster.supervisor.settings.settings import describe_changes
+from pycluster.supervisor.supervision.children import Child
 from pycluster.supervisor.supervision.process_tree import ProcessTree
-from pycluster.supervisor.supervision.settings_retry import SettingsRetrier
+from pycluster.supervisor.wording import group_by_problem
 
 log = logging.getLogger(__name__)
 
 RECONNECT_DELAY_S = 0.1
 RETRY_DELAY_S = 5.0
 """Delay before retrying a change that failed, for example on a full disk."""
+NODE_RETRY_DELAY_S = 0.5
+"""Delay between attempts on a node that is not responding."""
+REPORT_TIMEOUT_S = 1.0
+"""How long a report waits for a change that is in progress."""
 APPLY_TIMEOUT_S = 4.5
 """How long the author of a change waits for this host's nodes. Busy nodes may apply it later."""
 PROXY_TIMEOUT_S = 2.0
@@ -39,11 +58,12 @@ PROXY_TIMEOUT_S = 2.0
 
 
 class SettingsSync:
-    """Applies the cluster map's settings while `run` is active.
+    """Applies the cluster map's settings, and retries the nodes that lag, while `run` is active.
 
     Args:
         tree: The cluster's processes.
-        retrier: Retries the nodes that do not respond.
+        progress: The nodes' progress after the changes that `up` has made before this supervisor started.
+        restart_each: Restarts nodes, for settings that are only read at startup.
         change_lock: The lock that is held while settings change.
         on_change: Called with the old and the new config, before the new one is stored.
     """
@@ -51,21 +71,23 @@ class SettingsSync:
     def __init__(
         self,
         tree: ProcessTree,
-        retrier: SettingsRetrier,
+        progress: Mapping[ProcessIdentity, NodeProgress],
+        restart_each: Callable[[Sequence[NodePlan]], Awaitable[list[str]]],
         change_lock: trio.Lock,
         on_change: Callable[[ClusterConfig, ClusterConfig], None],
     ) -> None:
         self._directory = tree.directory
         self._tree = tree
-        self._retrier = retrier
+        self._progress = dict(progress)
+        self._restart_each = restart_each
         self._change_lock = change_lock
         self._on_change = on_change
         self._version = -1
-        self._problems: list[str] = []
-        self._settings_rejected = False
         self._applied = trio.Event()
-        self._missed_versions: dict[str, int] = {}
-        """Maps each node id to the latest version that the node failed to apply at the first attempt."""
+        self._is_due = trio.Event()
+        self._to_restart: list[NodePlan] = []
+        self.failure = ""
+        """Why this host cannot apply the newest settings at all; empty if it can."""
 
     @property
     def version(self) -> int:
@@ -74,13 +96,36 @@ class SettingsSync:
 
     async def run(self) -> None:
         """Subscribe to settings changes from the bus until cancelled, reconnecting when it restarts."""
-        while True:
-            try:
-                async with FrameStream(await trio.open_unix_socket(self._directory.bus_socket)) as frames:
-                    await self._listen(frames)
-            except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
-                log.debug("waiting for settings updates from the bus: %s", exc)
-            await trio.sleep(RECONNECT_DELAY_S)
+        self._import_pending_names()
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(self._retry_nodes)
+            while True:
+                try:
+                    stream = await trio.open_unix_socket(self._directory.bus_socket)
+                    async with FrameStream(stream) as frames:
+                        await self._listen(frames)
+                except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
+                    log.debug("waiting for settings updates from the bus: %s", exc)
+                await trio.sleep(RECONNECT_DELAY_S)
+
+    async def apply_to_nodes(
+        self, before: ClusterConfig, after: ClusterConfig, dropped: Collection[str] = ()
+    ) -> ApplyResult:
+        """Run `apply_to_running_nodes`, and schedule the retries. The caller must hold the change lock."""
+        apply = partial(apply_to_running_nodes, self._directory, dropped=dropped, previous=self._progress)
+        outcome = await trio.to_thread.run_sync(apply, before, after)
+        self._progress = dict(outcome.progress)
+        if any(each.silence for each in self._progress.values()):
+            self.schedule_retry()
+        return outcome
+
+    def schedule_retry(self) -> None:
+        """Reconcile the nodes soon, for example because one was starting during the previous attempt."""
+        self._is_due.set()
+
+    def progress_of(self, node: Child) -> NodeProgress:
+        """Return the progress of a node's current process."""
+        return (node.identity and self._progress.get(node.identity)) or NodeProgress()
 
     async def wait_for_version(self, version: int) -> None:
         """Wait until settings of at least this version have been applied."""
@@ -94,39 +139,51 @@ class SettingsSync:
         """
         with trio.move_on_after(APPLY_TIMEOUT_S):
             await self.wait_for_version(since + 1)
-            missed = [
-                plan
-                for plan in self._tree.config.nodes
-                if self._missed_versions.get(plan.node_id, -1) > since
-            ]
-            if rejections := [
-                f"{plan.name} {text}"
-                for plan in missed
-                if (text := self._retrier.unapplied.describe_rejections(plan.node_id))
-            ]:
-                return "; ".join(rejections), True
-            lagging = [plan.name for plan in missed if self.pending_names(plan.node_id)]
-            if not (lagging or self._settings_rejected):
-                return "", False
-            problems = self._problems or [f"{', '.join(lagging)}: the change is still pending"]
-            return "; ".join(problems), self._settings_rejected
-        return "; ".join(
-            self._problems
-        ) or "its nodes will apply the change as soon as they can", self._settings_rejected
+            nodes = {each.name: self.progress_of(each) for each in self._tree.nodes}
+            problems = [(name, text) for name, each in nodes.items() if (text := each.describe(since))]
+            is_rejected = any(each.rejections(since) for each in nodes.values())
+            return "; ".join(group_by_problem(problems, " ")), is_rejected
+        return self.failure or "its nodes will apply the change as soon as they can", bool(self.failure)
 
-    def pending_names(self, node_id: str) -> frozenset[str]:
-        """Return the settings and users (`user NAME`) that a running node has not applied."""
-        return self._retrier.unapplied.pending_names(node_id)
+    async def report(self, since: int, other_problem: str) -> HostSettingsReport:
+        """Return the applied versions, after a short wait for settings newer than version `since`.
 
-    async def record_applied(self, node_id: str, names: Collection[str], version: int) -> None:
-        """Record that a node has itself applied its pending settings, with their values at `version`."""
-        async with self._change_lock:
-            if version == self._version:
-                self._retrier.unapplied.discard(node_id, names)
-            else:
-                # The node may have overwritten newer values.
-                self._missed_versions[node_id] = self._version
-                self._retrier.record_pending({node_id: names})
+        `other_problem` is why this host lacks entries that are not settings of its nodes, if it does.
+        """
+        with trio.move_on_after(REPORT_TIMEOUT_S):
+            await self.wait_for_version(since + 1)
+        progress = {each.plan.node_id: self.progress_of(each) for each in self._tree.nodes if each.plan}
+        nodes = tuple(
+            NodeSettingsReport(node_id=node_id, version=each.version, problem=each.describe())
+            for node_id, each in progress.items()
+        )
+        problem = "; ".join(filter(None, (self.failure, other_problem)))
+        return HostSettingsReport(version=self._version, problem=problem, nodes=nodes)
+
+    def _import_pending_names(self) -> None:
+        """Take over the file in which a supervisor of release 0.5.0 has listed the names that nodes lack."""
+        path = self._directory.path / "unapplied-settings.json"
+        for fields in read_record(path).values():
+            if identity := ProcessIdentity.from_record(fields):
+                known = self._progress.get(identity, NodeProgress())
+                pending = {**dict.fromkeys(fields["names"], 0), **known.pending}
+                self._progress[identity] = attrs.evolve(known, pending=pending, silence="no reply yet")
+        with suppress(OSError):  # The next supervisor tries again.
+            path.unlink()
+
+    async def _retry_nodes(self) -> None:
+        while True:
+            await self._is_due.wait()
+            await trio.sleep(NODE_RETRY_DELAY_S)
+            async with self._change_lock:
+                self._is_due = trio.Event()
+                lagging = {each: self.progress_of(each).describe() for each in self._tree.nodes}
+                outcome = await self.apply_to_nodes(self._tree.config, self._tree.config)
+                for each, old in lagging.items():
+                    if (new := self.progress_of(each).describe()) != old:
+                        log.info("%s %s", each.name, new or "has applied its pending settings")
+                plans, self._to_restart = [*self._to_restart, *outcome.to_restart], []
+                await self._restart_each(plans)
 
     async def _listen(self, frames: FrameStream) -> None:
         # An older bus closes the connection if the first message is unknown, but only replies with an error
@@ -145,23 +202,19 @@ class SettingsSync:
         while True:
             async with self._change_lock:
                 try:
-                    after = self._tree.config.with_cluster_wide_settings(common)
-                    self._problems = await self._apply(after, common.version)
+                    await self._apply(self._tree.config.with_cluster_wide_settings(common))
                     break
                 except (SupervisorError, OSError) as exc:
                     log.error("cannot apply the cluster-wide settings: %s", exc)
-                    self._problems, self._settings_rejected = [str(exc)], True
+                    self.failure = str(exc)
             await trio.sleep(RETRY_DELAY_S)
+        self.failure = ""
         self._version = common.version
         self._applied.set()
         self._applied = trio.Event()
 
-    async def _apply(self, after: ClusterConfig, version: int) -> list[str]:
-        """Apply the new settings to the nodes, and return the problems that they report."""
+    async def _apply(self, after: ClusterConfig) -> None:
         before = self._tree.config
-        self._settings_rejected = False
-        if after.common == before.common:
-            return []
         names = {
             name
             for name in before.common.keys() | after.common.keys()
@@ -177,23 +230,24 @@ class SettingsSync:
         self._tree.apply_config(after)
         try:
             await trio.to_thread.run_sync(self._drop_node_overrides, after, names)
-            change = partial(apply_to_running_nodes, self._directory, before, after, dropped=names)
-            outcome = await trio.to_thread.run_sync(change)
-            self._retrier.record(outcome)
-            self._missed_versions |= dict.fromkeys(outcome.unapplied_settings, version)
+            outcome = await self.apply_to_nodes(before, after, names)
+            if outcome.to_restart:
+                self._to_restart += outcome.to_restart
+                self.schedule_retry()
+            if not names:
+                return
             start_files = partial(start_initial_files, self._directory, before, after, dropped=names)
             await trio.to_thread.run_sync(start_files)
             self._on_change(before, after)
             await trio.to_thread.run_sync(self._directory.write_config, after)
         except BaseException:
-            self._tree.apply_config(before)
+            # Without a version, this config does not revert the nodes.
+            self._tree.apply_config(attrs.evolve(before, common_version=None))
             raise
         with trio.move_on_after(PROXY_TIMEOUT_S):
             await self._tree.proxy.wait_applied()
         for problem in outcome.problems:
             log.warning("%s", problem)
-        self._settings_rejected = outcome.settings_rejected
-        return list(outcome.problems)
 
     def _drop_node_overrides(self, after: ClusterConfig, names: Collection[str]) -> None:
         """Remove the per-node overrides that nodes have saved for their next start."""

@@ -324,6 +324,48 @@ def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandL
     assert _value(replica["port"], "maxclients") == "500"
 
 
+def test_suspended_node_catches_up_under_the_next_supervisor(command_line: CommandLine) -> None:
+    port = find_free_port_range(1)
+    command_line.succeed(
+        *("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port)),
+        *("--cluster-node-timeout", "600000"),
+    )
+    command_line.succeed("config", "set", "timeout", "500", "hz", "20")
+    _node(port).config_set("slowlog-max-len", 7)
+    _node(port).config_set("hz", 30)
+    pid = command_line.pids()[str(port)]
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        command_line.succeed("config", "unset", "timeout")
+        assert "once it responds" in command_line.run("up", "--maxmemory", "90mb").stderr
+        status = command_line.status()
+        [node], [host] = status["nodes"], status["host_settings"]
+        assert node["settings_version"] < host["version"] == status["settings_version"]
+        assert node["settings_problem"].startswith("has not applied timeout, maxmemory: not responding")
+        command_line.kill_supervisor()
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    # The file of release 0.5.0 names a process that has exited.
+    leftover = command_line.path / "unapplied-settings.json"
+    leftover.write_text(json.dumps({node["node_id"]: {"pid": pid, "start_ticks": 1, "names": ["hz"]}}))
+    command_line.succeed("up", "--detach")
+
+    def has_caught_up() -> bool:
+        return bool(command_line.status()["nodes"][0]["settings_version"] == status["settings_version"])
+
+    wait_until(has_caught_up, "the node's new version")
+    values = [_value(port, name) for name in ("timeout", "maxmemory", "slowlog-max-len", "hz")]
+    assert (values, leftover.exists()) == (["0", str(90 * MIB), "7", "30"], False)
+
+
+def test_next_supervisor_applies_a_change_that_was_only_stored(up: Up, command_line: CommandLine) -> None:
+    port = up(nodes=1)
+    command_line.kill_supervisor()
+    command_line.directory.write_config(command_line.config.with_settings({"hz": "20"}))
+    command_line.succeed("up", "--detach")
+    wait_until(lambda: _value(port, "hz") == "20", "the stored value")
+
+
 def test_cli_and_doctor_follow_changes_at_a_proxy_port(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     proxy = ("cli", "--port", str(port + 1))

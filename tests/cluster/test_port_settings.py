@@ -1,5 +1,6 @@
 """Settings and users that clients change at a plain port last."""
 
+import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -163,20 +164,47 @@ def test_node_at_maxclients_applies_changes(cluster: LocalCluster, plain: Any) -
     CommandLine(cluster.directory).succeed("config", "unset", "maxclients")
 
 
-@pytest.mark.extended("test_node_at_maxclients_applies_changes covers a node that misses a change")
-def test_change_that_a_replica_has_missed_is_not_confirmed(cluster: LocalCluster, plain: Any) -> None:
+def test_replica_at_maxclients_applies_changes(cluster: LocalCluster, plain: Any) -> None:
     _primary, replica = node_ports(plain)
-    with redis.Redis(port=replica, single_connection_client=True) as node:
+    with redis.Redis(port=replica, single_connection_client=True, decode_responses=True) as node:
         limit = node.config_get("maxclients")["maxclients"]
         node.config_set("maxclients", 1)
         try:
-            with (
-                redis.Redis.from_url(cluster.plain_url, socket_timeout=None) as patient,
-                pytest.raises(redis.ResponseError, match=f"committed, but not in effect.*{replica}"),
-            ):
-                patient.config_set("slowlog-max-len", 7)
+            plain.config_set("slowlog-max-len", 6)
+            assert node.config_get("slowlog-max-len", "maxclients") == {
+                "slowlog-max-len": "6",
+                "maxclients": "1",
+            }
         finally:
             node.config_set("maxclients", limit)
+
+
+@pytest.mark.extended(
+    "test_busy_node_receives_user_changes_once_it_responds covers a node that misses a change"
+)
+def test_change_that_a_replica_has_missed_is_not_confirmed(cluster: LocalCluster, plain: Any) -> None:
+    _primary, replica = node_ports(plain)
+
+    def kill_script() -> bool:
+        with suppress(redis.ResponseError):
+            return bool(node.script_kill())
+        return False
+
+    def is_busy() -> bool:
+        try:
+            return not node.ping()
+        except redis.ResponseError as exc:
+            return "busy" in str(exc).lower()
+
+    with redis.Redis(port=replica) as node, socket.create_connection(("127.0.0.1", replica)) as script:
+        node.config_set("busy-reply-threshold", 100)
+        script.sendall(b'EVAL_RO "while true do end" 0\r\n')
+        try:
+            wait_until(is_busy, "the BUSY reply")
+            with pytest.raises(redis.ResponseError, match=f"committed, but not in effect.*{replica}"):
+                plain.config_set("slowlog-max-len", 7)
+        finally:
+            wait_until(kill_script, "the end of the script")
     plain.config_set("slowlog-max-len", 7)
     assert setting(replica, "slowlog-max-len") == "7"
 

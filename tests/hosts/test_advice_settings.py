@@ -1,5 +1,7 @@
 """The advice of `status` and `doctor` for settings, users and memory resolves the reported problem."""
 
+import os
+import signal
 from typing import Any
 
 import pytest
@@ -30,6 +32,31 @@ def test_overridden_settings_are_restored(runbook: Runbook, single_host: Host) -
         _execute(runbook, single_host, port, "CONFIG SET maxmemory 200mb")
         follow_advice(cli, "overrides --cache")
     runbook.finish(single_host)
+
+
+@sampled
+def test_lagging_host_and_node_are_reported_on_another_host(runbook: Runbook) -> None:
+    first, second = runbook.create(2, "--nodes 1 --replicas 0 --cache 32mb --cluster-node-timeout 600000")
+    [plan] = second.cli.config.sharded_nodes
+    # A directory in place of the file keeps the supervisor from removing the node's saved overrides.
+    (overrides := second.cli.directory.node_directory(plan) / "node.conf").mkdir()
+    assert first.cli.run("config", "set", "hz", "20").returncode == 1
+    for command in ("status", "doctor"):
+        done = first.cli.run(command)
+        assert (done.returncode, "lags behind version" in done.stdout) == (1, True), done
+        assert str(overrides) in done.stdout
+    overrides.rmdir()
+    wait_until_resolved(first.cli, "lags behind version", source="status")
+    os.kill(pid := second.cli.pids()[plan.name], signal.SIGSTOP)
+    try:
+        first.cli.succeed("config", "set", "hz", "30")
+        assert f":{plan.port} has not applied hz: not responding" in first.cli.run("status").stdout
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    wait_until_resolved(first.cli, "has not applied", source="status")
+    status = first.cli.status()
+    versions = [each["settings_version"] for each in (*status["nodes"], *status["elsewhere"])]
+    assert {*versions, *(each["version"] for each in status["host_settings"])} == {status["settings_version"]}
 
 
 @sampled
