@@ -56,7 +56,6 @@ from pycluster.cluster.view import UnknownNodeError
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.shared_state.history import HISTORY_FILE_NAME, HistoryFile
 from pycluster.shared_state.state_file import StateFile
 
 log = logging.getLogger(__name__)
@@ -78,7 +77,6 @@ class Bus:
             state_file,
             node_timeout_ms=node_timeout_ms,
             send_directive=lambda directive: self._nodes.send_directive(directive),
-            history=HistoryFile(state_file.path.with_name(HISTORY_FILE_NAME)),
         )
         self.peers: Peers | None = None
         """Links to other hosts, or None if there is no bus port."""
@@ -87,7 +85,10 @@ class Bus:
             self.runner, lambda: None if self.peers is None else self.peers.connect
         )
         self._queries = HostQueryHandler(
-            host.host_id, state_file.path.parent, self.runner.wait_for_history, has_supervisor=has_supervisor
+            host.host_id,
+            state_file.path.parent,
+            self.runner.history.wait_until_written,
+            has_supervisor=has_supervisor,
         )
         publishing = [
             member

@@ -16,7 +16,6 @@ import trio
 
 from pycluster.bus.certificate_care import keep_new
 from pycluster.bus.connections import Bus
-from pycluster.bus.history_replication import HistoryReplicator
 from pycluster.bus.hosts import Peers
 from pycluster.bus.peers.probation import Probation
 from pycluster.bus.plain.loading_responder import LoadingResponder
@@ -130,7 +129,6 @@ async def serve(
             if probation is not None:
                 bus.peers = Peers(spec, bus.runner, bus.pubsub, bus.serve_host, probation)
                 await tasks.start(bus.peers.run)
-                tasks.start_soon(HistoryReplicator(bus.runner, spec.directory, bus.query_host).run)
             await tasks.start(partial(trio.serve_listeners, bus.serve_connection, [listener]))
             log.info("the bus is serving %d nodes", len(host.cluster_map.members))
             task_status.started()

@@ -9,6 +9,7 @@ from pycluster.cluster.consensus.proposer import Coordinator, Proposal
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.gossip import Gossip
 from pycluster.cluster.controller.host_health import HostHealth
+from pycluster.cluster.history.recorder import FailoverRecorder
 from pycluster.cluster.map.changes import Change, SetHostFenced
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.voters import RESPONSIVE_WINDOW_MS, VoterSelector
@@ -31,6 +32,7 @@ class CoordinatorDuties:
         rules: The failover rules, which are the same on all hosts.
         coordinator: The Paxos proposer, which commits changes while this host is the leader.
         gossip: The state of the other hosts' nodes.
+        recorder: Adds the records to the promotions.
         outbox: Collects outgoing messages.
         now_ms: The monotonic time.
     """
@@ -41,6 +43,7 @@ class CoordinatorDuties:
         rules: FailoverRules,
         coordinator: Coordinator,
         gossip: Gossip,
+        recorder: FailoverRecorder,
         outbox: Outbox,
         *,
         now_ms: int,
@@ -49,6 +52,7 @@ class CoordinatorDuties:
         self._rules = rules
         self._coordinator = coordinator
         self._gossip = gossip
+        self._recorder = recorder
         self._outbox = outbox
         self.controller: Controller | None = None
         self.placement: PlacementDriver | None = None
@@ -131,8 +135,7 @@ class CoordinatorDuties:
         if report is not None:
             self._reconcile_hosts(self.controller, cluster_map, report, now_ms)
         changes, directives = self.controller.reconcile(now_ms=now_ms)
-        for change in changes:
-            self._coordinator.propose(change)
+        self._recorder.propose(changes, self._coordinator, cluster_map, self.controller.incarnations)
         self.placement.reconcile(cluster_map, now_ms=now_ms)
         for directive in directives:
             self._outbox.send(cluster_map.members_by_id[directive.incarnation.node_id].host_id, directive)

@@ -22,9 +22,9 @@ from pycluster.cluster.controller.node_health import LocalNodeState, NodeHealth
 from pycluster.cluster.controller.replica_move import ReplicaMove
 from pycluster.cluster.controller.replication_health import ReplicationHealth
 from pycluster.cluster.controller.reporter import HostReporter
-from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.controller.switchover import Switchover
 from pycluster.cluster.coordinator import CoordinatorDuties
+from pycluster.cluster.history.recorder import FailoverRecorder
 from pycluster.cluster.map.changes import Change
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.rebalancing import Transfer
@@ -93,8 +93,10 @@ class Host:
             self.host_id, self._outbox, node_timeout_ms=rules.node_timeout_ms, now_ms=now_ms
         )
         self._lease_grantor = LeaseGrantor(self._outbox, now_ms=now_ms)
+        self.failovers = FailoverRecorder(self.host_id, self.cluster_map)
+        """The records for the history file, which the caller must take after each event."""
         self._duties = CoordinatorDuties(
-            self.host_id, rules, self._coordinator, self._gossip, self._outbox, now_ms=now_ms
+            self.host_id, rules, self._coordinator, self._gossip, self.failovers, self._outbox, now_ms=now_ms
         )
         self._reporter = HostReporter(first_seq, self._outbox, rules, now_ms=now_ms)
         self._replication = ReplicationHealth(rules.ack_replicas)
@@ -204,23 +206,6 @@ class Host:
             # version.
             cluster_map=None if accepted == self.cluster_map else self.cluster_map,
         )
-
-    def proposed_primary_changes(self) -> list[tuple[ClusterMap, PrimaryChange]]:
-        """Return the primary changes that this host is committing, each with the proposed map."""
-        controller, accepted = self._duties.controller, self._consensus.acceptor.state.accepted
-        if controller is None or accepted.version <= self.cluster_map.version:
-            return []
-        changes = map(controller.proposed_primary_change, accepted.shards)
-        return [(accepted, change) for change in changes if change is not None]
-
-    def take_primary_changes(self) -> list[PrimaryChange]:
-        """Take the primary changes committed since the last call. Empty unless this host is the
-        coordinator.
-        """
-        if (controller := self._duties.controller) is None:
-            return []
-        primary_changes, controller.primary_changes = controller.primary_changes, []
-        return primary_changes
 
     # Events. After passing a node event to `nodes.handle_...`, call `handle_time`.
 
@@ -473,6 +458,7 @@ class Host:
             self.cluster_map = cluster_map
             self._peers = self._find_peers()
             self._distributor.record(cluster_map)
+            self.failovers.handle_cluster_map(cluster_map)
             self.nodes.set_members(self._members())
             if not cluster_map.has_quorum({self.host_id}):
                 # Persist the committed map, or a restart could revert to an older version.

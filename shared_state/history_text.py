@@ -1,7 +1,7 @@
 """Formats the records of `history.jsonl` for people."""
 
-from pycluster.shared_state.history import FailoverRecord
-from pycluster.shared_state.history_loss import is_loss_unknown, is_promoted_empty
+from pycluster.cluster.history.loss import is_loss_unknown, is_promoted_empty
+from pycluster.cluster.history.record import FailoverRecord
 
 
 def describe_failover(failover: FailoverRecord) -> str:
@@ -17,7 +17,9 @@ def describe_failover(failover: FailoverRecord) -> str:
         outcome += ", no keys left"
     if failover.is_unconfirmed:
         outcome += ", commit unconfirmed"
-    steps = [f"elected after {failover.decided_ms} ms", f"committed after {failover.counted_ms} ms"]
+    steps = [f"elected after {failover.decided_ms} ms"]
+    if failover.counted_ms is not None:
+        steps.append(f"committed after {failover.counted_ms} ms")
     if failover.first_write_ms is not None:
         steps.append(f"first write after {failover.first_write_ms} ms")
     waits = ", ".join(f"{duration_ms} ms for {reason}" for reason, duration_ms in failover.waits_ms.items())

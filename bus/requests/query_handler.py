@@ -25,13 +25,7 @@ from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.settings import SettingsReply, SettingsRequest, ValidateSettings
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError
-from pycluster.shared_state.history import (
-    HISTORY_FILE_NAME,
-    PENDING_FILE_NAME,
-    read_last_lines,
-    read_recent_history_lines,
-)
-from pycluster.shared_state.replicated_history import REPLICA_FILE_NAME
+from pycluster.shared_state.history import HISTORY_FILE_NAME, is_replicated_line, read_recent_history_lines
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 
 log = logging.getLogger(__name__)
@@ -120,13 +114,9 @@ class HostQueryHandler:
 
     def _read_history(self, query: HistoryRequest) -> list[str]:
         bytes_max = min(query.bytes_max, HISTORY_BYTES_MAX)
-        lines: list[str] = []
-        if query.with_replicated and not query.waits_for_pending:
-            # Read first, because a record moves from this file to the history.
-            lines += read_last_lines(self._directory / PENDING_FILE_NAME, bytes_max)
-        lines += read_recent_history_lines(self._directory / HISTORY_FILE_NAME, bytes_max)
-        if query.with_replicated:
-            lines += read_last_lines(self._directory / REPLICA_FILE_NAME, bytes_max)
+        lines = read_recent_history_lines(self._directory / HISTORY_FILE_NAME, bytes_max)
+        if not query.with_replicated:
+            lines = [line for line in lines if not is_replicated_line(line)]
         if query.with_restarts:
             lines += read_recent_history_lines(self._directory / RESTARTS_FILE_NAME, bytes_max)
         return lines

@@ -6,21 +6,20 @@ import logging
 import signal
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import partial
 from math import inf
 
-import attrs
 import trio
 
 from pycluster.bus.runner.failover_priority import FailoverPriority
 from pycluster.bus.runner.hang_log import HangLog
+from pycluster.bus.runner.history_writer import HistoryWriter
+from pycluster.bus.runner.redirect_priority import RedirectPriority
 from pycluster.bus.runner.shared_lease import SharedLease
 from pycluster.bus.runner.view_pacing import ViewPacer
-from pycluster.bus.runner.watched_process import ProcessExit, WatchedProcess
+from pycluster.bus.runner.watched_process import WatchedProcess
 from pycluster.cluster.consensus.outbox import Envelope
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.controller.node_health import CHECKS_PER_TIMEOUT
-from pycluster.cluster.controller.shard_controller import PrimaryChange
 from pycluster.cluster.controller.view_builder import RecordCache, build_view
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation
@@ -30,35 +29,18 @@ from pycluster.cluster.messages.constants import (
     SEQ_NUMBERS_PER_INCARNATION,
 )
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
-from pycluster.cluster.messages.peers import Accept, AcceptDelta
 from pycluster.cluster.messages.published_view import (
     PublishedView,
     changed_nodes,
-    migration_participants,
-    switchover_participants,
 )
 from pycluster.cluster.view import ClusterView, Health, NodeId, NodeRecord, ShardId
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.final_positions import load_final_position
 from pycluster.shared_state.heartbeat_page import HeartbeatPage
-from pycluster.shared_state.history import FailoverRecord, HistoryFile, failover_record
-from pycluster.shared_state.history_loss import may_have_lost_writes
-from pycluster.shared_state.history_text import describe_failover
-from pycluster.shared_state.pending_history import PendingHistory
-from pycluster.shared_state.proposed_history import ProposedHistory
 from pycluster.shared_state.state_file import StateFile
 
 log = logging.getLogger(__name__)
-
-FIRST_WRITE_TIMEOUT_MS = 1_000
-FIRST_WRITE_POLL_S = 0.005
-"""The timeout and the polling interval for detecting a new primary's first write."""
-COLD_START_POLL_S = 0.05
-"""The polling interval after a shard starts, when there is no outage to measure and usually no write."""
-
-BROADCAST_DELAY_MAX_S = 0.01
-"""After a slot migration or switchover, the maximum delay before uninvolved nodes get the new view."""
 
 SAVE_RETRY_DELAY_MS = 1_000
 """Delay before retrying a failed write of the state file."""
@@ -77,7 +59,6 @@ class HostRunner:
         state_file: Stores the persistent state.
         node_timeout_ms: How long a node may go without a heartbeat.
         send_directive: Delivers a directive to a node incarnation.
-        history: Receives one record for each change of primary.
     """
 
     def __init__(
@@ -87,7 +68,6 @@ class HostRunner:
         *,
         node_timeout_ms: int,
         send_directive: Callable[[NodeDirective | ExportDirective], None],
-        history: HistoryFile,
     ) -> None:
         self.host = host
         self.send: Callable[[Envelope], None] = lambda _envelope: None
@@ -97,19 +77,9 @@ class HostRunner:
         self._state_file = state_file
         self._node_timeout_ms = node_timeout_ms
         self._send_directive = send_directive
-        self._history = PendingHistory(history)
-        self._history.recover()
-        self._proposals = ProposedHistory(history)
-        self._proposals.recover()
-        self._synced_proposals_count = 0
-        self._held_accepts: list[Envelope] = []
-        self._history_file = history
-        self._checkpointed_count = -1
-        self._checkpoint_requested = trio.Event()
-        self._pending_records: set[trio.Event] = set()
-        self._hangs = HangLog(history.path.parent)
+        self._hangs = HangLog(state_file.path.parent)
         self._processes: dict[Incarnation, WatchedProcess] = {}
-        self._exits: dict[NodeId, ProcessExit] = {}
+        self.history = HistoryWriter(host, state_file.path.parent, self._processes)
         self._unsaved: PersistentState | None = None
         self._saved_version = host.cluster_map.version
         self._send_after_save: tuple[Envelope, ...] = ()
@@ -128,7 +98,7 @@ class HostRunner:
         self._records: RecordCache = {}
         self.published = PublishedView(self._build_view(version))
         self.newly_published = trio.Event()
-        self._priority_nodes: frozenset[NodeId] = frozenset()
+        self._redirect_priority = RedirectPriority(host.nodes, self.wait_until, self._broadcast_view)
         self.failover_priority = FailoverPriority(host.ack_replicas, self.wake_links)
         self._pacer = ViewPacer(self.wake_links)
 
@@ -137,7 +107,6 @@ class HostRunner:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._run_timer)
             tasks.start_soon(self._save_loop)
-            tasks.start_soon(self._checkpoint_history)
             tasks.start_soon(self._check_liveness)
             tasks.start_soon(self.failover_priority.run)
             tasks.start_soon(self._pacer.run)
@@ -167,17 +136,15 @@ class HostRunner:
         if is_handled:
             # A renewal changes neither the cluster map nor the view nor the timer.
             self._update_lease()
-            self._execute_steps(holds_accepts=False)
+            self._execute_steps()
             self._wake_waiters()
         return is_handled
 
     def _apply_effects(self) -> None:
         self._update_lease()
-        added_count = self._proposals.added_count
-        self._record_proposals()
-        self._execute_steps(holds_accepts=self._proposals.added_count > added_count)
+        self._execute_steps()
         self._publish_view()
-        self._record_commits()
+        self.history.write_committed(self._tasks)
         if self.host.wake_ms != self._timer_ms:
             self._set_timer()
         self._wake_waiters()
@@ -203,6 +170,7 @@ class HostRunner:
             self.host.nodes.restore_final_position(end)
         for incarnation, watched in self._processes.items():
             if incarnation.node_id == node_id and not watched.process.is_alive():
+                self.history.handle_exit(incarnation, watched)
                 end = watched.final_offsets(incarnation)
                 self.host.nodes.handle_exited(incarnation, end, unix_ms=clock.unix_ms())
         with self.handling_events() as host:
@@ -261,45 +229,17 @@ class HostRunner:
             or not self._pacer.is_due(node.shard_id, sent_version)
         ):
             return False
-        return not self._priority_nodes or node_id in self._priority_nodes
+        return not self._redirect_priority.nodes or node_id in self._redirect_priority.nodes
 
     async def wait_for_broadcast(self) -> None:
         """Wait until the latest view may be sent to every node."""
-        await self.wait_until(lambda: not self._priority_nodes)
+        await self.wait_until(lambda: not self._redirect_priority.nodes)
         await self.failover_priority.wait_turn(None)
 
-    def _choose_priority_nodes(self, changed: Sequence[tuple[NodeRecord | None, NodeRecord]]) -> None:
-        if priority_nodes := migration_participants(changed):
-            self._tasks.start_soon(
-                self._broadcast_after_redirect,
-                priority_nodes,
-                partial(self._exports_finished, priority_nodes),
-            )
-        elif priority_nodes := switchover_participants(changed, self.published.view):
-            # Another shard may be switching over concurrently. Nodes do not report when their clients have
-            # been redirected, so rely on the timeout.
-            priority_nodes |= self._priority_nodes
-            self._tasks.start_soon(self._broadcast_after_redirect, priority_nodes, lambda: False)
-        elif changed and all(node.node_id in self._priority_nodes for _, node in changed):
-            return
-        self._priority_nodes = priority_nodes
-
-    def _exports_finished(self, priority_nodes: frozenset[NodeId]) -> bool:
-        lives = self.host.nodes.node_states
-        data = (lives[node_id].data for node_id in priority_nodes if node_id in lives)
-        return all(each is None or each.export is None for each in data)
-
-    async def _broadcast_after_redirect(
-        self, priority_nodes: frozenset[NodeId], is_over: Callable[[], bool]
-    ) -> None:
-        """Release the view to all nodes once the paused clients have been redirected."""
-        with trio.move_on_after(BROADCAST_DELAY_MAX_S):
-            await self.wait_until(lambda: self._priority_nodes is not priority_nodes or is_over())
-        if self._priority_nodes is priority_nodes:
-            self._priority_nodes = frozenset()
-            self.wake_links()
-            with self.handling_events():
-                pass
+    def _broadcast_view(self) -> None:
+        self.wake_links()
+        with self.handling_events():
+            pass
 
     def watch_process(
         self, incarnation: Incarnation, process: ProcessIdentity, page: HeartbeatPage | None = None
@@ -318,7 +258,6 @@ class HostRunner:
         try:
             await watched.process.wait_for_exit()
             heartbeat = watched.read_heartbeat()
-            self._exits[incarnation.node_id] = ProcessExit(incarnation, heartbeat, watched.is_hung)
             if heartbeat is not None and (command := heartbeat.running_command):
                 log.warning("%s exited while executing %s", self._display_name(incarnation), command.upper())
             with self.handling_process_events(incarnation.node_id):
@@ -327,123 +266,10 @@ class HostRunner:
             del self._processes[incarnation]
             watched.close()
 
-    async def wait_for_history(self) -> None:
-        """Wait until the history includes every change of primary that has been committed so far."""
-        for recorded in tuple(self._pending_records):
-            await recorded.wait()
-
-    def _record_proposals(self) -> None:
-        """Store the records of proposed changes of primary, before the proposal is saved or sent."""
-        for proposed, change in self.host.proposed_primary_changes():
-            if not self._proposals.has(proposed.version, change.shard_id):
-                shard = proposed.shards_by_id[change.shard_id]
-                self._proposals.add(proposed.version, shard, self._build_record(change, proposed))
-
-    def _record_commits(self) -> None:
-        """Store and log the records of committed changes of primary, before any node learns of them."""
-        changes, cluster_map = self.host.take_primary_changes(), self.host.cluster_map
-        records = [self._build_record(change, cluster_map) for change in changes]
-        for change, record in zip(changes, records, strict=True):
-            self._history.begin(record)
-            self._pending_records.add(recorded := trio.Event())
-            self._tasks.start_soon(self._finish_record, record, change, recorded)
-        records += self._proposals.resolve(cluster_map, [change.new_primary for change in changes])
-        for record in records:
-            level = logging.WARNING if may_have_lost_writes(record) else logging.INFO
-            log.log(level, "new primary of %s", describe_failover(record))
-        self._request_checkpoint()
-
-    def _request_checkpoint(self) -> None:
-        is_due = self._checkpointed_count != self._proposals.added_count
-        if is_due and self._proposals.is_file_obsolete and not self._pending_records:
-            self._checkpoint_requested.set()
-
-    async def _checkpoint_history(self) -> None:
-        """Fsync the history whenever it has the records of all proposals, and then remove the proposals."""
-        while True:
-            await self._checkpoint_requested.wait()
-            self._checkpoint_requested, added_count = trio.Event(), self._proposals.added_count
-            if not self._proposals.is_file_obsolete or self._pending_records:
-                continue
-            # After a failure the proposals are kept until the next change of primary.
-            self._checkpointed_count = added_count
-            is_durable = await trio.to_thread.run_sync(self._history_file.sync)
-            if is_durable and self._proposals.added_count == added_count:
-                self._proposals.remove_file()
-
-    async def _sync_proposals(self) -> None:
-        """Make the records of proposed changes durable, and then send the proposals to the other voters."""
-        held, self._held_accepts = self._held_accepts, []
-        if self._synced_proposals_count != (added_count := self._proposals.added_count):
-            await trio.to_thread.run_sync(self._proposals.sync)
-            self._synced_proposals_count = added_count
-        for envelope in held:
-            self.send(envelope)
-
-    def _build_record(self, change: PrimaryChange, cluster_map: ClusterMap) -> FailoverRecord:
-        committed_ms, unix_ms = clock.boottime_ms() - change.began_ms, clock.unix_ms()
-        end = self._exits.get(change.old_primary.node_id) if change.old_primary is not None else None
-        if end is None or end.incarnation != change.old_primary:
-            end = None
-        return failover_record(
-            change,
-            cluster_map,
-            unix_ms=unix_ms,
-            reason=primary_change_reason(change, end, cluster_map),
-            command="" if end is None or end.heartbeat is None else end.heartbeat.running_command,
-            counted_ms=committed_ms,
-            lost_bytes=self._lost_bytes(change),
-        )
-
-    def _lost_bytes(self, change: PrimaryChange) -> int | None:
-        """Return the bytes lost in a failover, or None if unknown. The controller lacks them after a full
-        stop.
-        """
-        if change.lost_bytes is not None or change.old_primary is None:
-            return change.lost_bytes
-        end = load_final_position(self._state_file.path.parent, change.old_primary.node_id, is_full_stop=True)
-        offset = change.offsets.get(change.new_primary.node_id)
-        if end is None or end.incarnation != change.old_primary or offset is None:
-            return None
-        return max(end.offset - offset, 0)
-
-    async def _finish_record(
-        self, record: FailoverRecord, change: PrimaryChange, recorded: trio.Event
-    ) -> None:
-        """Add a record to the history, with the time of the first write if one occurs soon."""
-        try:
-            record = attrs.evolve(record, first_write_ms=await self._first_write_ms(change))
-        finally:
-            # Record the change even if the bus exits meanwhile: adding a plain port restarts the bus
-            # immediately.
-            self._history.finish(record)
-            self._pending_records.remove(recorded)
-            recorded.set()
-            self._request_checkpoint()
-
-    async def _first_write_ms(self, change: PrimaryChange) -> int | None:
-        """Return the time from the start of a change to the new primary's first write, or None if there is no
-        write within a second.
-        """
-        watched = self._processes.get(change.new_primary)
-        initial = None if watched is None else watched.read_heartbeat()
-        end_ms = clock.boottime_ms() + FIRST_WRITE_TIMEOUT_MS
-        while watched is not None and initial is not None and clock.boottime_ms() < end_ms:
-            heartbeat = watched.read_heartbeat()
-            if heartbeat is not None and heartbeat.replication_offset > initial.replication_offset:
-                return clock.boottime_ms() - change.began_ms
-            await trio.sleep(COLD_START_POLL_S if change.is_cold_start else FIRST_WRITE_POLL_S)
-        return None
-
-    def _execute_steps(self, *, holds_accepts: bool) -> None:
+    def _execute_steps(self) -> None:
         while (step := self.host.poll_step()) is not None:
             for envelope in step.send:
-                # The other voters could commit a proposal before its record is durable. Retransmissions are
-                # not held, so a hung disk on this host does not block a failover.
-                if holds_accepts and isinstance(envelope.message, Accept | AcceptDelta):
-                    self._held_accepts.append(envelope)
-                else:
-                    self.send(envelope)
+                self.send(envelope)
             for directive in step.directives:
                 self._send_directive(directive)
             for incarnation in step.kill:
@@ -490,7 +316,7 @@ class HostRunner:
             persistent_state = self._unsaved
             if persistent_state is None:
                 continue
-            await self._sync_proposals()
+            await self.history.prepare_save(persistent_state.committed_map)
             try:
                 await trio.to_thread.run_sync(self._state_file.save, persistent_state)
             except OSError as exc:
@@ -560,30 +386,10 @@ class HostRunner:
             return
         _log_changes(changed, self.host.cluster_map.display_names_by_id)
         self.published = PublishedView(view)
-        self._choose_priority_nodes(changed)
+        self._redirect_priority.handle_view(view, changed, self._tasks)
         self.failover_priority.handle_view(view, changed)
         self._pacer.handle_view(before, view, changed, may_delay=len(self.host.cluster_map.hosts) > 1)
         self.wake_links()
-
-
-def primary_change_reason(change: PrimaryChange, end: ProcessExit | None, cluster_map: ClusterMap) -> str:
-    """Return the reason for a change of primary. ``end`` describes the old primary's exit, if known on this
-    host.
-    """
-    if change.is_planned:
-        return "handed over"
-    if change.is_partitioned:
-        return "unreachable"
-    if change.old_primary is None:
-        return "started"
-    if change.is_cold_start:
-        return "started" if change.old_primary.node_id == change.new_primary.node_id else "stopped"
-    if end is not None:
-        return "hung" if end.is_hung else "exited"
-    before = cluster_map.members_by_id.get(change.old_primary.node_id)
-    return (
-        "not heard" if before is not None and cluster_map.hosts_by_id[before.host_id].is_fenced else "exited"
-    )
 
 
 def _log_changes(

@@ -15,15 +15,6 @@ BACKGROUND_STEP_MS_MAX = 60_000
 """The time after which one step of background work counts as an endless loop."""
 
 
-@attrs.frozen
-class ProcessExit:
-    """Details of an incarnation's exit."""
-
-    incarnation: Incarnation
-    heartbeat: HeartbeatSample | None
-    is_hung: bool
-
-
 @attrs.define
 class OffsetHistory:
     """A process's recent replication offsets, sampled at each liveness check."""

@@ -2,7 +2,7 @@
 
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Container
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,8 +11,9 @@ import attrs
 import click
 
 from pycluster.cli.options.common import directory_option
+from pycluster.cluster.history.record import FailoverRecord
 from pycluster.runtime.reporting.escaping import escape_line
-from pycluster.shared_state.history import HISTORY_BYTES_MAX, FailoverRecord
+from pycluster.shared_state.history import HISTORY_BYTES_MAX
 from pycluster.shared_state.history_text import describe_failover
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.diagnostics.history import collect_history
@@ -65,13 +66,13 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
             click.echo(escape_line(line))
         if not failovers and not follow:
             click.echo("no failovers recorded")
-    for line in records.missing or collect_gaps(directory, with_doubts=True):
+    for line in collect_gaps(directory, with_doubts=True):
         click.echo(escape_line(line), err=True)
     if follow:
-        trio.run(_follow, watcher, records.failovers, as_json)
+        trio.run(_follow, watcher, {each.key for each in records.failovers}, as_json)
 
 
-async def _follow(watcher: "EventWatcher", shown: Sequence[FailoverRecord], as_json: bool) -> None:
+async def _follow(watcher: "EventWatcher", shown: Container[object], as_json: bool) -> None:
     """Print new events until a signal arrives."""
     import trio
 
@@ -82,7 +83,7 @@ async def _follow(watcher: "EventWatcher", shown: Sequence[FailoverRecord], as_j
             sys.stdout.flush()
             await trio.sleep(FOLLOW_INTERVAL_S)
             for each in await watcher.poll():
-                if each.failover is None or each.failover not in shown:
+                if each.failover is None or each.failover.key not in shown:
                     click.echo(_format_json(each) if as_json else escape_line(_format_text(each)))
 
     await run_until_signal(print_events)

@@ -168,7 +168,7 @@ def _failover_losses(
     directory: ClusterDirectory, cluster_map: "ClusterMap", lost: set[str], path: Path
 ) -> tuple[KeyspaceGaps, list[str]]:
     """Return the slots and ports that failovers have already emptied, and a line for each lossy failover."""
-    from pycluster.shared_state.history_loss import is_promoted_empty
+    from pycluster.cluster.history.loss import is_promoted_empty
     from pycluster.supervisor.diagnostics.failover_loss import gaps_of, lossy_failovers
     from pycluster.supervisor.diagnostics.history import (
         HISTORY_BYTES_MAX,

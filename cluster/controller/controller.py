@@ -12,7 +12,7 @@ from pycluster.cluster.controller.migration import Migration
 from pycluster.cluster.controller.migration_scheduler import MigrationScheduler
 from pycluster.cluster.controller.replica_balancer import ReplicaBalancer
 from pycluster.cluster.controller.replica_move import ReplicaMove
-from pycluster.cluster.controller.shard_controller import PrimaryChange, ShardController
+from pycluster.cluster.controller.shard_controller import ShardController
 from pycluster.cluster.controller.switchover import Switchover
 from pycluster.cluster.map.changes import Change, ChangeMemberAddress
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
@@ -47,8 +47,6 @@ class Controller:
         self._replica_balancer = ReplicaBalancer()
         self._migrations = MigrationScheduler()
         self.incarnations = IncarnationTable()
-        self.primary_changes: list[PrimaryChange] = []
-        """Committed primary changes that the caller has not yet taken for logging."""
 
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """Adopt a newly committed cluster map, and mark the shards that it changes for reconciliation."""
@@ -59,7 +57,7 @@ class Controller:
             if known.get(shard.shard_id) != shard:
                 self._dirty_shards.add(shard.shard_id)
         for shard in cluster_map.shards:
-            self._record_primary_change(shard, before)
+            self._handle_new_primary(shard, before)
             if shard.shard_id not in self._shard_controllers:
                 waits = WaitLog(self._election_ms if before is None else 0)
                 self._shard_controllers[shard.shard_id] = ShardController(waits=waits)
@@ -142,12 +140,6 @@ class Controller:
             for shard_id, shard_controller in self._shard_controllers.items()
             if shard_controller.waits_for
         }
-
-    def proposed_primary_change(self, shard: ShardRecord) -> PrimaryChange | None:
-        """Return the change that leads to the primary of a proposed entry, if this controller proposed it."""
-        shard_controller = self._shard_controllers.get(shard.shard_id)
-        change = shard_controller.proposed_changes.get(shard.primary_id) if shard_controller else None
-        return change if change and change.old_primary != change.new_primary == shard.primary else None
 
     def reconcile(self, *, now_ms: int) -> tuple[list[Change], list[NodeDirective | ExportDirective]]:
         """Reconcile all dirty or due shards. Return the map changes to propose and the directives to send."""
@@ -233,13 +225,11 @@ class Controller:
             if zone is not None and zone != cluster_map.hosts_by_id[host_id].zone
         ]
 
-    def _record_primary_change(self, shard: ShardRecord, before: ClusterMap | None) -> None:
+    def _handle_new_primary(self, shard: ShardRecord, before: ClusterMap | None) -> None:
         known = None if before is None else before.shards_by_id.get(shard.shard_id)
         shard_controller = self._shard_controllers.get(shard.shard_id)
-        if known is None or shard_controller is None or known.primary == shard.primary:
-            return
-        if (change := shard_controller.handle_new_primary(shard.primary)) is not None:
-            self.primary_changes.append(change)
+        if known is not None and shard_controller is not None and known.primary != shard.primary:
+            shard_controller.handle_new_primary()
 
     def _is_stable(self, shard_id: ShardId) -> bool:
         """Whether a shard has a primary and no failover or switchover in progress."""

@@ -1,7 +1,5 @@
 """The controller for one shard: ensures that the shard has a primary and maintains its in-sync set."""
 
-from collections.abc import Mapping
-
 import attrs
 
 from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
@@ -16,6 +14,7 @@ from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS, Switc
 from pycluster.cluster.controller.write_errors import WriteErrorMonitor
 from pycluster.cluster.map.changes import Change, PromotePrimary
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
+from pycluster.cluster.map.primary_change import PrimaryChange
 from pycluster.cluster.map.replacement import is_primary_replaced
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.rules import FailoverRules
@@ -23,35 +22,6 @@ from pycluster.cluster.view import NodeId, ShardId
 
 RESEND_INTERVAL_MS = 250
 """A directive that has had no effect for this long is sent again."""
-
-
-@attrs.frozen(kw_only=True)
-class PrimaryChange:
-    """A change of a shard's primary, as recorded for the failover history.
-
-    Attributes:
-        old_primary: The previous primary, or None if the shard had none.
-        offsets: The offsets of the candidates that were compared.
-        began_ms: When the shard lost its primary, or when the switchover began.
-        is_cold_start: All processes of the shard had been stopped.
-        is_partitioned: The previous primary was alive, but its replicas could not reach it.
-        lost_bytes: How much of the previous primary's stream the new primary lacks; None if unknown.
-        out_of_sync_keys: The new primary's key count, if it had restarted or was not in the in-sync set.
-        waits_ms: What the change waited for until `decided_ms`, with the durations.
-    """
-
-    shard_id: ShardId
-    old_primary: Incarnation | None
-    new_primary: Incarnation
-    is_planned: bool
-    offsets: Mapping[NodeId, int]
-    began_ms: int
-    decided_ms: int
-    is_cold_start: bool = False
-    is_partitioned: bool = False
-    lost_bytes: int | None = None
-    out_of_sync_keys: int | None = None
-    waits_ms: Mapping[str, int] = attrs.field(factory=dict)
 
 
 @attrs.define
@@ -62,8 +32,6 @@ class ShardController:
         wake_ms: When to reconcile the shard again even if no event occurs; None for never.
         waits_for: What the shard is waiting for before it can accept writes; empty if it is writable.
         vacant_since_ms: When the shard lost its primary; None while it has one.
-        proposed_changes: For each node, the latest proposal to make it the primary. A better candidate can
-            appear while a proposal is in flight, so the committed proposal is not always the last one.
         last_live_primary: The last primary that was observed alive.
     """
 
@@ -77,7 +45,6 @@ class ShardController:
     wake_ms: int | None = None
     waits_for: str = ""
     vacant_since_ms: int | None = None
-    proposed_changes: dict[NodeId, PrimaryChange] = attrs.field(factory=dict)
     last_live_primary: Incarnation | None = None
 
     @property
@@ -115,14 +82,10 @@ class ShardController:
         if self.move is not None:
             self.move.problem = COORDINATOR_CHANGED_ERROR
 
-    def handle_new_primary(self, primary: Incarnation | None) -> PrimaryChange | None:
-        """Handle a committed change of primary. Return the record of the change if this controller proposed
-        the change.
-        """
-        proposed = None if primary is None else self.proposed_changes.get(primary.node_id)
-        self.proposed_changes, self.vacant_since_ms = {}, None
+    def handle_new_primary(self) -> None:
+        """Handle a committed change of primary."""
+        self.vacant_since_ms = None
         self.waits.clear()
-        return proposed if proposed is not None and proposed.new_primary == primary else None
 
     def reconcile(
         self,
@@ -158,16 +121,13 @@ class ShardController:
                 shard, primary, cluster_map, incarnations, rules, changes, now_ms
             )
         self._record_wait(shard, cluster_map, incarnations, rules, decision, now_ms)
-        if decision.change is not None:
-            # Only a new primary's set may shrink without that primary's confirmation.
-            changes.append(
-                decision.change
-                if decision.change.incarnation == primary
-                else with_zone_limit(decision.change, cluster_map, incarnations, rules.ack_replicas)
-            )
-            self.proposed_changes[decision.change.incarnation.node_id] = self._build_primary_change(
-                shard, decision.change, decision, incarnations, now_ms
-            )
+        if (promotion := decision.change) is not None:
+            if promotion.incarnation != primary:
+                change = self._build_primary_change(shard, promotion, decision, incarnations, now_ms)
+                # Only a new primary's set may shrink without that primary's confirmation.
+                promotion = with_zone_limit(promotion, cluster_map, incarnations, rules.ack_replicas)
+                promotion = attrs.evolve(promotion, change=change)
+            changes.append(promotion)
         self.wake_ms = decision.wake_ms
         if decision.directives:
             self.wake_ms = min(now_ms + RESEND_INTERVAL_MS, decision.wake_ms or now_ms + RESEND_INTERVAL_MS)

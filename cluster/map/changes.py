@@ -17,6 +17,7 @@ from pycluster.cluster.map.cluster_map import (
     MemberRecord,
     ShardRecord,
 )
+from pycluster.cluster.map.primary_change import PrimaryChange
 from pycluster.cluster.view import NodeId, ShardId
 
 
@@ -71,12 +72,16 @@ class AtomicChanges:
 
 @attrs.frozen(kw_only=True)
 class PromotePrimary:
-    """Make an incarnation the primary of its shard, with `in_sync_set` as the in-sync set."""
+    """Make an incarnation the primary of its shard, with `in_sync_set` as the in-sync set.
+
+    `change` describes the promotion for the history. It is None if the incarnation is already the primary.
+    """
 
     shard_id: ShardId
     entry_version: int
     incarnation: Incarnation
     in_sync_set: tuple[Incarnation, ...] = ()
+    change: PrimaryChange | None = attrs.field(default=None, eq=False)
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _shard_at_version(draft, self.shard_id, self.entry_version)

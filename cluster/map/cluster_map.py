@@ -16,6 +16,7 @@ import cbor2
 from attrs.validators import and_, instance_of, max_len, optional
 
 from pycluster.cluster.map.cluster_settings import NO_SETTINGS, ClusterSettings
+from pycluster.cluster.map.failover_log import NO_FAILOVER_LOG, FailoverLog
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
 from pycluster.cluster.slots import SlotRange, are_normalized, first_overlap, is_subset
 from pycluster.cluster.view import (
@@ -181,6 +182,7 @@ class ClusterMap:
         voters_version: The map version that last changed the voters.
         settings: The cluster-wide settings, which apply to all nodes.
         placement: Whether the coordinator places the nodes and slots, and its plan for them.
+        failover_log: The records of the latest promotions.
 
     Raises:
         ValueError: an id is duplicated or unknown, a slot or plain port has two owners, or an epoch exceeds
@@ -197,6 +199,7 @@ class ClusterMap:
     shards: tuple[ShardRecord, ...]
     settings: ClusterSettings = attrs.field(default=NO_SETTINGS, metadata={LATER: True})
     placement: Placement = attrs.field(default=MANUAL_PLACEMENT, metadata={LATER: True})
+    failover_log: FailoverLog = attrs.field(default=NO_FAILOVER_LOG, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if len(self.members) > NODE_COUNT_MAX:
@@ -266,7 +269,7 @@ class ClusterMap:
         # Earlier releases have no cluster-wide settings, so the digest matches that of earlier releases until
         # settings are used.
         settings = self.settings.encoded if self.has_settings else b""
-        records = b"".join(each.digest for each in entries)
+        records = b"".join(each.digest for each in entries) + self.failover_log.digest
         return _digest(cbor2.dumps((numbers, counts)) + records + settings + self.placement.encoded)
 
     @property

@@ -11,6 +11,7 @@ import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.failover_log import LogDelta
 from pycluster.cluster.map.placement import Placement
 from pycluster.cluster.view import NodeId, ShardId, is_counter
 from pycluster.cluster.wire import LATER, wire_names
@@ -32,7 +33,7 @@ class MapDelta:
     ones.
 
     `digest` is the digest of the complete resulting map. The other fields are as in :class:`ClusterMap`,
-    except that `settings` and `placement` are None if they are unchanged.
+    except that `settings`, `placement` and `failover_log` are None if they are unchanged.
     """
 
     base_version: int = attrs.field(validator=is_counter)
@@ -49,6 +50,7 @@ class MapDelta:
     removed_shards: tuple[ShardId, ...] = attrs.field(default=(), metadata={LATER: True})
     settings: ClusterSettings | None = attrs.field(default=None, metadata={LATER: True})
     placement: Placement | None = attrs.field(default=None, metadata={LATER: True})
+    failover_log: LogDelta | None = attrs.field(default=None, metadata={LATER: True})
 
 
 def compute_delta(older: ClusterMap, newer: ClusterMap) -> MapDelta:
@@ -68,11 +70,13 @@ def compute_delta(older: ClusterMap, newer: ClusterMap) -> MapDelta:
         removed_shards=_removed_ids(older.shards_by_id, newer.shards_by_id),
         settings=None if older.settings == newer.settings else newer.settings,
         placement=None if older.placement == newer.placement else newer.placement,
+        failover_log=LogDelta.between(older.failover_log, newer.failover_log),
     )
 
 
 def apply_delta(cluster_map: ClusterMap, delta: MapDelta) -> ClusterMap | None:
     """Apply a delta. Return None if it was computed for a different base map."""
+    log = cluster_map.failover_log
     try:
         result = attrs.evolve(
             cluster_map,
@@ -85,6 +89,7 @@ def apply_delta(cluster_map: ClusterMap, delta: MapDelta) -> ClusterMap | None:
             shards=_merge_records(cluster_map.shards, delta.shards, delta.removed_shards, _shard_id),
             settings=cluster_map.settings if delta.settings is None else delta.settings,
             placement=delta.placement or cluster_map.placement,
+            failover_log=log if delta.failover_log is None else delta.failover_log.apply(log),
         )
     except ValueError:
         return None

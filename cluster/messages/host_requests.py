@@ -17,7 +17,7 @@ class HistoryRequest:
 
     If `with_restarts` is set, the lines about process restarts are appended. With `waits_for_pending`, the
     host first finishes the records of recent changes, which takes up to a second. `with_replicated` adds the
-    records of other hosts and the unfinished records, so a change may appear more than once.
+    records of the changes that other hosts have coordinated.
     """
 
     wire_name = "HistoryQuestion"

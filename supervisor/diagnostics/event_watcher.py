@@ -1,9 +1,11 @@
 """Detects cluster events by polling the local files and the other hosts."""
 
+from collections import deque
 from collections.abc import Sequence
 
 import trio
 
+from pycluster.cluster.history.record import with_address
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.host_requests import HistoryReply
 from pycluster.runtime import clock
@@ -13,7 +15,6 @@ from pycluster.shared_state.history import (
     read_recent_history_lines,
 )
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
-from pycluster.shared_state.replicated_history import with_address
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME, parse_hangs, parse_restarts
 from pycluster.supervisor.backups.schedule import Failure, Schedule
 from pycluster.supervisor.diagnostics.events import (
@@ -32,9 +33,11 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 TAIL_BYTES_MAX = 64 * 1024
 """How much of each host's history is read; far more than accumulates between two polls."""
 HISTORY_WAIT_MS = 3_000
-"""How long to wait for a failover's history record. The record never arrives if the failover's coordinator
-dies first.
+"""How long to wait for a failover's history record. While a host runs a release before 0.6.0, the
+record never arrives if the failover's coordinator dies first.
 """
+SEEN_FAILOVERS_MAX = 2_000
+"""How many reported failovers are remembered, because both this host and the coordinator record them."""
 REMOTE_TIMEOUT_S = 1.0
 REMOTE_POLL_INTERVAL_MS = 1_000
 """Polling interval for other hosts."""
@@ -52,6 +55,7 @@ class EventWatcher:
         self._stamp: tuple[int, int] | None = None
         self._cluster_map: ClusterMap | None = None
         self._seen_lines: dict[str, frozenset[str]] = {}
+        self._seen_failovers: deque[object] = deque(maxlen=SEEN_FAILOVERS_MAX)
         self._next_remote_poll_ms = 0
         self._failures: tuple[Failure, ...] = ()
         self._pending_promotions: dict[str, tuple[int, ClusterEvent]] = {}
@@ -100,6 +104,8 @@ class EventWatcher:
         new = [line for line in lines if line not in seen]
         hangs, restarts = parse_hangs(new), parse_restarts(new)
         failovers = parse_failover_records(line for line in new if '"process"' not in line)
+        failovers = [each for each in failovers if each.key not in self._seen_failovers]
+        self._seen_failovers += (each.key for each in failovers)
         if host is None:
             return [*map(hang_event, hangs), *map(restart_event, restarts), *map(failover_event, failovers)]
         return [

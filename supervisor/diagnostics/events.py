@@ -5,10 +5,10 @@ from datetime import datetime
 
 import attrs
 
+from pycluster.cluster.history.loss import is_loss_unknown, is_promoted_empty
+from pycluster.cluster.history.record import FailoverRecord
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.slots import from_bitset, to_bitset
-from pycluster.shared_state.history import FailoverRecord
-from pycluster.shared_state.history_loss import is_loss_unknown, is_promoted_empty
 from pycluster.shared_state.restarts import KILLED, RESUMED, SPARED, HangRecord, RestartRecord
 
 

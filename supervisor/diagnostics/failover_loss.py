@@ -6,9 +6,9 @@ cluster map then shows a healthy shard, and only the failover history shows the 
 
 from collections.abc import Collection, Iterable
 
+from pycluster.cluster.history.loss import is_promoted_empty, is_promoted_out_of_sync
+from pycluster.cluster.history.record import FailoverRecord
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
-from pycluster.shared_state.history import FailoverRecord
-from pycluster.shared_state.history_loss import is_promoted_empty, is_promoted_out_of_sync
 from pycluster.supervisor.diagnostics.history import LOSS_REPORT_WINDOW_MS
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.slot_ranges import parse_slots

@@ -7,22 +7,18 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from pycluster.cluster.history.loss import is_loss_unknown, is_promoted_empty, may_have_lost_writes
+from pycluster.cluster.history.record import FailoverRecord, logged_records, with_address
 from pycluster.runtime import clock
 from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
-    PENDING_FILE_NAME,
-    FailoverRecord,
-    HistoryFile,
+    merge_records,
     parse_failover_records,
     read_history,
-    read_last_lines,
 )
-from pycluster.shared_state.history_loss import is_loss_unknown, is_promoted_empty, may_have_lost_writes
-from pycluster.shared_state.pending_history import PendingHistory
-from pycluster.shared_state.proposed_history import ProposedHistory
-from pycluster.shared_state.replicated_history import is_marker, merge_records, read_replicated, with_address
+from pycluster.shared_state.legacy_history import read_side_files, without_legacy_noise
 from pycluster.supervisor.directory.adoption import running_bus
-from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, own_host_id
+from pycluster.supervisor.directory.bus_state import load_cluster_map, load_persistent_state, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.report.report import NodeReport
@@ -42,12 +38,11 @@ BUS_TIMEOUT_S = 6.0
 
 @attrs.frozen(kw_only=True)
 class FailoverHistory:
-    """The failover records, oldest first, the shards' markers, and a message in `missing` for each host that
-    could not be queried.
+    """The failover records, oldest first, and a message in `missing` for each host that could not be
+    queried.
     """
 
     failovers: tuple[FailoverRecord, ...]
-    markers: tuple[FailoverRecord, ...] = ()
     missing: tuple[str, ...] = ()
 
 
@@ -61,19 +56,21 @@ def collect_history(
 ) -> FailoverHistory:
     """Merge the last `bytes_max` bytes of each host's failover history.
 
-    With `voters_only`, only the current voters are queried, as they replicate the records of all
-    hosts. A bus records a failover up to a second late, because the record includes the time of the first
-    write. `waits_for_pending` waits for such records. `skipped_hosts` are the ids of hosts not to query.
+    With `voters_only`, only the current voters are queried. A coordinator writes a record up to a second
+    late, to add the time of the first write. `waits_for_pending` waits for that. `skipped_hosts` are the ids
+    of hosts not to query.
     """
     if waits_for_pending:
         _wait_for_local_records(directory)
-    path = directory.path / HISTORY_FILE_NAME
-    # The next bus adds these records to the history, and may do so before the history is read.
-    unfinished = [] if running_bus(directory) else _unfinished_records(HistoryFile(path))
-    if not waits_for_pending:
-        unfinished += parse_failover_records(read_last_lines(directory.path / PENDING_FILE_NAME, bytes_max))
-    own = [*read_history(path, bytes_max=bytes_max), *unfinished, *read_replicated(directory.path, bytes_max)]
-    if not has_other_hosts(directory):
+    try:
+        state = load_persistent_state(directory)
+    except SupervisorError:
+        state = None  # the history must stay readable if the state file is damaged, which `doctor` reports
+    # Records move from the map and the side files to the history file, which is therefore read last.
+    logged = [] if state is None else [*logged_records(state.committed_map, state.host_id)]
+    legacy = read_side_files(directory.path, None if state is None else state.committed_map)
+    own = [*read_history(directory.path / HISTORY_FILE_NAME, bytes_max=bytes_max), *logged, *legacy]
+    if state is None or len(state.committed_map.hosts) == 1:
         return _merged_history(own)
 
     import trio
@@ -91,8 +88,10 @@ def collect_history(
             skipped_hosts=skipped_hosts,
         )
     )
+    # Most lines are the same on all hosts, and are parsed once.
+    sources = {line: host for host, answer in answers for line in answer.lines}
     others = [
-        with_address(each, host) for host, answer in answers for each in parse_failover_records(answer.lines)
+        with_address(each, host) for line, host in sources.items() for each in parse_failover_records([line])
     ]
     missing = [
         f"the history of host {host_display_name(host)} is unavailable: {answer.problem}"
@@ -103,32 +102,7 @@ def collect_history(
 
 
 def _merged_history(records: Iterable[FailoverRecord]) -> FailoverHistory:
-    merged = merge_records(records)
-    failovers = without_refuted([each for each in merged if not is_marker(each)])
-    return FailoverHistory(failovers=tuple(failovers), markers=tuple(filter(is_marker, merged)))
-
-
-def without_refuted(failovers: Sequence[FailoverRecord]) -> list[FailoverRecord]:
-    """Drop each unconfirmed change whose old primary was still the primary at the shard's next change.
-
-    Another coordinator has then made and recorded the change. `failovers` must be ordered oldest first.
-    """
-
-    def is_refuted(index: int, change: FailoverRecord) -> bool:
-        if not (change.is_unconfirmed and change.before_id) or change.before_id == change.after_id:
-            return False
-        later = (each.before_id for each in failovers[index + 1 :] if not each.is_unconfirmed)
-        replaced = next((each for each in later if each in (change.before_id, change.after_id)), None)
-        return replaced == change.before_id
-
-    return [each for index, each in enumerate(failovers) if not is_refuted(index, each)]
-
-
-def _unfinished_records(history: HistoryFile) -> list[FailoverRecord]:
-    """Return the records that the last bus has not added to the history."""
-    pending, proposals = PendingHistory(history).unfinished(), ProposedHistory(history)
-    proposals.recover(pending)
-    return [*pending, *proposals.undecided()]
+    return FailoverHistory(failovers=tuple(without_legacy_noise(merge_records(records))))
 
 
 def _wait_for_local_records(directory: ClusterDirectory) -> None:

@@ -6,8 +6,8 @@ processes can find it.
 
 `ClusterDirectory` describes the supervisor's files. Other modules define these:
 
-- `bus.state`, `lease`, `history.jsonl`, `history.pending`, `history.proposed`, `history.replica`,
-  `restarts.jsonl`, `seed`, `probation` and `final-positions/`: see `shared_state`.
+- `bus.state`, `lease`, `history.jsonl`, `restarts.jsonl`, `seed`, `probation` and `final-positions/`: see
+  `shared_state`.
 - `backups.json`: the backup schedule and the failed backups.
 - `restart.json`: the progress of a restart that another host has requested.
 - `nodes/PORT/node.conf`: the settings saved by CONFIG REWRITE.

@@ -6,16 +6,12 @@ from collections import Counter
 import attrs
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.history.loss import is_loss_unknown
+from pycluster.cluster.history.record import FailoverRecord
 from pycluster.cluster.map.fault_tolerance import effect_of_losing, hosts_by_zone
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
 from pycluster.runtime.lifecycle.release import VERSION
-from pycluster.shared_state.history import (
-    HISTORY_FILE_NAME,
-    FailoverRecord,
-    parse_failover_records,
-    read_history,
-)
-from pycluster.shared_state.history_loss import is_loss_unknown
+from pycluster.shared_state.history import HISTORY_FILE_NAME, parse_failover_records, read_history
 from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -35,9 +31,7 @@ LABEL_LENGTH_MAX = 200
 
 @attrs.define
 class FailoverCounters:
-    """Counts the primary changes that this host performed. Each host records only the changes that it
-    performed itself.
-    """
+    """Counts the primary changes that this host performed as the coordinator."""
 
     _tail: Tail
     _counts: Counter[str] = attrs.field(
@@ -76,6 +70,8 @@ class FailoverCounters:
 
     def _count_failovers(self, records: list[FailoverRecord]) -> None:
         for each in records:
+            if each.is_replicated:
+                continue
             self._lost_bytes += each.lost_bytes or 0
             self._unknown_losses += is_loss_unknown(each)
             if each.before is None or each.reason == "started":

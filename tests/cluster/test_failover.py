@@ -18,7 +18,8 @@ from support.tiers import RUN_ALL
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster, key_slot
-from pycluster.shared_state.history import HISTORY_FILE_NAME, FailoverRecord, read_history
+from pycluster.cluster.history.record import FailoverRecord
+from pycluster.shared_state.history import HISTORY_FILE_NAME, read_history
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import saved_map_version
 from pycluster.supervisor.connections.bus_watchdog import query_bus_status

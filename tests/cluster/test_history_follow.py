@@ -14,7 +14,7 @@ from support.waiting import wait_until
 from pycluster.supervisor.directory import adoption
 
 
-def test_history_includes_a_switchover_without_writes_and_reports_a_lost_record(
+def test_history_includes_a_switchover_without_writes_and_restores_a_lost_record(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=1)
@@ -27,8 +27,17 @@ def test_history_includes_a_switchover_without_writes_and_reports_a_lost_record(
     file = command_line.path / "history.jsonl"
     lines = file.read_text().splitlines(keepends=True)
     file.write_text(min(lines, key=lambda line: json.loads(line)["map_version"]))
-    for suffix in (".pending", ".proposed"):
-        file.with_suffix(suffix).unlink(missing_ok=True)
+    result = command_line.run("history")
+    assert (result.stdout.count("handed over"), result.stderr) == (1, "")
+    command_line.succeed("up", "--detach")
+    wait_until(lambda: file.read_text().count("handed over") == 1, "the record from the cluster map")
+    command_line.succeed("down")
+    # The rebuilt map starts a new log, so only the file has the earlier records.
+    (command_line.path / "bus.state").unlink()
+    command_line.succeed("up", "--detach", "--rebuild-state")
+    assert not command_line.run("history").stderr
+    command_line.succeed("down")
+    file.write_text("".join(line for line in file.read_text().splitlines(True) if "handed over" not in line))
     assert "records are missing" in command_line.run("history").stderr
     assert "records are missing" in command_line.succeed("doctor")
 

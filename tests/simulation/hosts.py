@@ -5,6 +5,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import attrs
+from simulation.older_hosts import without_failover_log
 from simulation.processes import SimulatedNode
 
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
@@ -12,8 +13,10 @@ from pycluster.cluster.consensus.outbox import Envelope
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.controller.deposed import DeposedPrimaries
 from pycluster.cluster.controller.node_health import CHECKS_PER_TIMEOUT, HelloRefusedError
+from pycluster.cluster.history.record import FailoverRecord, Observation
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import HostId, Incarnation
+from pycluster.cluster.map.primary_change import PrimaryChange
 from pycluster.cluster.messages.incarnations import ExportDirective, FinalPosition, NodeDirective
 from pycluster.cluster.messages.local import NodeMemory, NodeStats
 from pycluster.cluster.messages.peers import LeaseRequest
@@ -30,7 +33,8 @@ class SimulatedHost:
     """One machine: a bus that may be down, a disk, and a drifting clock.
 
     `lease_unsafe_until` is set after the clock was suspended: until then, the host's nodes may rely on an
-    expired lease. `impaired_at` is the last time at which :attr:`is_impaired` was true.
+    expired lease. `impaired_at` is the last time at which :attr:`is_impaired` was true. `history` is the
+    history file, and `changes` has the promotions that this host has committed.
     """
 
     world: "World"
@@ -48,6 +52,9 @@ class SimulatedHost:
     is_stopped: bool = False
     is_destroyed: bool = False
     lease_until_ms: int | None = None
+    history: list[FailoverRecord] = attrs.field(factory=list)
+    changes: list[PrimaryChange] = attrs.field(factory=list)
+    _drops_failover_log: bool = False
     _deposed: DeposedPrimaries = attrs.field(factory=DeposedPrimaries)
     _wake_at: float = float("inf")
 
@@ -98,7 +105,15 @@ class SimulatedHost:
         self.started_at = self.world.timeline.now
         rng = random.Random(self.world.rng.random())
         self._deposed = DeposedPrimaries()
+        self._drops_failover_log = self.host_id in self.world.older_hosts
+        if self._drops_failover_log:
+            self.disk, self.world.invariants.may_drop_log = without_failover_log(self.disk), True
         self.core = Host(self.disk, attrs.evolve(self.world.rules, zone=self.zone), rng, now_ms=self.now_ms)
+        self.core.failovers.observe = lambda _change: Observation(unix_ms=int(self.world.timeline.now))
+        self.core.failovers.skip_written(self.history)
+        if self._drops_failover_log:
+            # An older release is recognized by its reports.
+            self.core.nodes.memory_limits = lambda: None  # type: ignore[method-assign,assignment,return-value]
         self.run_core()
         self.world.timeline.after(0, partial(self._check_nodes, self.core))
         for process in self.world.live_processes(self.host_id):
@@ -120,6 +135,8 @@ class SimulatedHost:
             # The socket buffers the message until the host resumes.
             self.world.timeline.after(100, partial(self.receive, sender, message))
             return
+        if self._drops_failover_log:
+            message = without_failover_log(message)
         self.core.handle_message(sender, message, now_ms=self.now_ms)
         self.run_core()
 
@@ -185,6 +202,9 @@ class SimulatedHost:
         core.handle_time(now_ms=self.now_ms)
         while (step := core.poll_step()) is not None:
             self._execute_step(core, step)
+        for each in core.failovers.take_committed():
+            self.history.append(each.record)
+            self.changes += filter(None, [each.change])
         if not self._deposed.has_any(core) or core.lease_until_ms is None:
             self.lease_until_ms = core.lease_until_ms
         self.world.invariants.handle_cluster_map(core.cluster_map)

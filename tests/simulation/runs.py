@@ -7,6 +7,7 @@ from itertools import cycle
 
 import attrs
 from simulation.faults import FaultInjector
+from simulation.history_invariants import check_history
 from simulation.invariants import InvariantViolationError
 from simulation.placement_actions import PlacementActions
 from simulation.placement_invariants import convergence_problem
@@ -231,6 +232,7 @@ def check_healed(world: World) -> None:
         if world.timeline.now >= end_ms:
             raise InvariantViolationError(f"L1: {problem}")
         world.advance(250)
+    check_history(world)
 
 
 def _recovery_problem(world: World) -> str:

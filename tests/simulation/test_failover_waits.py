@@ -28,9 +28,7 @@ class Shard:
         """Wait for the next primary, and return the recorded waits that took 50 ms or more."""
         world = self.world
         wait(world, lambda: world.primary(self.id) not in (None, self.primary), 20_000, "the fault")
-        core = coordinator_of(world).core
-        assert core is not None
-        change = [each for each in core.take_primary_changes() if each.shard_id == self.id][-1]
+        change = [each for each in coordinator_of(world).changes if each.shard_id == self.id][-1]
         return {reason: total_ms for reason, total_ms in change.waits_ms.items() if total_ms >= 50}
 
     def cut_power(self) -> None:

@@ -23,7 +23,7 @@ from unit.cluster.bus_clients import (
 )
 from unit.cluster.plans import CLUSTER_ID, hello, incarnation_of, node_id, plan, run_id
 
-from pycluster.bus.runner import runner as host_runner
+from pycluster.bus.runner import redirect_priority
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.map.cluster_map import HostRecord
@@ -195,7 +195,7 @@ async def test_bus_status_includes_the_stats_reported_by_nodes(spec: BusSpec) ->
 async def test_slot_move_reaches_source_and_target_before_other_nodes(
     spec: BusSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(host_runner, "BROADCAST_DELAY_MAX_S", 60)
+    monkeypatch.setattr(redirect_priority, "BROADCAST_DELAY_MAX_S", 60)
     moved = (SlotRange(0, 99),)
     async with running_bus(spec), trio.open_nursery() as tasks:
         source, target, other = [(await join(spec, index))[0] for index in range(3)]

@@ -5,6 +5,7 @@ import pytest
 from unit.cluster.test_recovery import LOST, two_host_cluster_map
 
 from pycluster.cluster.controller.controller import Controller
+from pycluster.cluster.history.record import FailoverRecord, Observation, failover_record, to_json_line
 from pycluster.cluster.map.changes import PromotePrimary, SetHostFenced, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.replacement import is_primary_replaced
@@ -12,12 +13,7 @@ from pycluster.cluster.messages.incarnations import IncarnationReport, Replicati
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules
 from pycluster.runtime import clock
-from pycluster.shared_state.history import (
-    FailoverRecord,
-    failover_record,
-    parse_failover_records,
-    to_json_line,
-)
+from pycluster.shared_state.history import parse_failover_records
 from pycluster.shared_state.history_text import describe_failover
 from pycluster.supervisor.diagnostics.failover_loss import gaps_of, lossy_failovers
 from pycluster.supervisor.diagnostics.history import LOSS_REPORT_WINDOW_MS, describe_emptied_shards
@@ -26,10 +22,8 @@ from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 LATER_MS = 60_000
 
 
-def lose_primary(
-    *, has_restarted: bool, **state: object
-) -> tuple[Controller, ClusterMap, list[PromotePrimary]]:
-    """Lose the host of the first shard's primary. Return the controller, the map and its promotions."""
+def lose_primary(*, has_restarted: bool, **state: object) -> tuple[ClusterMap, list[PromotePrimary]]:
+    """Lose the host of the first shard's primary. Return the map and its promotions."""
     cluster_map, _rejected = apply_changes(
         two_host_cluster_map(), [SetHostFenced(host_id=LOST, is_fenced=True)]
     )
@@ -46,18 +40,15 @@ def lose_primary(
     controller.reconcile(now_ms=0)
     changes, _directives = controller.reconcile(now_ms=LATER_MS)
     promotions = [each for each in changes if isinstance(each, PromotePrimary)]
-    return controller, cluster_map, promotions
+    return cluster_map, promotions
 
 
 def fail_over(*, has_restarted: bool, keys_count: int) -> tuple[FailoverRecord, ClusterMap]:
     """Return the record of the failover after `lose_primary`, and the resulting map."""
-    controller, cluster_map, promotions = lose_primary(has_restarted=has_restarted, keys_count=keys_count)
+    cluster_map, promotions = lose_primary(has_restarted=has_restarted, keys_count=keys_count)
     cluster_map, _rejected = apply_changes(cluster_map, promotions)
-    controller.handle_cluster_map(cluster_map)
-    [change] = controller.primary_changes
-    record = failover_record(
-        change, cluster_map, counted_ms=LATER_MS, unix_ms=clock.unix_ms(), reason="not heard"
-    )
+    [change] = (each.change for each in promotions if each.change)
+    record = failover_record(change, cluster_map, Observation(unix_ms=clock.unix_ms()))
     [stored] = parse_failover_records([to_json_line(record)])
     return stored, cluster_map
 

@@ -1,49 +1,41 @@
 """The failover history file and its human-readable format."""
 
 import json
-from typing import Any
 
 import attrs
 from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import run_id
 
-from pycluster.bus.runner.runner import primary_change_reason
 from pycluster.cli.commands.history import format_failover, is_new_spare
+from pycluster.cluster.history.record import Observation, failover_record, with_commit_time
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
     LEGACY_HISTORY_FILE_NAME,
     HistoryFile,
-    failover_record,
     parse_failover_records,
     read_history,
     read_recent_history_lines,
 )
-from pycluster.shared_state.pending_history import PendingHistory
 
-OBSERVED: dict[str, Any] = {
-    "unix_ms": 0,
-    "reason": "exited",
-    "command": "debug",
-    "counted_ms": 9,
-}
+OBSERVED = Observation(exit_reason="exited", command="debug")
 
 
 def fail_over():
     """Kill a primary and let its replica be promoted; return the primary change and the cluster map."""
     world = HostHarness()
     world.start_all()
-    world.host.take_primary_changes()
+    world.host.failovers.take_committed()
     version = world.shard().entry_version
     world.exit_node(0, offset=19)
     world.now_ms += 5
     world.report_state(3, fence_version=version, offset=12)
-    (change,) = world.host.take_primary_changes()
+    (change,) = (each.change for each in world.host.failovers.take_committed())
     return change, world.host.cluster_map
 
 
 def test_only_the_first_primary_of_a_shard_without_data_is_a_new_spare():
-    record = failover_record(*fail_over(), **OBSERVED)
+    record = failover_record(*fail_over(), OBSERVED)
     assert is_new_spare(attrs.evolve(record, before=None, slots="no slots"))
     assert not is_new_spare(attrs.evolve(record, before=None))
     assert not is_new_spare(attrs.evolve(record, slots="no slots"))
@@ -56,7 +48,7 @@ def test_failover_record_has_the_reason_offsets_and_timings():
         run_id(3),
         False,
     )
-    record = failover_record(change, cluster_map, **OBSERVED)
+    record = failover_record(change, cluster_map, OBSERVED)
     assert (record.before, record.after, record.slots, record.offsets) == (
         "node-0",
         "node-3",
@@ -64,7 +56,8 @@ def test_failover_record_has_the_reason_offsets_and_timings():
         {"node-3": 12},
     )
     assert record.decided_ms == 5
-    text = format_failover(record)
+    assert format_failover(record).endswith("after 5 ms; waited 5 ms for the replication offsets of node-3")
+    text = format_failover(with_commit_time(record, 9))
     assert text.endswith(
         "0-5460  node-0 -> node-3: exited in DEBUG, 7 B lost; elected after 5 ms, committed after 9 ms; "
         "waited 5 ms for the replication offsets of node-3, 4 ms for a quorum to commit the change"
@@ -98,7 +91,7 @@ def test_nodes_with_the_same_name_on_different_hosts_are_shown_by_address():
     )
     members = tuple(moved if each.node_id == moved.node_id else each for each in cluster_map.members)
     record = failover_record(
-        change, attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), members=members), **OBSERVED
+        change, attrs.evolve(cluster_map, hosts=(*cluster_map.hosts, other), members=members), OBSERVED
     )
     assert (record.before, record.after) == ("node-0", "node-0")
     assert "127.0.0.1:7000 -> 10.0.0.2:7000: exited" in format_failover(record)
@@ -111,45 +104,37 @@ def test_full_cluster_restart_is_recorded_as_a_startup():
     restarted = HostHarness(cluster_map=world.host.cluster_map)
     for index in range(6):
         restarted.start(index, run=2, replication_id="first", offset=10)
-    changes = restarted.host.take_primary_changes()
+    changes = [each.change for each in restarted.host.failovers.take_committed() if each.change]
     assert len(changes) == 3
     for change in changes:
         assert change.old_primary is not None
-        assert primary_change_reason(change, None, restarted.host.cluster_map) == "started"
+        assert failover_record(change, restarted.host.cluster_map, Observation()).reason == "started"
         other = attrs.evolve(change, old_primary=attrs.evolve(change.old_primary, node_id="f" * 40))
-        assert primary_change_reason(other, None, restarted.host.cluster_map) == "stopped"
+        assert failover_record(other, restarted.host.cluster_map, Observation()).reason == "stopped"
 
 
 def test_failover_from_a_fenced_host_is_recorded_as_unreachable():
     change, cluster_map = fail_over()
-    assert primary_change_reason(change, None, cluster_map) == "exited"
+    assert failover_record(change, cluster_map, Observation()).reason == "exited"
     fenced = attrs.evolve(cluster_map, hosts=(attrs.evolve(cluster_map.hosts[0], is_fenced=True),))
-    assert primary_change_reason(change, None, fenced) == "not heard"
+    assert failover_record(change, fenced, Observation()).reason == "not heard"
 
 
 def test_single_host_omits_the_fields_for_several_hosts(tmp_path):
-    HistoryFile(tmp_path / HISTORY_FILE_NAME).append(failover_record(*fail_over(), **OBSERVED))
+    HistoryFile(tmp_path / HISTORY_FILE_NAME).append(failover_record(*fail_over(), OBSERVED))
     fields = json.loads((tmp_path / HISTORY_FILE_NAME).read_text())
     assert not fields.keys() & {"before_id", "after_id", "before_at", "after_at"}
 
 
-def test_next_bus_adds_each_unfinished_record_once(tmp_path):
-    first = failover_record(*fail_over(), **OBSERVED)
-    second, finished = attrs.evolve(first, slots="5461-10922"), attrs.evolve(first, first_write_ms=12)
-    file = HistoryFile(tmp_path / HISTORY_FILE_NAME)
-    crashed = PendingHistory(file)
-    crashed.begin(first)
-    crashed.begin(second)
-    crashed.finish(finished)
-    assert PendingHistory(file).unfinished() == [second]
-    for _ in range(2):
-        PendingHistory(file).recover()
-        assert read_history(file.path) == [finished, second]
-    assert list(tmp_path.iterdir()) == [file.path]
+def test_record_after_a_torn_line_is_readable(tmp_path):
+    record, history = failover_record(*fail_over(), OBSERVED), HistoryFile(tmp_path / HISTORY_FILE_NAME)
+    history.path.write_bytes(b'{"unix_ms": \0\0')
+    history.append(record)
+    assert read_history(history.path) == [record]
 
 
 def test_truncated_last_record_is_skipped(tmp_path):
-    record = failover_record(*fail_over(), **OBSERVED)
+    record = failover_record(*fail_over(), OBSERVED)
     file = HistoryFile(tmp_path / HISTORY_FILE_NAME)
     file.append(record)
     file.append(record)
@@ -159,7 +144,7 @@ def test_truncated_last_record_is_skipped(tmp_path):
 
 
 def test_legacy_history_file_is_read_too(tmp_path):
-    record = failover_record(*fail_over(), **OBSERVED)
+    record = failover_record(*fail_over(), OBSERVED)
     earlier, later = attrs.evolve(record, unix_ms=1), attrs.evolve(record, unix_ms=2)
     HistoryFile(tmp_path / LEGACY_HISTORY_FILE_NAME).append(earlier)
     path = tmp_path / HISTORY_FILE_NAME

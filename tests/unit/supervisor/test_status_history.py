@@ -4,8 +4,8 @@ import attrs
 from unit.supervisor.test_table import PRIMARY, REPLICA
 
 from pycluster.cli.commands.status import status_text
+from pycluster.cluster.history.record import FailoverRecord
 from pycluster.runtime import clock
-from pycluster.shared_state.history import FailoverRecord
 from pycluster.supervisor.diagnostics.history import with_history
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
 from pycluster.supervisor.hints import ack_replicas_warnings

@@ -1,6 +1,6 @@
 """Classifies the data loss of a failover record."""
 
-from pycluster.shared_state.history import FailoverRecord
+from pycluster.cluster.history.record import FailoverRecord
 
 
 def is_loss_unknown(failover: FailoverRecord) -> bool:

@@ -1,0 +1,1 @@
+"""The failover history: its records, and how they are committed with their promotions."""
