@@ -118,18 +118,25 @@ class FailoverRecorder:
                 may_start_log=not (has_older_host or may_have_older_host),
             )
             if (proposal := coordinator.propose(recorded)) is not None:
+                self._proposals = [entry for entry in self._proposals if not entry[0].problem]
                 self._proposals.append((proposal, recorded))
 
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """Collect the new records of a committed map."""
         own = {each.change.shard_id: each for proposal, each in self._proposals if proposal.is_committed}
-        self._proposals = [each for each in self._proposals if not each[0].is_done]
+        # If another coordinator has changed the shard, a late quorum for this host's proposal adds no record.
+        self._proposals = [
+            (proposal, each)
+            for proposal, each in self._proposals
+            if (shard := cluster_map.shards_by_id.get(each.change.shard_id))
+            and shard.entry_version == each.promotion.entry_version
+        ]
         log = cluster_map.failover_log
         # A map that an older host has relayed lacks the log, which the next version may have again.
         if log.log_id and log is not self._log:
             for record in logged_records(cluster_map, self._host_id, skipped=frozenset(self._log.entries)):
                 promotion = own.pop(record.shard_id, None)
-                self._committed.append(CommittedFailover(record, promotion and promotion.change))
+                self._committed.append(CommittedFailover(record, promotion.change if promotion else None))
             self._log = log
         self._committed += (
             CommittedFailover(failover_record(each.change, cluster_map, each.observed), each.change)

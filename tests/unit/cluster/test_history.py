@@ -8,7 +8,8 @@ from unit.cluster.plans import run_id
 
 from pycluster.cli.commands.history import format_failover, is_new_spare
 from pycluster.cluster.history.record import Observation, failover_record, with_commit_time
-from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.cluster.map.primary_change import PrimaryChange
 from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
     LEGACY_HISTORY_FILE_NAME,
@@ -21,7 +22,7 @@ from pycluster.shared_state.history import (
 OBSERVED = Observation(exit_reason="exited", command="debug")
 
 
-def fail_over():
+def fail_over() -> tuple[PrimaryChange, ClusterMap]:
     """Kill a primary and let its replica be promoted; return the primary change and the cluster map."""
     world = HostHarness()
     world.start_all()
@@ -31,6 +32,7 @@ def fail_over():
     world.now_ms += 5
     world.report_state(3, fence_version=version, offset=12)
     (change,) = (each.change for each in world.host.failovers.take_committed())
+    assert change is not None
     return change, world.host.cluster_map
 
 
@@ -43,6 +45,7 @@ def test_only_the_first_primary_of_a_shard_without_data_is_a_new_spare():
 
 def test_failover_record_has_the_reason_offsets_and_timings():
     change, cluster_map = fail_over()
+    assert change.old_primary is not None
     assert (change.old_primary.run_id, change.new_primary.run_id, change.is_planned) == (
         run_id(0),
         run_id(3),
