@@ -7,13 +7,14 @@ import attrs
 import cbor2
 
 from pycluster.cluster.view import is_counter, is_hex_id
+from pycluster.cluster.wire import SharedRecord
 
 LOG_BYTES_MAX = 16 * 1024
 """The size of the retained records, about 40. The records of a single version may exceed it."""
 
 
 @attrs.frozen(kw_only=True)
-class LogEntry:
+class LogEntry(SharedRecord):
     """One promotion.
 
     Attributes:
