@@ -1,5 +1,6 @@
 """Complete nodes on the real engine, with a real bus where needed: serving, losing the bus, and stopping."""
 
+import json
 import os
 import signal
 import socket
@@ -19,6 +20,8 @@ from unit.node.specs import node_spec
 
 from pycluster.bus import process as bus
 from pycluster.bus.spec import BusSpec
+from pycluster.cluster.messages.incarnations import ReplicationStateUpdate
+from pycluster.cluster.messages.local import decode
 from pycluster.node._engine import EngineError, key_slot
 from pycluster.node.member import process as member_server
 from pycluster.node.member.process import serve_member
@@ -26,6 +29,7 @@ from pycluster.node.spec import NodeSpec
 from pycluster.node.standalone.main import open_standalone
 from pycluster.node.standalone.server import serve_standalone
 from pycluster.node.standalone.spec import ListeningNode, StandaloneSpec
+from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.shared_state.initial_state import create_state
 
@@ -140,6 +144,28 @@ async def test_cluster_change_waits_for_the_first_connection_to_the_bus(
         await nursery.start(bus.serve, bus_spec)
         assert await client.receive() == b"OK"
         assert b"cluster_slots_assigned:16383" in await info(client)
+
+
+async def test_member_reports_its_settings_version_to_the_bus(
+    specs: list[NodeSpec], bus_spec: BusSpec, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    versions, send = set(), FrameStream.send
+
+    async def record(frames: FrameStream, frame: dict[str, object]) -> None:
+        if isinstance(message := decode(frame), ReplicationStateUpdate):
+            versions.add(message.data.settings_version)
+        await send(frames, frame)
+
+    monkeypatch.setattr(FrameStream, "send", record)
+    spec = attrs.evolve(specs[0], settings_version=3)
+    async with background() as nursery:
+        await nursery.start(bus.serve, bus_spec)
+        await start_member(spec, nursery)
+        async with await trio.open_unix_socket(bus_spec.directory / f"conf-{spec.port}.sock") as stream:
+            await stream.send_all(json.dumps({"settings": spec.settings, "version": 8, "stale": []}).encode())
+        while 8 not in versions:
+            await trio.lowlevel.checkpoint()
+    assert versions == {3, 8}
 
 
 async def test_members_serve_their_slots_and_redirect_other_keys(
