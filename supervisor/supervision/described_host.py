@@ -1,7 +1,6 @@
 """Reads and changes the parts of this host that the cluster's description covers."""
 
 import logging
-from collections.abc import Awaitable, Callable
 
 import attrs
 import trio
@@ -19,7 +18,6 @@ from pycluster.supervisor.description.reconciliation import port_obstacles
 from pycluster.supervisor.description.replicas import plan_replica, ports_needing_replicas
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.bus_state import load_persistent_state
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.facts import Facts
 from pycluster.supervisor.errors import SupervisorError, file_error
 from pycluster.supervisor.following.settings import FollowerSettings
@@ -28,6 +26,7 @@ from pycluster.supervisor.settings.port_entries import FACT_PREFIX
 from pycluster.supervisor.startup.change_messages import describe_config_changes
 from pycluster.supervisor.supervision.membership import Membership
 from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.supervision.reconfiguration import Reconfiguration
 
 log = logging.getLogger(__name__)
 
@@ -40,14 +39,13 @@ class DescribedHost:
     """This host's ports, backup schedule and follower.
 
     Args:
-        switch_config: Makes the host use a config that has the same nodes, and returns the problems.
         change_lock: The lock that is held while the config changes.
     """
 
     _tree: ProcessTree
     _membership: Membership
     _backups: BackupScheduler
-    _switch_config: Callable[[ClusterConfig], Awaitable[list[str]]]
+    _reconfiguration: Reconfiguration
     _change_lock: trio.Lock
 
     def describe(self, host_id: str) -> Facts:
@@ -112,7 +110,7 @@ class DescribedHost:
             if (after := with_port_facts(before, facts)) != before:
                 for line in describe_config_changes(before, after):
                     log.info("cluster-wide change: %s", line)
-                for problem in await self._switch_config(after):
+                for problem in await self._reconfiguration.switch_ports(after):
                     log.warning("%s", problem)
                 if not state.committed_map.placement.is_auto:
                     for port in ports_needing_replicas(before, after, facts):

@@ -13,18 +13,16 @@ import attrs
 import trio
 
 from pycluster.cluster.wire import to_plain
-from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime import clock
 from pycluster.supervisor.backups.scheduler import BackupScheduler
 from pycluster.supervisor.connections.control import ControlServer
 from pycluster.supervisor.description.replicas import predict_replica_losses
 from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
 from pycluster.supervisor.diagnostics.outage import Outage
-from pycluster.supervisor.directory.adoption import bus_startup_settings, bus_supports_proxy, running_nodes
-from pycluster.supervisor.directory.bus_state import load_cluster_map, recover_state
+from pycluster.supervisor.directory.adoption import running_nodes
+from pycluster.supervisor.directory.bus_state import recover_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.facts import facts_among
-from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.following.manager import StartResult
 from pycluster.supervisor.following.settings import FollowerSettings
@@ -38,14 +36,9 @@ from pycluster.supervisor.provisioning.initial_persistence import (
     poll_all,
 )
 from pycluster.supervisor.provisioning.joining import write_joined_state
-from pycluster.supervisor.provisioning.live_settings import ApplyResult, ack_replicas_delta
 from pycluster.supervisor.provisioning.settings_validation import check_change
-from pycluster.supervisor.provisioning.shared_ports import ports_with_existing_shards
-from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
-from pycluster.supervisor.settings.memcached_ports import MemcachedPort
-from pycluster.supervisor.settings.redis_cache_ports import PortRequests
 from pycluster.supervisor.startup.backup_options import BackupOptions
 from pycluster.supervisor.startup.claim import DirectoryClaim
 from pycluster.supervisor.supervision.children import Child, ChildEvent
@@ -59,6 +52,7 @@ from pycluster.supervisor.supervision.membership import Membership
 from pycluster.supervisor.supervision.placement_agent import PlacementAgent
 from pycluster.supervisor.supervision.port_changes import PortChanges
 from pycluster.supervisor.supervision.process_tree import ProcessTree
+from pycluster.supervisor.supervision.reconfiguration import Reconfiguration
 from pycluster.supervisor.supervision.replaced_hosts import remove_replaced_hosts
 from pycluster.supervisor.supervision.reporter import ClusterReporter
 from pycluster.supervisor.supervision.restarts import NodeRestarter
@@ -120,8 +114,11 @@ class SupervisorRun:
         self._may_sync_settings = trio.Event()
         self._port_changes = PortChanges(self._tree, self._settings_sync)
         self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
+        self._reconfiguration = Reconfiguration(
+            self._tree, self._membership, self._restarter, self._settings_sync, self._users, self._change_lock
+        )
         host = DescribedHost(
-            self._tree, self._membership, self._backups, self._switch_ports, self._change_lock
+            self._tree, self._membership, self._backups, self._reconfiguration, self._change_lock
         )
         self._description = DescriptionSync(self._tree, self._settings_sync, host, claimed.start_facts)
         self._stopped = trio.Event()
@@ -361,7 +358,9 @@ class SupervisorRun:
             case "Wait":
                 return await self._handle_wait(request.get("without_pids"))
             case "Configure":
-                return await self._description.change(partial(self._configure, request), request)
+                return await self._description.change(
+                    partial(self._reconfiguration.configure, request), request
+                )
             case "TrySettings":
                 given, unset = request["given"], request["taken_back"]
                 check = partial(check_change, self._directory, self._config, given, unset)
@@ -433,17 +432,6 @@ class SupervisorRun:
         self._backups.set_schedule(wanted.applied_to(self._directory))
         return {"t": "Done"}
 
-    async def _switch_ports(self, after: ClusterConfig) -> list[str]:
-        """Use a config that differs in its ports, and return the problems. The caller must hold the lock."""
-        before = self._config
-        self._commit_config(after)
-        problems = []
-        if bus_startup_settings(before) != bus_startup_settings(after):
-            problems += await self._tree.restart_bus_with_timeout()
-        problems += await self._tree.proxy.wait_applied_with_timeout()
-        outcome = await self._settings_sync.apply_to_nodes(before, after)
-        return [*problems, *outcome.problems, *await self._restarter.restart_each(outcome.to_restart)]
-
     async def _handle_replace(self, replacement: ReexecCommand) -> dict[str, Any]:
         """Exit so that `replacement` can replace this supervisor. The bus and the nodes keep running."""
         async with self._change_lock:
@@ -476,98 +464,6 @@ class SupervisorRun:
             ):
                 raise StartError(problems[0])
         return {"t": "Done"}
-
-    async def _configure(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Apply new settings, and reply once all nodes have applied them."""
-        async with self._change_lock:
-            before = self._config
-            given = UpOptions(
-                settings=request["settings"],
-                cache=request.get("cache"),
-                port_settings=request.get("port_settings", {}),
-                plain_ports=tuple(request.get("plain_ports", ())),
-                closed_ports=tuple(request.get("closed_ports", ())),
-                redis_ports=PortRequests(closed=tuple(request.get("closed_redis_ports", ()))),
-                memcached_ports=MemcachedPort.deserialize_all(request.get("memcached_ports")),
-                makes_certificates=request.get("makes_certificates", False),
-                tls_names=request.get("tls_names"),
-            )
-            after = attrs.evolve(
-                given.with_settings(before),
-                log_format=request["log_format"],
-                bus_port=request.get("bus_port", before.bus_port),
-                bus_secret=request.get("bus_secret", before.bus_secret),
-                metrics_port=request.get("metrics_port", before.metrics_port),
-                console_port=request.get("console_port", before.console_port),
-                console_bind=request.get("console_bind", before.console_bind),
-                proxy_workers=request.get("proxy_workers", before.proxy_workers),
-            )
-            if (host := request.get("announce_host")) is not None:
-                # The command line of an earlier release omits the flag.
-                is_unchanged = before.is_announce_host_detected and host == before.announce_host
-                is_detected = request.get("is_announce_host_detected", is_unchanged)
-                after = after.with_announce_host(host, is_detected=is_detected)
-            if "proxy_ports" in request:
-                after = attrs.evolve(after, proxy_ports=ProxyPort.deserialize_all(request["proxy_ports"]))
-            after = after.with_tls_directory(self._directory.path)
-            await trio.to_thread.run_sync(ensure_certificate, self._directory, after)
-            cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
-            primaries = {
-                shard.plain_port: shard.primary_id for shard in cluster_map.shards if shard.plain_port
-            }
-            wanted = given.with_ports(after, primaries)
-            after = attrs.evolve(
-                after,
-                memcached_ports=ports_with_existing_shards(wanted.memcached_ports, after),
-                proxy_ports=tuple(
-                    each for each in after.proxy_ports if each.plain_port in (0, *after.plain_ports)
-                ),
-            )
-            self._users.record_change(before, after)
-            self._commit_config(after)
-            self._users.dismiss_refusals(given.settings)
-            # A repeated `up` must not succeed without applying what a node has rejected.
-            rejected = {
-                name for each in self._tree.nodes for name in self._settings_sync.progress_of(each).errors
-            }
-            dropped = [*request.get("dropped", ()), *rejected.intersection(given.settings)]
-            change = partial(self._settings_sync.apply_to_nodes, dropped=dropped)
-            outcome: ApplyResult | None = None
-            if ack_replicas_delta(before, after) > 0:
-                outcome = await change(before, after)
-            failures = (
-                await self._tree.restart_bus_with_timeout()
-                if bus_startup_settings(before) != bus_startup_settings(after)
-                or not bus_supports_proxy(self._directory, after)
-                else []
-            )
-            existing = {plan.node_id for plan in after.nodes}
-            leaving = [plan for plan in wanted.nodes if plan.is_leaving]
-            if added := [plan for plan in wanted.nodes if plan.node_id not in existing]:
-                # Counting both the new and the leaving nodes would evict more keys than the final shares
-                # require.
-                await self._membership.add(added, ports_of=wanted, defers_shares=bool(leaving))
-            if leaving:
-                await self._membership.remove(leaving, drops_data=bool(given.closed_shard_ports))
-            failures += await self._tree.proxy.wait_applied_with_timeout()
-            if outcome is None:
-                # Use the current config, whose memory shares include the new nodes.
-                outcome = await change(before, self._config)
-            failures += await self._restarter.restart_each(outcome.to_restart)
-            problems = [*outcome.problems, *failures]
-        restarted = 0 if failures else len(outcome.to_restart)
-        has_failed = outcome.settings_rejected or bool(failures)
-        return {"t": "Done", "problems": problems, "has_failed": has_failed, "restarted": restarted}
-
-    def _commit_config(self, config: ClusterConfig) -> None:
-        """Listen on the ports of `config`, store it, and use it from now on. Raises `SupervisorError`."""
-        try:
-            self._tree.open_ports(config)
-            self._directory.write_config(config)
-        except SupervisorError:
-            self._tree.open_ports(self._config)
-            raise
-        self._tree.apply_config(config)
 
     async def _rebalance_memory(self, before: ClusterConfig) -> None:
         """Redistribute `--cache` after nodes were added or removed. `before` is the previous config."""
