@@ -11,7 +11,7 @@ from typing import Any
 import attrs
 import pytest
 import redis
-from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
+from hosts.machines import PORT, Host, connect, wait_for_replicas, wait_for_voters
 from planned.plans import SETTINGS
 from planned.writer import Writer
 from support.command_line import CommandLine
@@ -21,7 +21,9 @@ from upgrade.programs import VenvCommandLine, builds_of_nodes
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.workload import client_factory
+from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.diagnostics.versions import outdated_processes
+from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 NODES, REPLICAS = 4, 1
@@ -177,6 +179,52 @@ def test_cluster_wide_settings_reach_an_older_host_and_survive_a_rollback(
     first.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
     assert builds_of_nodes(first.cli) == {before.resolve()}
     assert first.node().config_get("hz") == {"hz": "20"}
+
+
+@pytest.mark.timeout(0)
+def test_hosts_that_disagree_share_one_description_after_the_upgrade(
+    before: Path, hosts: tuple[Host, ...], tmp_path: Path
+) -> None:
+    installed = [tmp_path / f"installed-{number}" for number in range(2)]
+    for place in installed:
+        place.symlink_to(before / ".venv")
+    first, second = both = [
+        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
+        for host, place in zip(hosts, installed, strict=False)
+    ]
+
+    def switch(host: Host, place: Path, environment: Path) -> None:
+        install(place, environment / ".venv")
+        host.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+
+    def described(host: Host) -> tuple[object, ...]:
+        config, schedule = host.cli.config, Schedule.load(host.cli.path)
+        ports = config.redis_ports, sorted(config.cache_ports)
+        return *ports, eviction_policy(config, 6379), schedule.every_s, schedule.keep
+
+    first.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379", "--cache-port", "6380")
+    second.join(first)
+    wait_for_replicas(first, 1)
+    first.machine.run(lambda: connect(first.machine.address, 6379).set("job", "queued"))
+    first.cli.succeed("up", "--backup-dir", str(tmp_path / "daily"), "--backup-keep", "2")
+    second.cli.succeed("up", "--backup-dir", str(tmp_path / "hourly"), "--backup-every", "1h")
+    second.cli.succeed("up", "--plain-port", "6379,maxmemory-policy=allkeys-lru")
+
+    switch(second, installed[1], CHECKOUT)
+    result = second.cli.run("up", "--cache-port", "6381")
+    assert result.returncode == 0, result.stderr
+    assert "repeat the command on every host" in result.stderr
+    assert first.cli.config.cache_ports == (6380,)
+
+    switch(first, installed[0], CHECKOUT)
+    wanted = ((6379,), [6380, 6381], "noeviction", 3_600, 48)
+    wait_until(lambda: all(described(host) == wanted for host in both), "one description")
+    wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
+
+    switch(first, installed[0], before)
+    wait_until(lambda: first.cli.run("status").returncode == 0, "a healthy cluster after the rollback")
+    assert described(first) == wanted
+    assert second.machine.run(lambda: connect(second.machine.address, 6379).get("job")) == "queued"
 
 
 def install(symlink: Path, environment: Path) -> None:
