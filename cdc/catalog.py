@@ -14,6 +14,10 @@ from pycluster.cdc.options import Scope
 
 PUBLICATION: Final = "pycluster"
 
+_PUBLISHED_SCHEMAS_SQL: Final = """
+    SELECT pnnspid FROM pg_publication_namespace WHERE pnpubid = (SELECT oid FROM publication)"""
+_PUBLISHED_SCHEMAS_VERSION: Final = 15
+
 TREE_SQL: Final = f"""
 WITH RECURSIVE roots AS MATERIALIZED (
     SELECT name, coalesce(
@@ -36,16 +40,28 @@ WITH RECURSIVE roots AS MATERIALIZED (
     SELECT name, oid FROM roots WHERE oid IS NOT NULL
     UNION
     SELECT name, unnest(ARRAY(SELECT inhrelid FROM pg_inherits WHERE inhparent = tree.oid)) FROM tree
+), published_schemas (oid) AS ({_PUBLISHED_SCHEMAS_SQL}
+), published (oid, is_implicit) AS (
+    SELECT prrelid, false FROM pg_publication_rel WHERE prpubid = (SELECT oid FROM publication)
+    UNION
+    SELECT oid, true FROM pg_class
+    WHERE ((SELECT (fields).puballtables FROM publication) OR EXISTS (SELECT FROM published_schemas))
+      AND ((SELECT (fields).puballtables FROM publication) OR relnamespace IN (TABLE published_schemas))
+      AND relkind IN ('r', 'p') AND relpersistence = 'p' AND oid >= 16384
+    UNION
+    SELECT unnest(ARRAY(
+        SELECT inhrelid FROM pg_inherits WHERE inhparent = published.oid
+          AND (SELECT relispartition AND relpersistence = 'p' FROM pg_class WHERE oid = inhrelid))), true
+    FROM published
 ), members AS (
     SELECT name, oid FROM tree
     UNION ALL
-    SELECT '', prrelid FROM pg_publication_rel
-    WHERE prpubid = (SELECT oid FROM publication) AND prrelid NOT IN (SELECT oid FROM tree)
+    (SELECT ''::text, oid FROM published EXCEPT SELECT ''::text, oid FROM tree)
 )
 """
 """Common table expressions. `$1` is the result of `encode_scope`. `roots` has the named tables, and those of
 the schemas under a colon and their OID. `members` has each of them with its partitions and inheritance
-children, and the publication's other tables under an empty name.
+children, and the publication's other tables under an empty name. Pass statements through `adapt_to_server`.
 """
 
 # `to_jsonb` reads the catalog columns that older versions lack.
@@ -136,6 +152,7 @@ SELECT json_build_object(
         {_RELATION_SQL}
         WHERE c.oid IN (SELECT oid FROM members)
         ORDER BY c.oid),
+    'published_implicitly', ARRAY(SELECT oid::int8 FROM published WHERE is_implicit),
     'has_other_publications', EXISTS (SELECT FROM pg_publication WHERE pubname <> '{PUBLICATION}'))
 """
 
@@ -220,6 +237,8 @@ class Catalog:
         trees: For each name in `roots`, the table followed by its descendants. Empty if it does not exist.
         columns: For each of those names, the table's columns by name.
         relations: All of those relations, and the other tables of the publication.
+        published_implicitly: The relations that the publication has through a parent, a schema or
+            `FOR ALL TABLES`. The follower itself adds none of those.
     """
 
     server: Server
@@ -229,13 +248,15 @@ class Catalog:
     trees: Mapping[str, list[Relation]]
     columns: Mapping[str, Mapping[str, Column]]
     relations: list[Relation]
+    published_implicitly: frozenset[int]
 
 
 def read_catalog(connection: Connection, scope: Scope) -> Catalog:
     """Read the definitions of the tables in `scope`. Raises FollowerError."""
     if (version := connection.pgconn.server_version // 10_000) < VERSION_MIN:
         raise ConfigurationError(f"the server is PostgreSQL {version}; upgrade it to {VERSION_MIN} or later")
-    fields: dict[str, Any] = json.loads(connection.query(_CATALOG_SQL, encode_scope(scope))[0][0])
+    sql = adapt_to_server(_CATALOG_SQL, connection)
+    fields: dict[str, Any] = json.loads(connection.query(sql, encode_scope(scope))[0][0])
     relations = {one["oid"]: Relation(**one) for one in fields["relations"]}
     return Catalog(
         server=Server(**fields["server"]),
@@ -248,6 +269,7 @@ def read_catalog(connection: Connection, scope: Scope) -> Catalog:
             for name, columns in (fields["columns"] or {}).items()
         },
         relations=list(relations.values()),
+        published_implicitly=frozenset(fields["published_implicitly"]),
     )
 
 
@@ -255,6 +277,12 @@ def read_relation(connection: Connection, oid: int) -> Relation | None:
     """Read one relation, or return None if it has been dropped. Raises FollowerError."""
     rows = connection.query(f"{_RELATION_SQL} WHERE c.oid = $1", str(oid))
     return Relation(**json.loads(rows[0][0])) if rows else None
+
+
+def adapt_to_server(sql: str, connection: Connection) -> str:
+    """Remove the catalog that the server lacks from a statement with `TREE_SQL`."""
+    has_schemas = connection.pgconn.server_version // 10_000 >= _PUBLISHED_SCHEMAS_VERSION
+    return sql if has_schemas else sql.replace(_PUBLISHED_SCHEMAS_SQL, "SELECT 0::oid WHERE false")
 
 
 def encode_scope(scope: Scope) -> str:

@@ -13,7 +13,7 @@ from psycopg import pq
 from psycopg.conninfo import make_conninfo
 
 from pycluster.cdc.dsn import Dsn
-from pycluster.cdc.errors import ConfigurationError, FollowerError, QueryError
+from pycluster.cdc.errors import ConfigurationError, FollowerError, NotPrimaryError, QueryError
 
 APPLICATION_NAME: Final = "pycluster-follow"
 TIMEOUT_S: Final = 10
@@ -40,6 +40,9 @@ _SETTINGS: Final = {
     "idle_in_transaction_session_timeout": f"{TIMEOUT_S}s",
     "lock_timeout": "2s",  # autovacuum yields its lock after 1 s
     "jit": "off",
+    # The catalogs' statistics are often outdated, and a scan for each of many tables would be quadratic.
+    "enable_seqscan": "off",
+    "enable_bitmapscan": "off",
     "plan_cache_mode": "force_generic_plan",
 }
 # libpq reports no SQLSTATE for a failed connection. Unknown and translated messages count as outages.
@@ -86,12 +89,21 @@ class Connection:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the connection, unless it is closed already."""
         self._connection.close()
+
+    @property
+    def address(self) -> dict[str, str]:
+        """The libpq parameters of the address that this connection has reached."""
+        info = self._connection.info
+        return {"host": info.host, "hostaddr": info.hostaddr, "port": str(info.port)}
 
     def pinned_dsn(self) -> Dsn:
         """Return a connection string for the address that this connection has reached."""
-        info = self._connection.info
-        return self.dsn.updated(host=info.host, hostaddr=info.hostaddr, port=str(info.port))
+        return self.dsn.updated(**self.address)
 
     def query(self, sql: str, *params: str) -> Rows:
         """Run a statement. Without parameters, it may be a replication command or several statements."""
@@ -159,7 +171,7 @@ def is_shutting_down(dsn: Dsn) -> bool:
 def _connect_error(dsn: Dsn, reason: str) -> FollowerError:
     message = f"cannot connect to {dsn.label}: {reason}"
     if _STANDBY_MESSAGE in reason and not dsn.has_several_hosts:
-        return ConfigurationError(f"{message}; follow the primary, and list standbys with --replica")
+        return NotPrimaryError(f"{message}; follow the primary, and list standbys with --replica")
     for pattern, fix in _CONNECT_FIXES.items():
         if re.search(pattern, reason):
             return ConfigurationError(f"{message}; {fix}")

@@ -11,6 +11,10 @@ class ConfigurationError(FollowerError):
     """An argument, or the database's configuration, must be fixed. A follower that is starting exits."""
 
 
+class NotPrimaryError(ConfigurationError):
+    """The only server in the primary's connection string is a standby."""
+
+
 class QueryError(FollowerError):
     """PostgreSQL has rejected a statement.
 
@@ -24,7 +28,7 @@ class QueryError(FollowerError):
 
 
 class SchemaChangedError(FollowerError):
-    """DDL has changed the subscription or its tables' sources, which requires a new stream."""
+    """DDL or a setting requires a new session."""
 
 
 class SupersededError(FollowerError):

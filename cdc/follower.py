@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import time
 from typing import Any, Final, NoReturn
 
 from pycluster.cdc.barriers import BarrierListener
-from pycluster.cdc.connection import Connection
 from pycluster.cdc.errors import (
     ConfigurationError,
     FollowerError,
@@ -16,34 +16,44 @@ from pycluster.cdc.errors import (
     SupersededError,
 )
 from pycluster.cdc.heartbeats import HeartbeatSender
+from pycluster.cdc.maintainer import PublicationMaintainer
 from pycluster.cdc.options import FollowerOptions
 from pycluster.cdc.pgoutput import ChangeDecoder
 from pycluster.cdc.plan import Plan, describe
-from pycluster.cdc.publication import has_permitted_changes, prepare_publication, read_plan
+from pycluster.cdc.publication import (
+    has_permitted_changes,
+    prepare_publication,
+    read_plan,
+    repair_publication,
+)
 from pycluster.cdc.publisher import Publisher
-from pycluster.cdc.replicas import Replica
-from pycluster.cdc.server_watch import SERVER_IDENTITY_SQL, ServerWatch
+from pycluster.cdc.server_watch import ServerWatch
+from pycluster.cdc.servers import Servers, connect_to_primary, connect_to_servers
 from pycluster.cdc.session import CACHE_BUDGET, Session
 from pycluster.cdc.status import StatusReporter
-from pycluster.cdc.stream import ReplicationStream, WalHistory, connect_for_replication, identify_system
+from pycluster.cdc.stream import ReplicationStream, describe_blocker
 from pycluster.client import Cluster, ClusterError
 from pycluster.client.patterns.freshness.subscription import Subscription
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 
+log = logging.getLogger(__name__)
+
 RETRY_DELAY_S: Final = 0.05
 RETRY_DELAY_S_MAX: Final = 2.0
+REPAIR_INTERVAL_S: Final = 2
+"""How often the catalog is read while the first slot waits, and no heartbeat can detect DDL."""
 _DATABASE_SQL: Final = "SELECT oid, datname FROM pg_database WHERE datname = current_database()"
 
 
 def check(options: FollowerOptions) -> Plan:
     """Check the database and the replicas without changing anything. Raises FollowerError."""
     with contextlib.ExitStack() as stack:
-        control = stack.enter_context(_connect_to_primary(options))
-        plan = read_plan(control, options.scope)
+        control, listed = connect_to_primary(options)
+        plan = read_plan(stack.enter_context(control), options.scope)
         if not plan.server_problems:
-            _connect_to_servers(stack, control, options)
+            connect_to_servers(stack, control, listed)
         return plan
 
 
@@ -60,7 +70,7 @@ class Follower:
         self._status = StatusReporter(client, options.database.name)
         self._barriers = BarrierListener(client, options.database.barriers)
         self._publisher: Publisher | None = None
-        self._is_superseded = False
+        self._is_superseded = self._had_unlisted_primary = False
 
     def run(self) -> NoReturn:
         """Follow through any outage. Raises ConfigurationError only before the first heartbeat."""
@@ -91,44 +101,49 @@ class Follower:
 
     def _start_session(self, stack: contextlib.ExitStack) -> Session:
         options, is_starting = self._options, not self._started_ms
-        control = stack.enter_context(_connect_to_primary(options))
-        plan = prepare_publication(control, options.scope, strict=is_starting)
+        control, listed = connect_to_primary(options)
+        plan = prepare_publication(stack.enter_context(control), options.scope, strict=is_starting)
         self._status.describe_plan(plan)
-        if plan.server_problems or (is_starting and plan.table_problems):
-            raise ConfigurationError(describe(plan.problems))
-        if has_permitted_changes(plan):
-            raise SchemaChangedError(describe(plan.problems))
-        if plan.problems and (not plan.tables or (is_starting and not options.scope.schemas)):
-            raise ConfigurationError(describe(plan.problems))
-        replication, history, replicas = _connect_to_servers(stack, control, options)
+        if not plan.is_usable:
+            raise _refusal(plan, is_starting=is_starting)
+        servers = connect_to_servers(stack, control, listed)
         database_oid, dbname = control.query(_DATABASE_SQL)[0]
-        tables = tuple(plan.tables.values())
-        source = f"{history.system}/{database_oid}"
         subscription = Subscription(
-            options.database, source, history.timeline, tables, options.partitions, len(replicas), dbname
+            options.database,
+            f"{servers.history.system}/{database_oid}",
+            servers.history.timeline,
+            tuple(plan.tables.values()),
+            options.partitions,
+            self._count_replicas(servers),
+            dbname,
         )
         if self._is_superseded:  # a standby needs no slot until the other follower has stopped
             self._driver.run(Publisher(subscription, self._started_ms).begin_heartbeat(), hurry=CACHE_BUDGET)
-        slot = f"pycluster_{clock.new_token()}"
-        watch = stack.enter_context(ServerWatch(control, slot))
+        slot_prefix = f"pycluster_{clock.new_token()}"
+        watch = stack.enter_context(ServerWatch(control, slot_prefix))
+        repaired_s = time.monotonic()
 
-        def report_wait(pid: str) -> None:
+        def while_waiting(pid: str) -> None:
+            nonlocal repaired_s
             watch.check()
-            for replica in replicas:
+            for replica in servers.replicas:
                 replica.poll()  # an idle connection would time out
-            if blockers := control.query("SELECT unnest(pg_blocking_pids($1))", pid):
-                blocker = "a prepared transaction" if blockers[0] == ["0"] else f"process {blockers[0][0]}"
+            if time.monotonic() > repaired_s + REPAIR_INTERVAL_S:
+                self._status.describe_plan(repair_publication(control, options.scope))
+                repaired_s = time.monotonic()
+            if blocker := describe_blocker(control, pid):
                 self._status.set_state(
                     "starting", f"waiting for open transactions that have written: {blocker}"
                 )
 
-        stream = ReplicationStream(replication, slot, report_wait)
+        stream = ReplicationStream(servers.replication, slot_prefix, while_waiting)
         self._publisher = Publisher(subscription, self._started_ms)
-        return Session(
+        session = Session(
             control=control,
             stream=stream,
-            replicas=replicas,
+            replicas=servers.replicas,
             heartbeats=HeartbeatSender(control, options.scope, plan),
+            maintainer=stack.enter_context(PublicationMaintainer(control, options.scope, plan, slot_prefix)),
             decoder=ChangeDecoder(plan.sources),
             publisher=self._publisher,
             driver=self._driver,
@@ -136,21 +151,25 @@ class Follower:
             watch=watch,
             status=self._status,
         )
+        return stack.enter_context(contextlib.closing(session))
+
+    def _count_replicas(self, servers: Servers) -> int:
+        """Return the subscription's number of standbys. With 0, clients store no value from a standby."""
+        self._had_unlisted_primary |= not servers.is_primary_listed
+        if servers.is_primary_listed and self._had_unlisted_primary and servers.replicas:
+            log.warning(
+                "values from standbys are not cached, because loaders may read from the former primary; "
+                "list it with --replica"
+            )
+            return 0
+        return len(servers.replicas)
 
 
-def _connect_to_primary(options: FollowerOptions) -> Connection:
-    return Connection(options.primary.updated(target_session_attrs="primary"))
-
-
-def _connect_to_servers(
-    stack: contextlib.ExitStack, control: Connection, options: FollowerOptions
-) -> tuple[Connection, WalHistory, list[Replica]]:
-    """Open the replication connections to the primary and to the replicas."""
-    replication = stack.enter_context(connect_for_replication(control.pinned_dsn()))
-    if replication.query(SERVER_IDENTITY_SQL) != control.query(SERVER_IDENTITY_SQL):
-        raise FollowerError(
-            "two connections to the primary have reached different servers; connect without a load balancer"
-        )
-    history = identify_system(replication)
-    connections = (stack.enter_context(connect_for_replication(dsn)) for dsn in options.replicas)
-    return replication, history, [Replica(connection, history) for connection in connections]
+def _refusal(plan: Plan, *, is_starting: bool) -> FollowerError:
+    """Return the error for a plan that is not usable."""
+    message = describe(plan.problems)
+    if plan.repairs:  # a follower that exited would no longer report the failing updates
+        return FollowerError(message)
+    if has_permitted_changes(plan) and not plan.server_problems and not (is_starting and plan.table_problems):
+        return SchemaChangedError(message)  # a table is locked
+    return ConfigurationError(message)

@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from pycluster.cdc.catalog import TREE_SQL, encode_scope
+from pycluster.cdc.catalog import TREE_SQL, adapt_to_server, encode_scope
 from pycluster.cdc.connection import Connection
 from pycluster.cdc.errors import SchemaChangedError
 from pycluster.cdc.options import Scope
@@ -22,18 +22,18 @@ from pycluster.cdc.publication import read_plan
 from pycluster.runtime import clock
 
 # `xmin` is a row's version, so a change is seen even if it has been undone. VACUUM and ANALYZE update their
-# statistics in place, which keeps it.
+# statistics in place, which keeps it. Sorting by an OID without a cast could scan that OID's whole index.
 _HEARTBEAT_SQL: Final = f"""{TREE_SQL}, versions AS (
     SELECT name, concat_ws(' ', oid,
         (SELECT xmin FROM pg_class WHERE oid = members.oid),
         ARRAY(SELECT xmin FROM pg_inherits WHERE inhrelid = members.oid),
-        ARRAY(SELECT xmin FROM pg_index WHERE indrelid = members.oid ORDER BY indexrelid),
+        ARRAY(SELECT xmin FROM pg_index WHERE indrelid = members.oid ORDER BY indexrelid::int8),
         ARRAY(SELECT xmin FROM pg_publication_rel WHERE prrelid = members.oid)) AS version
     FROM members
     UNION ALL
     SELECT name, concat_ws(' ', pg_table_is_visible(oid),
         (SELECT xmin FROM pg_namespace WHERE oid = (SELECT relnamespace FROM pg_class WHERE oid = roots.oid)),
-        ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = roots.oid ORDER BY oid),
+        ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = roots.oid ORDER BY oid::int8),
         (SELECT concat_ws(' ', array_agg(xmin ORDER BY attnum), CASE WHEN max(atttypid) >= 16384 THEN (
                     SELECT sum(xmin::text::int8) FROM pg_enum) END,
                 sum(CASE WHEN atttypid >= 16384 THEN (
@@ -66,16 +66,19 @@ class Heartbeat:
     Attributes:
         content: The random content of its message, which other roles cannot predict.
         xid: Its 64-bit transaction ID.
-        altered_tables: The names of the tables that DDL has changed since the previous heartbeat.
+        altered_tables: The names of the tables that DDL has changed since the previous heartbeat, or
+            whose changes the stream may lack.
+        has_catalog_changed: Whether the publication or the stream may need an update.
     """
 
     content: bytes
     xid: int
     altered_tables: set[str]
+    has_catalog_changed: bool
 
 
 class HeartbeatSender:
-    """Sends the heartbeats of one stream.
+    """Sends the heartbeats of one session.
 
     Args:
         control: The connection to the primary.
@@ -83,50 +86,64 @@ class HeartbeatSender:
         plan: The plan from before the stream's slot was created.
 
     Attributes:
-        plan: The latest plan.
+        stream_plan: The plan of the current stream.
+        uncovered: The stream's tables whose changes it may lack now. Every heartbeat invalidates them.
     """
 
     def __init__(self, control: Connection, scope: Scope, plan: Plan) -> None:
-        self.plan = self._first_plan = plan
+        self.stream_plan, self.uncovered = plan, set[str]()
         self._control, self._scope, self._names = control, scope, encode_scope(scope)
         self._fingerprints: dict[str, int] | None = None
-        self._parents_reading: list[str] | None = None
-        control.prepare("heartbeat", _HEARTBEAT_SQL)
-        if oids := [oid for parents in plan.parents.values() for oid in parents]:
-            parents = ", ".join(f"'{oid}'::regclass" for oid in oids)
-            control.prepare("parents", _PARENTS_SQL.format(parents=parents, oids=", ".join(map(str, oids))))
+        self._is_plan_checked = False
+        self._parents, self._altered = _ParentWatch(control, plan), set[str]()
+        control.prepare("heartbeat", adapt_to_server(_HEARTBEAT_SQL, control))
 
     def send(self) -> Heartbeat:
-        """Commit a heartbeat. Raises SchemaChangedError if this stream may lack changes from now on."""
-        content, altered = clock.new_token(), self._altered_parents()
+        """Commit a heartbeat. Raises SchemaChangedError if no table can be followed safely any more."""
+        content, altered = clock.new_token(), self._altered | self._parents.altered() | self.uncovered
         text, xid, _lsn = self._control.execute("heartbeat", self._names, content)[0]
         previous, self._fingerprints = self._fingerprints, (current := json.loads(text))
-        if current != previous:
-            self._check_plan()
-        if previous is not None:
-            altered.update(
-                one.name for name, one in self.plan.tables.items() if current.get(name) != previous.get(name)
-            )
-        return Heartbeat(content=content.encode(), xid=int(xid), altered_tables=altered)
+        if has_changed := current != previous or not self._is_plan_checked:
+            plan = read_plan(self._control, self._scope)
+            if plan.server_problems:
+                raise SchemaChangedError("the publication's options or the server's settings have changed")
+            self.uncovered = self.stream_plan.names - plan.covered_by(self.stream_plan)
+            self._is_plan_checked, self._altered = True, set()
+            altered |= self.uncovered
+            for name, table in self.stream_plan.tables.items():
+                if previous is not None and current.get(name) != previous.get(name):
+                    altered.add(table.name)
+        return Heartbeat(
+            content=content.encode(), xid=int(xid), altered_tables=altered, has_catalog_changed=has_changed
+        )
 
-    def _altered_parents(self) -> set[str]:
-        if not self._first_plan.parents:
+    def switch(self, plan: Plan) -> None:
+        """Continue with the plan of the next stream, without missing any DDL."""
+        previous, self._parents = self._parents, _ParentWatch(self._control, plan)
+        self._altered |= previous.altered()
+        previous.close()
+        self.stream_plan, self._is_plan_checked = plan, False
+
+
+class _ParentWatch:
+    """The prepared statement that detects partitions which have come and gone."""
+
+    def __init__(self, control: Connection, plan: Plan) -> None:
+        self._control, self._tables, self._name = control, set(plan.parents), f"parents_{clock.new_token()}"
+        if oids := [oid for parents in plan.parents.values() for oid in parents]:
+            parents = ", ".join(f"'{oid}'::regclass" for oid in oids)
+            control.prepare(self._name, _PARENTS_SQL.format(parents=parents, oids=", ".join(map(str, oids))))
+            self._reading = control.execute(self._name)[0]
+
+    def altered(self) -> set[str]:
+        """Return all tables with parents if any parent may have changed since the previous call."""
+        if not self._tables:
             return set()
-        previous, (parsed_at, statistics) = self._parents_reading, self._control.execute("parents")[0]
-        self._parents_reading = [parsed_at, statistics]
+        (parsed_at, statistics), self._reading = self._reading, self._control.execute(self._name)[0]
         # New statistics from VACUUM or ANALYZE also invalidate the statement.
-        is_altered = previous is not None and previous[0] != parsed_at and previous[1] == statistics
-        return set(self._first_plan.parents) if is_altered else set()
+        return self._tables if parsed_at != self._reading[0] and statistics == self._reading[1] else set()
 
-    def _check_plan(self) -> None:
-        first, plan = self._first_plan, read_plan(self._control, self._scope)
-        if (
-            plan.server_problems
-            or plan.tables != first.tables
-            or not plan.coverage <= first.coverage
-            or (plan.removals, plan.additions) != (first.removals, first.additions)
-        ):
-            raise SchemaChangedError(
-                "the followed tables, the publication or the server's settings have changed"
-            )
-        self.plan = plan
+    def close(self) -> None:
+        """Remove the statement."""
+        if self._tables:
+            self._control.query(f'DEALLOCATE "{self._name}"')

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -32,6 +32,9 @@ _OTHER_RELATIONS: Final = {
 _FIRST_USER_OID: Final = 16_384
 _GENERATED_COLUMNS_VERSION: Final = 18
 """Since this version, updates fail if the replica identity has a generated column that is not published."""
+PUBLISH_GENERATED_COLUMNS: Final = (
+    f'ALTER PUBLICATION "{PUBLICATION}" SET (publish_generated_columns = stored);'
+)
 
 
 @attrs.frozen
@@ -55,15 +58,14 @@ class Plan:
         tables: The tables that can be followed now, by a name in `Catalog.trees`.
         sources: The followed tables that contain the rows of each relation, by its OID.
         parents: The relations of each followed table that can gain or lose partitions, by its name.
-        coverage: Identifies how each relation is published. A stream has all changes of a later plan only if
-            that plan's coverage is a subset: open transactions are decoded with their earlier catalog.
+        coverage: Identifies how the relations of each followed table are published, by its name.
         server_problems: Problems that prevent following any table.
         table_problems: Problems that only the user can fix, and that exclude a table or schema that the
             user has named.
         skipped: The reasons why other tables of the schemas cannot be followed.
-        removals: Published tables whose updates now fail. The follower fixes these if it may.
+        repairs: The published tables whose updates now fail, by name. The follower fixes these if it may.
         additions: Tables that only need to be published. The follower fixes these if it may.
-        failing: The relations of `removals`.
+        failing: The relations of `repairs` that can be dropped from the publication.
         unpublished: The relations of `additions`.
     """
 
@@ -71,11 +73,11 @@ class Plan:
     tables: dict[str, FollowedTable] = attrs.Factory(dict)
     sources: dict[int, list[FollowedTable]] = attrs.Factory(dict)
     parents: dict[str, list[int]] = attrs.Factory(dict)
-    coverage: set[tuple[object, ...]] = attrs.Factory(set)
+    coverage: dict[str, set[tuple[object, ...]]] = attrs.Factory(dict)
     server_problems: list[Problem] = attrs.Factory(list)
     table_problems: list[Problem] = attrs.Factory(list)
     skipped: list[Problem] = attrs.Factory(list)
-    removals: list[Problem] = attrs.Factory(list)
+    repairs: dict[str, Problem] = attrs.Factory(dict)
     additions: list[Problem] = attrs.Factory(list)
     failing: list[Relation] = attrs.Factory(list)
     unpublished: list[Relation] = attrs.Factory(list)
@@ -83,17 +85,42 @@ class Plan:
     @property
     def problems(self) -> list[Problem]:
         """All problems, in the order in which their statements must run."""
-        return [*self.server_problems, *self.removals, *self.table_problems, *self.additions]
+        return [*self.server_problems, *self.repairs.values(), *self.table_problems, *self.additions]
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether a follower can run. It needs no table if it only waits for those of a schema."""
+        return not self.server_problems and bool(self.tables or not self.problems)
+
+    @property
+    def names(self) -> set[str]:
+        """The full names of `tables`."""
+        return set(self.coverage)
+
+    def covered_by(self, earlier: Plan) -> set[str]:
+        """Return the names of the tables whose changes a stream with the `earlier` plan delivers in full.
+
+        A relation that was published later does not count, because open transactions are decoded with their
+        earlier catalog.
+        """
+        tables = {one.name: one for one in earlier.tables.values()}
+        return {
+            one.name
+            for one in self.tables.values()
+            if one == tables.get(one.name) and self.coverage[one.name] <= earlier.coverage[one.name]
+        }
 
 
 def make_plan(catalog: Catalog, scope: Scope) -> Plan:
     """Check the server and each table in `scope`."""
     plan = Plan(catalog=catalog, server_problems=list(_server_problems(catalog)))
     publication = catalog.publication
-    plan.failing = [one for one in catalog.relations if one.membership and rejects_updates(one, catalog)]
-    for relation in plan.failing:
-        message = f"updates of {relation.full_name} fail, because it is published without a usable identity"
-        plan.removals.append(Problem(message, (alter_publication("DROP", [relation]),)))
+    for relation in catalog.relations:
+        is_implicit = relation.oid in catalog.published_implicitly
+        if (relation.membership or is_implicit) and rejects_updates(relation, catalog):
+            plan.repairs[relation.full_name] = _repair(relation, catalog)
+            if not is_implicit and not needs_generated_columns(relation, catalog):
+                plan.failing.append(relation)
     for name in catalog.missing_schemas:
         plan.table_problems.append(Problem(f"schema {name} does not exist; names are case-sensitive"))
     unpublished: dict[int, Relation] = {}
@@ -151,6 +178,20 @@ def is_synchronous_standby(standby_names: str) -> bool:
     return any(name.strip('"').lower() in ("*", APPLICATION_NAME) for name in names)
 
 
+def _repair(relation: Relation, catalog: Catalog) -> Problem:
+    """Return the problem of a published relation whose updates fail."""
+    if needs_generated_columns(relation, catalog):
+        statement = PUBLISH_GENERATED_COLUMNS
+    elif relation.oid not in catalog.published_implicitly:
+        statement = alter_publication("DROP", [relation])
+    elif _is_full_identity_safe(relation, catalog):
+        statement = f"ALTER TABLE {_quote_relation(relation)} REPLICA IDENTITY FULL;"
+    else:
+        statement = f"DROP PUBLICATION {_quote(PUBLICATION)};"
+    message = f"updates of {relation.full_name} fail, because it is published without a usable identity"
+    return Problem(message, (statement,))
+
+
 def _default_columns(tree: list[Relation], columns: Mapping[str, Column]) -> Iterator[str]:
     """Yield the indexed columns that can be followed without changing the table.
 
@@ -170,8 +211,8 @@ def _add_table(plan: Plan, name: str, tree: list[Relation], kinds: dict[str, Kin
     root = tree[0]
     table = FollowedTable(root.full_name, kinds, (root.name,) if root.is_visible else ())
     plan.tables[name] = table
+    plan.coverage[table.name] = {(one.oid, one.membership, one.has_children, version) for one in tree}
     for relation in tree:
-        plan.coverage.add((table.name, relation.oid, relation.membership, relation.has_children, version))
         if relation.kind == _TABLE:
             plan.sources.setdefault(relation.oid, []).append(table)
         if relation.has_children:
@@ -248,13 +289,9 @@ def _storage_problems(relation: Relation, columns: Sequence[str], catalog: Catal
         message = f"the replica identity of {name} lacks the old values of {', '.join(uncovered)}"
     else:
         return
-    full = attrs.evolve(relation, has_full_identity=True)
-    has_stored_columns = catalog.server.version >= _GENERATED_COLUMNS_VERSION and relation.generated
-    if not (
-        rejects_updates(full, catalog)
-        or relation.has_other_column_list
-        or (has_stored_columns and catalog.has_other_publications)
-    ):
+    if needs_generated_columns(relation, catalog):
+        yield Problem(message, (PUBLISH_GENERATED_COLUMNS,))
+    elif _is_full_identity_safe(relation, catalog):
         yield Problem(message, (f"ALTER TABLE {quoted} REPLICA IDENTITY FULL;",))
     else:
         yield Problem(
@@ -262,6 +299,21 @@ def _storage_problems(relation: Relation, columns: Sequence[str], catalog: Catal
             "create a unique index that has the followed columns, which must be NOT NULL, and run "
             f"ALTER TABLE {quoted} REPLICA IDENTITY USING INDEX with it"
         )
+
+
+def _is_full_identity_safe(relation: Relation, catalog: Catalog) -> bool:
+    has_stored_columns = catalog.server.version >= _GENERATED_COLUMNS_VERSION and relation.generated
+    return not (
+        rejects_updates(attrs.evolve(relation, has_full_identity=True), catalog)
+        or relation.has_other_column_list
+        or (has_stored_columns and catalog.has_other_publications)
+    )
+
+
+def needs_generated_columns(relation: Relation, catalog: Catalog) -> bool:
+    """Return whether only `PUBLISH_GENERATED_COLUMNS` is missing, as it is after an upgrade of PostgreSQL."""
+    with_option = attrs.evolve(catalog, publication=None)  # a new publication has the option
+    return rejects_updates(relation, catalog) and not rejects_updates(relation, with_option)
 
 
 def rejects_updates(relation: Relation, catalog: Catalog) -> bool:
@@ -285,14 +337,14 @@ def _add_publication_problems(
     remaining = [relation for oid, relation in later.items() if oid not in unpublished]
     for problems, relations in ((plan.additions, unpublished.values()), (plan.table_problems, remaining)):
         if relations:
-            message = f"publication {PUBLICATION} lacks {_list_names(relations)}"
+            message = f"publication {PUBLICATION} lacks {list_names([one.full_name for one in relations])}"
             problems.append(Problem(message, (*create, alter_publication("ADD", relations))))
     if create and not plan.additions and not plan.table_problems:
         plan.additions.append(Problem(f"publication {PUBLICATION} does not exist", create))
 
 
-def _list_names(relations: Collection[Relation]) -> str:
-    names = [one.full_name for one in relations]
+def list_names(names: Sequence[str]) -> str:
+    """Return the first few names for a message."""
     return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
 
 

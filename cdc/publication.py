@@ -13,7 +13,15 @@ from pycluster.cdc.catalog import Catalog, Relation, read_catalog, read_relation
 from pycluster.cdc.connection import Connection
 from pycluster.cdc.errors import QueryError
 from pycluster.cdc.options import Scope
-from pycluster.cdc.plan import Plan, alter_publication, create_publication, make_plan, rejects_updates
+from pycluster.cdc.plan import (
+    PUBLISH_GENERATED_COLUMNS,
+    Plan,
+    alter_publication,
+    create_publication,
+    make_plan,
+    needs_generated_columns,
+    rejects_updates,
+)
 
 log = logging.getLogger(__name__)
 
@@ -32,14 +40,10 @@ def prepare_publication(control: Connection, scope: Scope, *, strict: bool) -> P
     Args:
         control: The connection to the primary.
         scope: The tables and schemas.
-        strict: Whether to publish nothing unless all named tables can be followed.
+        strict: Whether to publish nothing if a named table has a problem and none is followed yet.
     """
-    plan = read_plan(control, scope)
-    if relations := _removable(plan):
-        for relation in relations:
-            _alter(control, plan.catalog, relation, "DROP")
-        plan = read_plan(control, scope)
-    if plan.server_problems or (strict and plan.table_problems):
+    plan = repair_publication(control, scope)
+    if plan.server_problems or (strict and plan.table_problems and not plan.tables):
         return plan
     if plan.catalog.publication is None and plan.catalog.server.can_create:
         if _begin(control, statement := create_publication(plan.catalog)):
@@ -49,6 +53,22 @@ def prepare_publication(control: Connection, scope: Scope, *, strict: bool) -> P
     if relations := _addable(plan):
         for relation in relations:
             _alter(control, plan.catalog, relation, "ADD")
+        plan = read_plan(control, scope)
+    return plan
+
+
+def repair_publication(control: Connection, scope: Scope) -> Plan:
+    """Make the updates of all published tables succeed, as far as the role may. Return the resulting plan."""
+    plan = read_plan(control, scope)
+    catalog = plan.catalog
+    is_owned = catalog.publication is not None and catalog.publication.is_owned
+    if is_owned and any(needs_generated_columns(one, catalog) for one in catalog.relations):
+        control.query(PUBLISH_GENERATED_COLUMNS)
+        log.warning("a replica identity has generated columns; ran %s", PUBLISH_GENERATED_COLUMNS)
+        plan = read_plan(control, scope)
+    if relations := _removable(plan):
+        for relation in relations:
+            _alter(control, plan.catalog, relation, "DROP")
         plan = read_plan(control, scope)
     return plan
 

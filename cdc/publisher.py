@@ -146,6 +146,13 @@ class Publisher:
         """The reference time that the leases of all partitions have reached, or 0."""
         return min(one.as_of_ms for one in self._partitions)
 
+    def change_tables(self, tables: Iterable[FollowedTable]) -> None:
+        """Follow these tables from now on. If they differ, all partitions start a new generation."""
+        subscription = attrs.evolve(self.subscription, tables=tuple(tables))
+        if subscription.encoded != self.subscription.encoded:
+            self.subscription = subscription
+            self._partitions = [_Partition(one.sequence) for one in self._partitions]
+
     def begin_heartbeat(self) -> Steps[int]:
         """Announce the subscription and return the reference time. Send the heartbeat to the database next.
 

@@ -17,7 +17,7 @@ SERVER_IDENTITY_SQL: Final = "SELECT extract(epoch FROM pg_postmaster_start_time
 # An open transaction that has written holds the slot back, however promptly the follower confirms.
 _RETAINED_WAL_SQL: Final = """
 SELECT pg_size_pretty(pg_current_wal_lsn() - restart_lsn) FROM pg_replication_slots
-WHERE slot_name = $1
+WHERE starts_with(slot_name, $1)
   AND pg_current_wal_lsn() - restart_lsn > 2 * pg_size_bytes(current_setting('max_wal_size'))
 """
 
@@ -27,11 +27,11 @@ class ServerWatch:
 
     Args:
         control: The established connection to the primary. Only the constructor uses it.
-        slot: The name of the follower's slot.
+        slot_prefix: The start of the names of the session's slots.
     """
 
-    def __init__(self, control: Connection, slot: str) -> None:
-        self._dsn, self._pinned_dsn, self._slot = control.dsn, control.pinned_dsn(), slot
+    def __init__(self, control: Connection, slot_prefix: str) -> None:
+        self._dsn, self._pinned_dsn, self._slot_prefix = control.dsn, control.pinned_dsn(), slot_prefix
         self._identity = control.query(SERVER_IDENTITY_SQL)
         self._stopped, self._problem = threading.Event(), ""
 
@@ -63,7 +63,7 @@ class ServerWatch:
         with Connection(self._dsn) as connection:
             if connection.query(SERVER_IDENTITY_SQL) != self._identity:
                 return "the connection string now leads to another primary"
-            for (size,) in connection.query(_RETAINED_WAL_SQL, self._slot):
+            for (size,) in connection.query(_RETAINED_WAL_SQL, self._slot_prefix):
                 return (
                     f"dropping the replication slot, which retains {size} of WAL, more than twice "
                     "max_wal_size; end long transactions, or raise max_wal_size"

@@ -1,4 +1,4 @@
-"""The loop for one uninterrupted stream: reads commits, waits for their visibility, and publishes."""
+"""The loop for one gapless sequence of commits: reads them, waits for their visibility, and publishes."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ from pycluster.cdc.commit_queue import Batch, CommitQueue, Snapshot
 from pycluster.cdc.connection import TIMEOUT_S, Connection
 from pycluster.cdc.errors import ConfigurationError, FollowerError
 from pycluster.cdc.heartbeats import Heartbeat, HeartbeatSender
+from pycluster.cdc.maintainer import NextStream, PublicationMaintainer
 from pycluster.cdc.pgoutput import ChangeDecoder
-from pycluster.cdc.plan import describe
+from pycluster.cdc.plan import describe, list_names
 from pycluster.cdc.publisher import Publisher
 from pycluster.cdc.replicas import Replica
 from pycluster.cdc.server_watch import ServerWatch
@@ -51,12 +52,13 @@ class _InFlight:
 
 @attrs.define(kw_only=True, eq=False)
 class Session:
-    """One stream and its publisher. After any error, the follower needs a new session."""
+    """A publisher, and streams that continue each other. Any error ends the session."""
 
     control: Connection
     stream: ReplicationStream
     replicas: Sequence[Replica]
     heartbeats: HeartbeatSender
+    maintainer: PublicationMaintainer
     decoder: ChangeDecoder
     publisher: Publisher
     driver: BlockingDriver
@@ -69,6 +71,9 @@ class Session:
     _first_xid: int = attrs.field(default=0, init=False)
     _is_ready: bool = attrs.field(default=False, init=False)
     """Whether loaders see all commits that precede the stream."""
+    _unsettled: set[str] = attrs.field(factory=set, init=False)
+    """The tables that the previous stream did not cover, until loaders see the commits before this one."""
+    _start_lsn: int = attrs.field(default=0, init=False)
     _started_s: float = attrs.field(factory=time.monotonic, init=False)
     _heartbeat_s: float = attrs.field(default=0, init=False)
     _progress_s: float = attrs.field(factory=time.monotonic, init=False)
@@ -79,9 +84,12 @@ class Session:
     def run(self) -> NoReturn:
         """Follow until an error occurs. Raises FollowerError."""
         self.control.prepare("snapshot", "SELECT pg_current_snapshot()")
+        self.stream.start(self.stream.first_lsn)
         has_barrier = False
         while True:
             self.watch.check()
+            if (ready := self.maintainer.take(self.decoder.received_lsn)) is not None:
+                self._switch_stream(ready)
             if has_barrier:
                 self.barriers.take()
             if has_barrier or time.monotonic() >= self._heartbeat_s + HEARTBEAT_INTERVAL_S:
@@ -93,6 +101,21 @@ class Session:
             if message_count and self.stream.is_drained and not self._in_flight:
                 time.sleep(max(0, read_s + READ_INTERVAL_S - time.monotonic()))
             has_barrier = self._wait()
+
+    def close(self) -> None:
+        """Close the current stream."""
+        self.stream.close()
+
+    def _switch_stream(self, ready: NextStream) -> None:
+        """Continue with the next stream, exactly after the last commit of the current one."""
+        self.stream.close()
+        self.stream, plan, self._start_lsn = ready.stream, ready.plan, self.decoder.received_lsn
+        self.stream.start(self._start_lsn)
+        self.decoder = ChangeDecoder(plan.sources)
+        self._unsettled |= plan.names - plan.covered_by(self.heartbeats.stream_plan)
+        self.heartbeats.switch(plan)
+        self.publisher.change_tables(plan.tables.values())
+        self._first_xid, self._heartbeat_s, self._started_s = 0, 0, time.monotonic()
 
     def _wait(self) -> bool:
         """Wait until there is work. Return whether a barrier needs a heartbeat now."""
@@ -115,7 +138,8 @@ class Session:
         started_s = time.monotonic()
         as_of_ms = self._run_steps(self.publisher.begin_heartbeat()) if self._is_ready else None
         heartbeat = self.heartbeats.send()
-        self.status.describe_plan(self.heartbeats.plan)
+        if heartbeat.has_catalog_changed:
+            self.maintainer.wake()
         self._first_xid = self._first_xid or heartbeat.xid
         # If the cache is slow, the stream still gets a full interval.
         self._heartbeat_s = started_s if as_of_ms else time.monotonic()
@@ -147,20 +171,24 @@ class Session:
             replayed_lsn = min(replayed_lsn, replica.replayed_lsn)
         snapshot = Snapshot.parse(self.control.execute("snapshot")[0][0])
         if (batch := self._queue.release(snapshot, replayed_lsn)) is not None:
+            batch.invalid_tables |= self._unsettled
             self._publish(batch)
             self._progress_s = time.monotonic()
             # The stream omits commits that precede its start, but those too can still be invisible. They have
-            # lower IDs than the first heartbeat, and precede every batch in the WAL.
-            if not self._is_ready and snapshot.xmin > self._first_xid > 0:
-                self._is_ready, self._heartbeat_s = True, 0
+            # lower IDs than the first heartbeat, and precede the stream's batches in the WAL.
+            if snapshot.xmin > self._first_xid > 0 and batch.lsn > self._start_lsn:
+                self._unsettled.clear()
+                if not self._is_ready:
+                    self._is_ready, self._heartbeat_s = True, 0
         now_s = time.monotonic()
         self._release_due_s = now_s + min((now_s - self._progress_s) / 4, VISIBILITY_INTERVAL_S_MAX)
 
     def _publish(self, batch: Batch) -> None:
         publisher, generations = self.publisher, self.publisher.generations
         tables = publisher.subscription.tables_by_name
-        invalid = [tables[name] for name in batch.invalid_tables]
-        batch.tags.update(tables[name].tag for name in batch.changed_tables)
+        # A batch of the previous stream may name tables that are no longer followed.
+        invalid = [tables[name] for name in batch.invalid_tables if name in tables]
+        batch.tags.update(tables[name].tag for name in batch.changed_tables if name in tables)
         if batch.tags or invalid or batch.as_of_ms:
             self._run_steps(publisher.publish(batch.tags, invalid, batch.as_of_ms or None))
         self.status.generations += publisher.generations - generations
@@ -181,6 +209,7 @@ class Session:
             return None
 
     def _report_state(self) -> None:
+        self.status.describe_plan(self.maintainer.plan)
         is_slow = time.monotonic() > self._progress_s + STALL_S
         if self._cache_error:
             self.status.set_state("failed", self._cache_error)
@@ -189,6 +218,18 @@ class Session:
             cause = f"{' and '.join(late)} to replay commits" if late else "a synchronous standby"
             self.status.set_state("failed", f"waiting for {cause}")
         elif self.publisher.as_of_ms:
-            self.status.set_state("following", describe(self.heartbeats.plan.problems))
+            self.status.set_state("following", self._describe_unfollowed())
         elif not self._is_ready and time.monotonic() > self._started_s + STALL_S:
             self.status.set_state("starting", "waiting for open transactions that have written")
+
+    def _describe_unfollowed(self) -> str:
+        """Return why the tables that should be followed are not, or an empty string."""
+        plan, blocker = self.maintainer.plan, self.maintainer.blocker
+        waiting = self._unsettled if time.monotonic() > self._started_s + STALL_S else set()
+        if blocker:
+            waiting = waiting | (plan.names - plan.covered_by(self.heartbeats.stream_plan))
+        lines = [describe(plan.problems)] if plan.problems else []
+        if waiting:
+            cause = "waiting for open transactions that have written" + (blocker and f": {blocker}")
+            lines.insert(0, f"calls that depend on {list_names(sorted(waiting))} run their loaders; {cause}")
+        return "\n".join(lines)

@@ -29,8 +29,8 @@ ALIVE_MS: Final = 5_000
 """A follower that has reported within this time, and has not stopped, counts as running."""
 STOP_TIMEOUT_S: Final = 2
 DETAIL_CHARS_MAX: Final = 2_000
-SKIPPED_MAX: Final = 10
-"""The number of skipped tables whose reasons a report lists. The log has all reasons."""
+TABLES_MAX: Final = 10
+"""The number of skipped tables, and of failing tables, that a report lists. The log has all of them."""
 
 State: TypeAlias = Literal["starting", "following", "standby", "failed", "stopped"]
 
@@ -71,16 +71,20 @@ class StatusReporter:
                 log.log(level, "%s: %s%s", self._name, state, detail and f": {' '.join(detail.splitlines())}")
 
     def describe_plan(self, plan: Plan) -> None:
-        """Report the tables that are skipped, and log each new reason."""
+        """Report the tables that are skipped or whose updates fail, and log each new problem."""
         if plan is self._plan:
             return
-        known, self._plan = set(self._plan.skipped if self._plan else ()), plan
-        for problem in plan.skipped:
-            if problem not in known:
-                log.warning("%s: skipped: %s", self._name, problem.summary)
+        known = {*self._plan.skipped, *self._plan.repairs.values()} if self._plan else set()
+        self._plan = plan
+        for prefix, problems in (("skipped: ", plan.skipped), ("", plan.repairs.values())):
+            for problem in problems:
+                if problem not in known:
+                    log.warning("%s: %s%s", self._name, prefix, problem.summary)
+        repairs = itertools.islice(plan.repairs.items(), TABLES_MAX)
         self._plan_fields = {
-            "skipped": [one.summary[:300] for one in plan.skipped[:SKIPPED_MAX]],
+            "skipped": [one.summary[:500] for one in plan.skipped[:TABLES_MAX]],
             "skipped_count": len(plan.skipped),
+            "repairs": {table: " ".join(problem.statements) for table, problem in repairs},
         }
         self._changed.set()
 

@@ -58,29 +58,47 @@ def parse_lsn(text: str) -> int:
     return int(high, 16) << 32 | int(low, 16)
 
 
+def describe_blocker(control: Connection, pid: str) -> str:
+    """Name a transaction that the server process `pid` waits for, or return an empty string."""
+    for (blocker,) in control.query("SELECT unnest(pg_blocking_pids($1))", pid):
+        return "a prepared transaction" if blocker == "0" else f"process {blocker}"
+    return ""
+
+
 class ReplicationStream:
     """The changes that are committed after the stream's creation. Its methods raise FollowerError.
 
     Args:
         connection: A replication connection.
-        slot: A unique name for the slot.
+        slot_prefix: The start of the slot's name.
         while_waiting: Called while open transactions delay the slot. It receives the server process's ID.
 
     Attributes:
+        first_lsn: The WAL position from which the slot can deliver commits.
         is_drained: Whether the last read has returned everything that had arrived.
     """
 
-    def __init__(self, connection: Connection, slot: str, while_waiting: Callable[[str], None]) -> None:
+    def __init__(
+        self, connection: Connection, slot_prefix: str, while_waiting: Callable[[str], None]
+    ) -> None:
         self._connection, self.is_drained = connection, False
         # An SQL statement also starts the timer of `client_connection_check_interval`.
         pid = connection.query("SELECT pg_backend_pid()")[0][0]
-        create = f"CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput NOEXPORT_SNAPSHOT"
-        connection.query_patiently(create, lambda: while_waiting(pid))
-        connection.query(
-            f"START_REPLICATION SLOT {slot} LOGICAL 0/0 "
+        self._slot = f"{slot_prefix}_{pid}"
+        create = f"CREATE_REPLICATION_SLOT {self._slot} TEMPORARY LOGICAL pgoutput NOEXPORT_SNAPSHOT"
+        self.first_lsn = parse_lsn(connection.query_patiently(create, lambda: while_waiting(pid))[0][1])
+        self.socket = connection.pgconn.socket
+
+    def start(self, lsn: int) -> None:
+        """Request the commits from `lsn` on, which must not precede `first_lsn`."""
+        self._connection.query(
+            f"START_REPLICATION SLOT {self._slot} LOGICAL {lsn >> 32:X}/{lsn & 0xFFFF_FFFF:X} "
             f"(proto_version '2', publication_names '{PUBLICATION}', messages 'true', streaming 'true')"
         )
-        self.socket = connection.pgconn.socket
+
+    def close(self) -> None:
+        """Close the connection, which drops the slot."""
+        self._connection.close()
 
     def read(self) -> list[bytes]:
         """Return a bounded number of the messages that have arrived. Does not wait."""

@@ -1,4 +1,4 @@
-"""Finds followed databases whose followers are down or lag, for `doctor`. No I/O."""
+"""Finds followed databases whose followers are down, lag or break updates, for `doctor`. No I/O."""
 
 import shlex
 from collections.abc import Iterable, Iterator
@@ -11,8 +11,12 @@ from pycluster.supervisor.hints import program_name
 
 
 def check_followers(databases: Iterable[FollowedDatabase], format_cmd: CommandFormatter) -> Iterator[Finding]:
-    """Report each database that is not followed closely, and a supervised follower that cannot start."""
+    """Report failing updates, databases and tables that are not followed, and followers that cannot start."""
     for each in databases:
+        for table, sql in each.repairs.items():
+            problem = f"UPDATE and DELETE on {table} fail, because it is published without a usable identity"
+            remedy = Remedy(f"run this in PostgreSQL as a superuser or the owner: {sql}")
+            yield Finding(kind="follower", where=each.label, problem=problem, remedy=remedy)
         if each.configuration_error:
             problem = f"this host's follower cannot start: {' '.join(each.configuration_error.split())}"
             remedy = Remedy("make that change, or correct the --follow options of `up`; the follower retries")
@@ -20,6 +24,10 @@ def check_followers(databases: Iterable[FollowedDatabase], format_cmd: CommandFo
         elif each.state != OK:
             remedy = _remedy(each, format_cmd)
             yield Finding(kind="follower", where=each.label, problem=each.summary, remedy=remedy)
+        elif each.active and each.active.detail and not each.repairs:
+            problem = f"some tables are not followed: {each.active.detail}"
+            remedy = Remedy("make that change in PostgreSQL, or correct the follower's tables")
+            yield Finding(kind="follower", where=each.label, problem=problem, remedy=remedy)
 
 
 def _remedy(database: FollowedDatabase, format_cmd: CommandFormatter) -> Remedy:

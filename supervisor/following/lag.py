@@ -62,6 +62,11 @@ class FollowedDatabase:
         return next((each for each in self.followers if each.is_alive and each.state == FOLLOWING), None)
 
     @property
+    def repairs(self) -> dict[str, str]:
+        """The SQL for each table whose updates fail, from the latest live follower that reports any."""
+        return next((each.repairs for each in self.followers if each.is_alive and each.repairs), {})
+
+    @property
     def summary(self) -> str:
         """The state and the lag as a phrase."""
         lag = "" if self.lag_s is None else f", lag {self.lag_s:.1f} s"
@@ -76,6 +81,8 @@ class FollowedDatabase:
     def lines(self) -> Iterator[str]:
         """Yield the lines for `status`."""
         yield f"{self.label}: {self.summary}"
+        for table, sql in self.repairs.items():
+            yield f"  UPDATE and DELETE on {table} fail; run in PostgreSQL: {sql}"
         yield from (f"  {line}" for line in (self.active.notes if self.active else ()))
         if self.configuration_error:
             yield "this host's follower cannot start:"

@@ -31,6 +31,7 @@ SILENT_AFTER_S = 5.0
 """A follower reports once a second."""
 
 STARTING, FOLLOWING, STANDBY, FAILED, STOPPED = "starting", "following", "standby", "failed", "stopped"
+_OPTIONAL_FIELDS: dict[str, Any] = {"skipped": [], "skipped_count": 0, "repairs": {}}
 
 
 @attrs.frozen(kw_only=True)
@@ -38,11 +39,12 @@ class FollowerReport:
     """The last report of one follower process.
 
     Attributes:
-        detail: Why the follower is not following.
+        detail: Why the follower is not following, or is not following some tables.
         age_s: The time since the report.
         lag_s: The age of the latest heartbeat that the follower has applied; None before the first.
         skipped: The first reasons why tables of the followed schemas are not followed.
         skipped_count: The number of all such reasons.
+        repairs: The SQL for each table whose updates fail because of the follower's publication.
     """
 
     database: str
@@ -56,6 +58,7 @@ class FollowerReport:
     generations: int
     skipped: tuple[str, ...] = ()
     skipped_count: int = 0
+    repairs: dict[str, str] = attrs.Factory(dict)
 
     @property
     def notes(self) -> list[str]:
@@ -130,7 +133,7 @@ def parse_report(text: str, now_ms: int) -> FollowerReport:
     """Parse one value of the hash. Raises `ValueError`, `KeyError`, `TypeError` or `RecursionError`."""
     if len(text) > REPORT_CHARS_MAX:
         raise ValueError("the report is too long")
-    fields = {"skipped": [], "skipped_count": 0} | json.loads(text)  # older followers omit these
+    fields = _OPTIONAL_FIELDS | json.loads(text)
 
     def number(name: str, limit: int = 2**63) -> int:
         if type(fields[name]) is not int or not 0 <= fields[name] <= limit:
@@ -150,6 +153,9 @@ def parse_report(text: str, now_ms: int) -> FollowerReport:
 
     if fields["state"] not in (STARTING, FOLLOWING, STANDBY, FAILED, STOPPED) or not fields["database"]:
         raise ValueError("invalid state or database")
+    if not isinstance(fields["repairs"], dict):
+        raise TypeError("invalid repairs")
+    repairs = [*fields["repairs"].items()][:LINES_MAX]
     return FollowerReport(
         database=line("database", NAME_CHARS_MAX),
         host=line("host", 255),
@@ -162,6 +168,7 @@ def parse_report(text: str, now_ms: int) -> FollowerReport:
         generations=number("generations"),
         skipped=lines("skipped"),
         skipped_count=number("skipped_count"),
+        repairs={_printable(table, 255): _printable(sql, DETAIL_CHARS_MAX) for table, sql in repairs},
     )
 
 

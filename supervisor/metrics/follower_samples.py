@@ -30,7 +30,7 @@ async def collect_databases(
 
 
 def add_follower_metrics(cluster: Series, databases: Iterable[FollowedDatabase]) -> None:
-    """Add the number of followers and the lag of each database."""
+    """Add the number of followers, the lag and the failing tables of each database."""
     for each in databases:
         if each.state == UNKNOWN:
             continue
@@ -40,3 +40,8 @@ def add_follower_metrics(cluster: Series, databases: Iterable[FollowedDatabase])
         if each.lag_s is not None:
             help_text = "Age of the database's latest heartbeat that has been applied to the cache"
             database.gauge("pycluster_follower_lag_seconds", help_text, each.lag_s)
+        help_text = "1 for each table whose updates fail because of the publication, with the SQL to run"
+        for table, sql in each.repairs.items():
+            database.with_labels(table=table, repair=sql).gauge(
+                "pycluster_follower_failing_table", help_text, 1
+            )

@@ -105,6 +105,7 @@ FAULTS = {
     "PyclusterProxyDown": ('pycluster_proxy_up{instance="a"}', "0x10"),
     "PyclusterReplicaBehind": ('pycluster_replica_lag_seconds{instance="a",replica="b"}', "60x10"),
     "PyclusterFollowerDown": ('pycluster_followers{database="shop"}', "2 0x9"),
+    "PyclusterPublicationBreaksUpdates": ('pycluster_follower_failing_table{table="public.a"}', "1x10"),
     "PyclusterManyFailovers": ('pycluster_failovers_total{reason="exited"}', "0+2x10"),
     "PyclusterWritesLost": ('pycluster_lost_bytes_total{instance="a"}', "0x4 11231x5"),
     "PyclusterLossUnknown": ('pycluster_unknown_losses_total{instance="a"}', "0x4 1x5"),

@@ -4,6 +4,7 @@ import signal
 
 import psycopg
 from support.cached_queries import ORDERS, CachedQuery
+from support.waiting import wait_until
 
 EVENTS = """
 CREATE TABLE events (id int PRIMARY KEY, note text) PARTITION BY RANGE (id);
@@ -56,7 +57,7 @@ def test_recreated_table_is_published_again(database):
     query = CachedQuery(database, user_id=1).warm()
     database.execute(f"DROP TABLE orders; {ORDERS} UPDATE orders SET note = 'new'")
     assert not query.is_hit()
-    query.warm()
+    wait_until(query.is_hit, "the new table")
     database.execute("UPDATE orders SET note = 'newer'")
     assert not query.is_hit()
 
@@ -71,7 +72,7 @@ def test_change_while_a_table_was_briefly_unpublished_is_not_missed(database):
         writer.execute("UPDATE orders SET note = 'unpublished'")
         database.execute("ALTER PUBLICATION pycluster ADD TABLE orders")
         follower.process.send_signal(signal.SIGCONT)
-        follower.wait_for("starting", "waiting for open transactions")
+        follower.wait_for("following", "waiting for open transactions")
     assert not query.is_hit()
 
 
@@ -83,6 +84,7 @@ def test_table_that_loses_its_identity_is_unpublished_and_the_rest_is_followed(d
     follower.wait_for("following", 'ALTER TABLE "public"."keyed" REPLICA IDENTITY FULL;')
     database.execute("UPDATE keyed SET id = 2")
     assert (keyed.is_hit(), keyed.is_hit()) == (False, False)
+    wait_until(lambda: list(database.followed()) == ["public.orders"], "the new subscription")
     CachedQuery(database, user_id=1).warm()
 
 
@@ -99,7 +101,7 @@ def test_partitions_are_followed_through_their_root(database):
         queries[0].warm()
     database.execute("CREATE TABLE new PARTITION OF low DEFAULT; INSERT INTO events VALUES (1, 'new')")
     assert not queries[0].is_hit()
-    queries[0].warm()
+    wait_until(queries[0].is_hit, "the new partition")
     database.execute("DELETE FROM events")
     assert not queries[0].is_hit(), follower.log
 

@@ -135,6 +135,58 @@ def test_follower_moves_to_a_promoted_standby_although_the_old_primary_still_run
             assert not query.is_hit()
 
 
+def test_server_of_another_installation_is_refused_as_a_replica(database, postgres):
+    result = database.run_follower("orders", args=("--replica", postgres.dsn()))
+    assert (result.returncode, "replica 1 is not a physical standby" in result.stderr) == (2, True)
+
+
+@pytest.mark.parametrize("dsn_has_standby", [True, False])
+def test_caching_resumes_after_a_switchover_to_a_listed_replica(cache_cluster, tmp_path, dsn_has_standby):
+    with contextlib.ExitStack() as stack:
+        old = stack.enter_context(PostgresServer())
+        database = stack.enter_context(contextlib.closing(FollowedDatabase(old, cache_cluster.url, tmp_path)))
+        database.execute(ORDERS)
+        new = stack.enter_context(PostgresServer(primary=old))
+        hosts = f"127.0.0.1:{old.port}" + (f",127.0.0.1:{new.port}" if dsn_has_standby else "")
+        dsn = f"postgresql://postgres@{hosts}/{database.name}"
+        follower = database.follow("orders:user_id", dsn=dsn, args=("--replica", new.dsn()))
+        query = CachedQuery(database, user_id=1).warm()
+        database.connection.close()
+        old.stop()
+        database.connection = psycopg.connect(new.dsn(database.name), autocommit=True)
+        database.execute("SELECT pg_promote()")
+        database.execute("UPDATE orders SET note = 'c'")
+        if not dsn_has_standby:
+            (old.data / "standby.signal").touch()
+            old.settings["primary_conninfo"] = new.dsn()
+            old.start()
+        wait_until(lambda: follower.log.count(": following") > 1, "the follower to resume")
+        assert (query.is_hit(), query.is_hit()) == (False, True)
+        database.execute("UPDATE orders SET note = 'd'")
+        assert not query.is_hit()
+        if not dsn_has_standby:
+            with psycopg.connect(old.dsn(), autocommit=True) as standby:
+                standby.execute("SELECT pg_wal_replay_pause()")
+                follower.wait_for("failed", "waiting for the former primary to replay commits")
+
+
+def test_standbys_are_not_trusted_after_a_switchover_from_an_unlisted_primary(database, caplog):
+    with (
+        PostgresServer(SETTINGS, primary=database.server) as new,
+        PostgresServer(SETTINGS, primary=new) as standby,
+    ):
+        dsn = f"postgresql://postgres@127.0.0.1:{new.port},127.0.0.1:{database.server.port}/{database.name}"
+        replicas = ("--replica", new.dsn(), "--replica", standby.dsn())
+        follower = database.follow("orders:user_id", dsn=dsn, args=replicas)
+        new.run("pg_ctl", "promote", "-D", str(new.data))
+        wait_until(lambda: follower.log.count(": following") > 1, "the follower to resume")
+        assert "loaders may read from the former primary" in follower.log
+        query = CachedQuery(database, user_id=1)
+        with query.db.watch(psycopg.connect(standby.dsn(database.name), autocommit=True)) as reader:
+            assert [read_from(query, reader).is_hit() for _ in range(2)] == [False, False]
+        assert "list it with `pycluster follow --replica`" in caplog.text
+
+
 @pytest.mark.parametrize("shutdown", [signal.SIGINT, signal.SIGTERM], ids=["fast", "smart"])
 def test_follower_does_not_block_a_shutdown_and_resumes_after_the_restart(database, shutdown):
     follower, server = database.follow("orders:user_id"), database.server

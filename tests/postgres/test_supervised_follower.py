@@ -162,6 +162,26 @@ def test_up_and_status_list_the_skipped_tables_of_a_schema(host: Host, dsn: str)
 
 
 @pytest.mark.timeout(600)
+def test_status_doctor_and_metrics_give_the_sql_for_failing_updates(
+    host: Host, dsn: str, postgres: PostgresServer
+) -> None:
+    name = dsn.partition("?")[0].rpartition("/")[2]
+    execute(dsn, f"CREATE ROLE {name} LOGIN REPLICATION; CREATE TABLE plans (id int PRIMARY KEY)")
+    execute(dsn, "CREATE PUBLICATION pycluster FOR TABLE orders, plans")
+    tables = ("--follow-table", "orders", "--follow-table", "plans")
+    assert host.up("--follow", postgres.dsn(name, name), *tables).returncode == 0
+    execute(dsn, "ALTER TABLE plans DROP CONSTRAINT plans_pkey")
+    sql = 'ALTER PUBLICATION "pycluster" DROP TABLE ONLY "public"."plans";'
+    wait_for_report(host.cli, "status", lambda output: f"fail; run in PostgreSQL: {sql}" in output)
+    doctor = host.cli.run("doctor")
+    assert (doctor.returncode, sql in " ".join(doctor.stdout.split())) == (1, True), doctor.stdout
+    wait_until(lambda: f"repair={json.dumps(sql)}" in host.metrics(), "the metric")
+    execute(dsn, f"{sql} UPDATE plans SET id = 1")
+    wait_until(lambda: "pycluster_follower_failing_table" not in host.metrics(), "the metric to clear")
+    wait_until(lambda: "some tables are not followed" in host.cli.run("doctor").stdout, "the other finding")
+
+
+@pytest.mark.timeout(600)
 def test_password_is_only_in_one_private_file(host: Host, dsn: str, tmp_path: Path) -> None:
     assert host.up("--follow", dsn, "--follow-table", "orders").returncode == 0
     host.wait_until_following()

@@ -91,6 +91,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the followers of the database {{ $labels.database }} lag by {{ $value | humanizeDuration }}"
+      - alert: PyclusterPublicationBreaksUpdates
+        expr: pycluster_follower_failing_table == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "UPDATE and DELETE on {{ $labels.table }} in the database {{ $labels.database }} fail; run in PostgreSQL: {{ $labels.repair }}"
       - alert: PyclusterMemoryFull
         # Replicas never evict, and a primary with an allkeys policy evicts as soon as a write needs memory.
         expr: >
