@@ -77,8 +77,8 @@ def test_full_sync_adds_little_memory_to_a_full_cache() -> None:
 @needs_postgres
 @pytest.mark.timeout(600)
 def test_followed_rows_stay_fresh_through_faults_of_the_follower_and_the_database() -> None:
-    events = "suspend-follower,failover-database,restore-missing"
-    assert _run_matrix("--single-host", "--workloads", "postgres", "--ports", "node", "--events", events) == 3
+    events = "suspend-follower,failover-database,migrate-database,restore-missing"
+    assert _run_matrix("--single-host", "--workloads", "postgres", "--ports", "node", "--events", events) == 4
 
 
 @needs_postgres

@@ -63,6 +63,7 @@ _FOLLOWING = {
     "crash-database": Event(following.crash_database),
     "suspend-database": Event(following.suspend_database),
     "failover-database": Event(following.fail_over_database),
+    "migrate-database": Event(following.migrate_database),
     "restore-missing": Event(partial(following.restore_outdated_backup, mode="--missing")),
     "restore-replace": Event(partial(following.restore_outdated_backup, mode="--replace")),
     "lossy-failover": _LOSE_WRITES,

@@ -4,7 +4,7 @@ import signal
 import tempfile
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from pycluster.chaos.matrix.events.base import Stage
@@ -60,6 +60,18 @@ def suspend_database(stage: Stage) -> None:
 def fail_over_database(stage: Stage) -> None:
     """Replace PostgreSQL's primary with a standby at another address."""
     stage.deployment.database.fail_over()
+
+
+def migrate_database(stage: Stage) -> None:
+    """Replace a partition beside a long transaction, and then a table of a followed schema."""
+    with closing(stage.deployment.database.connect()) as connection, connection.transaction():
+        connection.execute("SELECT pg_current_xact_id()")
+        for workload in _workloads(stage):
+            workload.replace_partition()
+        time.sleep(SUSPENSION_S)
+    time.sleep(SUSPENSION_S)  # a new subscription would discard any value that the new slot has left stale
+    for workload in _workloads(stage):
+        workload.recreate_table()
 
 
 def restore_outdated_backup(stage: Stage, *, mode: str) -> None:

@@ -33,6 +33,7 @@ ROWS = 24
 a missed invalidation.
 """
 READS_PER_STEP = 6
+_COLUMNS = "(id int PRIMARY KEY, value bigint NOT NULL DEFAULT 0)"
 
 
 @attrs.frozen(eq=False)
@@ -55,15 +56,21 @@ class FollowedRows(Workload):
 
     def prepare(self) -> None:
         self._connections = threading.local()
-        rows, whole, synced = (f"{self.name.replace('-', '_')}_{each}" for each in ("rows", "all", "synced"))
+        self._schema, self._partition_count = self.name.replace("-", "_"), 0
+        # The follower has to find the tables of the schema, but is given the name of the third table.
+        rows, whole, synced = f"{self._schema}.rows", f"{self._schema}.whole", f"{self._schema}_synced"
         self._rows = [_Value(rows, number) for number in range(ROWS)]
         self._table = _Value(whole, 0, is_whole_table=True)
         self._synced = [_Value(rows, ROWS), _Value(synced, 0, is_whole_table=True)]
         self._values = [*self._rows, self._table, *self._synced]
+        self._execute(f"CREATE SCHEMA {self._schema}")
+        self._execute(f"CREATE TABLE {rows} {_COLUMNS} PARTITION BY RANGE (id)")
+        self._execute(f"CREATE TABLE {rows}_0 PARTITION OF {rows} DEFAULT")
+        for table in (whole, synced):
+            self._execute(f"CREATE TABLE {table} {_COLUMNS}")
         for table in (rows, whole, synced):
-            self._execute(f"CREATE TABLE {table} (id int PRIMARY KEY, value bigint NOT NULL DEFAULT 0)")
             self._execute(f"INSERT INTO {table} SELECT generate_series(0, {ROWS})")
-        self._tables = [f"--table={rows}:id", f"--table={whole}", f"--table={synced}"]
+        self._tables = [f"--schema={self._schema}", f"--table={synced}"]
         self._cache = Cache(self.connect(), prefix=f"{self.name}:")
         self._database = Database(self._cache, self.name, max_lag=self.client_max_lag_s)
         # Like another process, this instance shares no barriers with the readers.
@@ -117,6 +124,24 @@ class FollowedRows(Workload):
         self._should_follow = False
         self.follower.kill()
         self.follower.wait()
+
+    def replace_partition(self) -> None:
+        """Move all rows into a new partition, which the follower's current stream does not deliver."""
+        table, number = self._rows[0].table, self._partition_count
+        self._execute(
+            f"ALTER TABLE {table} DETACH PARTITION {table}_{number}; "
+            f"CREATE TABLE {table}_{number + 1} PARTITION OF {table} DEFAULT; "
+            f"INSERT INTO {table} TABLE {table}_{number}; DROP TABLE {table}_{number}"
+        )
+        self._partition_count += 1
+
+    def recreate_table(self) -> None:
+        """Replace a table by a copy, and rename the original, which changes the subscription."""
+        table, original = self._table.table, f"replaced_{self._partition_count}"
+        self._execute(
+            f"ALTER TABLE {table} RENAME TO {original}; CREATE TABLE {table} {_COLUMNS}; "
+            f"INSERT INTO {table} TABLE {self._schema}.{original}"
+        )
 
     def read_all(self) -> None:
         """Cache every value. No step may be running."""
