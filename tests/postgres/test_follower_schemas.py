@@ -26,7 +26,7 @@ def test_tables_are_followed_by_the_indexed_columns_of_their_identity(database):
         "public.events": ["id"],
         "E U.orders": ["id"],
     }
-    queries = [CachedQuery(database, user_id=number).warm() for number in (1, 2)]
+    queries = [CachedQuery(database, "public.orders", user_id=number).warm() for number in (1, 2)]
     database.execute("UPDATE orders SET note = 'c' WHERE id = 1")
     assert [query.is_hit() for query in queries] == [False, True]
 
