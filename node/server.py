@@ -14,7 +14,6 @@ from pycluster.node.commands.admin import AdminCommands
 from pycluster.node.commands.control import CommandDispatcher
 from pycluster.node.commands.handling import HandlerTable
 from pycluster.node.process import loading
-from pycluster.node.process.compression_marker import CompressionMarker
 from pycluster.node.process.engine_log import flush_engine_log
 from pycluster.node.process.host_loop import HostLoop
 from pycluster.node.process.shutdown import Cluster, Shutdown, ShutdownRequest
@@ -59,7 +58,6 @@ class Server:
         table: Handlers for control commands, in addition to the built-in SHUTDOWN.
         replication: Receives the engine's replication events.
         turns: Is notified after each event-loop iteration.
-        compression_marker: Checks the load, and records changes of `value-compression`.
         background_tasks: Background tasks that run as long as the server.
         tasks_after_load: Background tasks that start once the data files are loaded.
         on_pubsub_change: Called after an iteration that changed subscriptions or closed pub/sub links.
@@ -78,7 +76,6 @@ class Server:
         table: HandlerTable,
         replication: PrimaryLink,
         turns: TurnNotifier,
-        compression_marker: CompressionMarker,
         *,
         background_tasks: tuple[Callable[[], Awaitable[None]], ...] = (),
         tasks_after_load: tuple[Callable[[], Awaitable[None]], ...] = (),
@@ -96,7 +93,6 @@ class Server:
         self._exit_on_second_sigint = exit_on_second_sigint
         self._engine = engine
         self._turns = turns
-        self._compression_marker = compression_marker
         self._shutdown = Shutdown(engine, turns, cluster)
         self._replication = replication
         self._table = {**table, **AdminCommands(self._shutdown).table()}
@@ -149,7 +145,6 @@ class Server:
             flush_engine_log()
 
     async def _run_engine(self, handle: Callable[[ControlRequest], None], tasks: trio.Nursery) -> None:
-        self._compression_marker.check_load()
         if self._engine.is_loading:
             await self._load(handle)
         for task in self._tasks_after_load:
@@ -185,7 +180,6 @@ class Server:
         settings = self._engine.config_get("*")
         logs.set_level(settings["loglevel"])
         self._noop_settings.check(settings)
-        self._compression_marker.record_setting()
         self._on_settings_change()
 
     async def _load(self, handle: Callable[[ControlRequest], None]) -> None:
@@ -195,7 +189,6 @@ class Server:
         def turn() -> None:
             for request in self._engine.turn(budget_us=TURN_BUDGET_US):
                 handle(request)
-            self._compression_marker.check_load()
             if self._engine.has_pubsub_changes:
                 self._on_pubsub_change()
             self._turns.notify()

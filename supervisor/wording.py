@@ -1,4 +1,4 @@
-"""Text helpers for messages: abbreviated lists, plurals and "did you mean" suggestions."""
+"""Text helpers for messages: abbreviated lists, plurals, sizes and "did you mean" suggestions."""
 
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
@@ -22,6 +22,11 @@ def join_with_and(names: Sequence[str]) -> str:
 def pluralize(count: int, noun: str) -> str:
     """Format a count with its noun: `1 key`, `2 keys`."""
     return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
+def format_mib(size_bytes: int) -> str:
+    """Format a size in MiB with one decimal. Only zero is shown as `0.0 MiB`."""
+    return f"{max(size_bytes / 2**20, 0.1) if size_bytes > 0 else size_bytes / 2**20:.1f} MiB"
 
 
 def group_by_problem(problems: Iterable[tuple[str, str]], separator: str) -> list[str]:

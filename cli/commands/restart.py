@@ -1,6 +1,5 @@
 """`pycluster restart`: restarts one node gracefully, or performs a rolling restart."""
 
-from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -15,8 +14,7 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePla
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.hints import ack_replicas_warnings, format_command
-from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
+from pycluster.supervisor.hints import ack_replicas_warnings
 from pycluster.supervisor.settings.settings import check_combination
 
 
@@ -82,9 +80,6 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
     plans = config.active_nodes if node is None else _find_nodes(config, node)
     if force and len(plans) > 1:
         raise InputError(f"--force applies to a single node, but port {node} has {len(plans)} nodes")
-    if not force:
-        _check_data_fits(directory, config, plans)
-    _check_replicas_fit(directory, plans, all_hosts=all_hosts)
     for warn in ack_replicas_warnings(config, min_replica_count(directory, config)):
         click.echo(warn, err=True)
     if node is not None:
@@ -125,32 +120,6 @@ def _restart_node(
     click.echo(f"{plan.name} restarted")
     if problem := reply.get("problem"):
         raise SupervisorError(problem)
-
-
-def _check_data_fits(directory: ClusterDirectory, config: ClusterConfig, plans: Sequence[NodePlan]) -> None:
-    """Raise `InputError` if a node's data fits only because of a CONFIG SET that the restart would undo."""
-    from pycluster.supervisor.diagnostics.decompression import predict_decompression, starts_with_compression
-
-    plans = [plan for plan in plans if not starts_with_compression(directory, config, plan)]
-    if losses := predict_decompression(directory, config, config, plans):
-        command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
-        raise InputError(
-            f"restart refused, because it would undo a CONFIG SET at a node port: {'; '.join(losses)}; "
-            f"make the setting permanent with `{command}`"
-        )
-
-
-def _check_replicas_fit(directory: ClusterDirectory, plans: Sequence[NodePlan], *, all_hosts: bool) -> None:
-    """Raise `InputError` if a replica that could take over lacks the compression that the data needs."""
-    from pycluster.supervisor.diagnostics.decompression import describe_oversized_replicas
-
-    compressing = None if all_hosts else [plan for plan in plans if directory.compression_markers(plan)]
-    if (all_hosts or compressing) and (losses := describe_oversized_replicas(directory, compressing)):
-        command = format_command(f"config set {COMPRESSION_SETTING} yes", directory.path)
-        raise InputError(
-            f"restart refused, because a replica without {COMPRESSION_SETTING} could take over: "
-            f"{'; '.join(losses)}; switch the setting on with `{command}`"
-        )
 
 
 def _rolling_restart(directory: ClusterDirectory, config: ClusterConfig, *, all_hosts: bool) -> None:

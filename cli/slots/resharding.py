@@ -30,7 +30,7 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.progress import create_progress
-from pycluster.supervisor.wording import join_with_and, pluralize
+from pycluster.supervisor.wording import format_mib, join_with_and, pluralize
 
 _COMPRESSION_RISK = "it can lose most of its keys if the values compress less well there"
 
@@ -133,7 +133,7 @@ class Resharding:
             if shard.shard_id not in excess:
                 continue
             if not memory[shard.shard_id].evicts:
-                size = _format_mib(excess[shard.shard_id])
+                size = format_mib(excess[shard.shard_id])
                 raise InputError(
                     f"{shard.primary} would exceed its maxmemory by {size}: raise the limit first"
                 )
@@ -143,7 +143,7 @@ class Resharding:
             name, target = self.primary_names[shard_id], memory[shard_id]
             if shard_id in excess:
                 warning = (
-                    f"{name} will evict about {_format_mib(excess[shard_id])} to stay within its maxmemory"
+                    f"{name} will evict about {format_mib(excess[shard_id])} to stay within its maxmemory"
                 )
                 if target.compresses:
                     losses.append(f"{warning}; {_COMPRESSION_RISK}")
@@ -168,9 +168,9 @@ class Resharding:
         if required.total > (limit := memory[shard.shard_id].limit):
             raise InputError(
                 f"{shard.primary} cannot evict enough to stay within its maxmemory of "
-                f"{_format_mib(limit)}: it needs about {_format_mib(required.unevictable)} for "
-                f"non-evictable keys, {_format_mib(required.importing)} for keys being imported and "
-                f"{_format_mib(required.backlog)} for the replication backlog; raise the limit or "
+                f"{format_mib(limit)}: it needs about {format_mib(required.unevictable)} for "
+                f"non-evictable keys, {format_mib(required.importing)} for keys being imported and "
+                f"{format_mib(required.backlog)} for the replication backlog; raise the limit or "
                 "move fewer slots"
             )
 
@@ -238,7 +238,3 @@ def open_resharding(path: Path) -> tuple[Resharding, ClusterConfig]:
     """
     directory, config = open_running_cluster(path)
     return Resharding.begin(directory, config), config
-
-
-def _format_mib(count: int) -> str:
-    return f"{count / 2**20:.1f} MiB"

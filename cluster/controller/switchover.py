@@ -47,10 +47,6 @@ class SwitchoverOutcome(enum.Enum):
     INDEXING_STALLED = (
         "the replica has stopped building its search indexes, probably because its memory is full"
     )
-    LACKS_COMPRESSION = (
-        "the data does not fit in the replica's maxmemory, because value-compression is off there; run "
-        "`pycluster config set value-compression yes`"
-    )
     REFUSES_WRITES = "the replica would refuse writes"
     TIMED_OUT = "no replica caught up in time"
     PRIMARY_DOWN = "the primary is down"
@@ -67,8 +63,7 @@ class Switchover:
             another host.
         is_forced: If the primary is down, promote the best available replica even if that loses data.
         needs_indexes: Unless forced, fail instead of promoting a replica that lacks a search index of the
-            primary, or the compression that the data needs. Otherwise such a replica is only the last
-            choice.
+            primary. Otherwise such a replica is only the last choice.
     """
 
     old_primary: Incarnation | None
@@ -169,11 +164,7 @@ class Switchover:
         """Return the replicas that have the primary's indexes and can hold its data, or else all, if that is
         allowed.
         """
-        ready = [
-            each
-            for each in replicas
-            if awaited_backfill(each, primary) is None and not _lacks_compression(each, primary)
-        ]
+        ready = [each for each in replicas if awaited_backfill(each, primary) is None]
         return ready if ready or (self.needs_indexes and not self.is_forced) else replicas
 
     def _expects_candidate(
@@ -220,16 +211,8 @@ def _remote_or_all(
 def _unprepared_outcome(
     replicas: Sequence[IncarnationReport], primary: IncarnationReport
 ) -> SwitchoverOutcome:
-    indexing = [each for each in replicas if not _lacks_compression(each, primary)]
-    if not indexing:
-        return SwitchoverOutcome.LACKS_COMPRESSION
-    is_stalled = all(each.data and each.data.backfill and each.data.backfill.is_stalled for each in indexing)
+    is_stalled = all(each.data and each.data.backfill and each.data.backfill.is_stalled for each in replicas)
     return SwitchoverOutcome.INDEXING_STALLED if is_stalled else SwitchoverOutcome.INDEXING
-
-
-def _lacks_compression(replica: IncarnationReport, primary: IncarnationReport) -> bool:
-    """Whether the replica would evict keys or refuse writes as primary, because it does not compress."""
-    return bool(primary.data and primary.data.compresses and replica.data and replica.data.is_oversized)
 
 
 def _refuses_writes(report: IncarnationReport) -> bool:

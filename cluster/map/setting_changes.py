@@ -9,6 +9,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.map.memory_limits import without_replaced_limits
 from pycluster.cluster.view import is_counter
+from pycluster.cluster.wire import LATER
 
 SETTINGS_CONFLICT_ERROR = "somebody else has changed settings just now: look at them, and try again"
 """The rejection of a change that is based on outdated settings. This is a wire name: hosts of release 0.4.0
@@ -24,11 +25,13 @@ class ChangeSettings:
         since: The settings version that the change was computed and validated against.
         given: The values to set, by Redis name.
         taken_back: The names of the settings to unset.
+        is_forced: A client has confirmed that switching compression off at its port may evict keys.
     """
 
     since: int = attrs.field(validator=is_counter)
     given: Mapping[str, str] = attrs.field(factory=dict)
     taken_back: tuple[str, ...] = ()
+    is_forced: bool = attrs.field(default=False, metadata={LATER: True})
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         if draft.settings.version != self.since:

@@ -103,9 +103,6 @@ class ReplicationState:
         is_syncing: It is receiving a full sync, or loading its snapshot from disk.
         probe: The result of its latest probe round; None if it has not probed.
         backfill: Its incomplete search indexes; None if there are none.
-        compresses: `value-compression` is on.
-        is_oversized: It does not compress, and its data far exceeds its `maxmemory`. Measured only while it
-            is fenced.
         save: The outcome of its last `SaveRequest`. None in releases before 0.6.0, which ignore the request.
         settings_version: The latest `ClusterSettings.version` that it has applied completely. None in
             releases before 0.6.0.
@@ -129,8 +126,6 @@ class ReplicationState:
     is_syncing: bool = attrs.field(default=False, metadata={LATER: True})
     probe: ProbeReport | None = attrs.field(default=None, metadata={LATER: True})
     backfill: Backfill | None = attrs.field(default=None, metadata={LATER: True})
-    compresses: bool = attrs.field(default=False, metadata={LATER: True})
-    is_oversized: bool = attrs.field(default=False, metadata={LATER: True})
     save: SaveReport | None = attrs.field(default=None, metadata={LATER: True})
     settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
 
@@ -218,8 +213,7 @@ class SwitchoverRequest:
     false.
 
     `is_forced` accepts the loss of acknowledged writes if there is no other way. With `needs_indexes`, the
-    switchover fails instead of promoting a replica that lacks a search index of the primary, or the
-    compression that the data needs.
+    switchover fails instead of promoting a replica that lacks a search index of the primary.
     """
 
     wire_name = "HandoverRequest"

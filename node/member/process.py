@@ -36,7 +36,6 @@ from pycluster.node.member.shutdown_coordinator import ShutdownCoordinator
 from pycluster.node.member.switch_master import SwitchMasterNotifier
 from pycluster.node.member.view_saver import ViewSaver
 from pycluster.node.process import loading
-from pycluster.node.process.compression_marker import CompressionMarker
 from pycluster.node.process.host_loop import HostLoop
 from pycluster.node.process.listening import ListenError, listen, listen_local_socket
 from pycluster.node.process.restart_file import RestartFile
@@ -199,7 +198,6 @@ async def serve_member(
         table |= {**import_link.table(), **SentinelCommands(cluster_state, engine).table()}
     core = "" if spec.cpu is None else f", core {spec.cpu}"
     log.info("node %s, run %s%s", spec.node_id, spec.run_id, core)
-    compression_marker = CompressionMarker(engine, cluster_path=spec.bus_socket.parent)
     loading.begin_loading(engine, stored)
 
     def apply_settings() -> None:
@@ -225,7 +223,6 @@ async def serve_member(
         table,
         replication,
         turns,
-        compression_marker,
         background_tasks=tuple(background_tasks),
         tasks_after_load=(
             replication.run,

@@ -134,11 +134,6 @@ class ShutdownCoordinator:
                 if not problem:
                     break
                 now_s = trio.current_time()
-                if needs_indexes and problem == SwitchoverOutcome.LACKS_COMPRESSION.value:
-                    # The replica would be promoted after this node's exit anyway.
-                    log.warning("switching over although keys may be evicted: %s", problem)
-                    needs_indexes = False
-                    continue
                 if needs_indexes and (
                     problem == SwitchoverOutcome.INDEXING_STALLED.value
                     or (

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 AOF_DISPLAY_NAME = "the append-only file"
+REPLICA_TOLERANCE = 1.125
+"""The replica of a full primary can be slightly above the same limit."""
 
 DUMP_IGNORED_WARNING = (
     "not loading %s: the append-only file takes precedence, and the dump is not known to be newer. "
@@ -169,7 +171,7 @@ class LoadTimer:
 def warn_if_over_limit(engine: Engine) -> None:
     """Log a warning if the data that has just been loaded without compression exceeds `maxmemory`.
 
-    With compression, the engine logs its own warning. A `CompressionMarker` stops the node before this point.
+    With compression, the engine logs its own warning.
     """
     info = engine.info("memory", "stats")
     limit_bytes = int(info["maxmemory"])
@@ -183,4 +185,17 @@ def warn_if_over_limit(engine: Engine) -> None:
             "on when the data was saved",
             limit_bytes / 2**20,
             "writes fail with OOM" if info["maxmemory_policy"] == "noeviction" else "keys are evicted",
+        )
+
+
+def warn_if_replica_over_limit(engine: Engine) -> None:
+    """Log a warning if a replica's data is far above `maxmemory`, which applies only after a promotion."""
+    info = engine.info("memory")
+    limit_bytes = int(info["maxmemory"])
+    used_bytes = int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])
+    if 0 < limit_bytes * REPLICA_TOLERANCE < used_bytes and info["value_compression"] == "no":
+        log.warning(
+            "the data exceeds maxmemory, so as a primary this node %s; raise maxmemory, or set "
+            "`value-compression yes` if its source has that setting",
+            "rejects writes" if info["maxmemory_policy"] == "noeviction" else "evicts keys",
         )

@@ -12,7 +12,6 @@ from types import TracebackType
 from typing import Self
 
 from pycluster.node._engine import ControlRequest, Engine
-from pycluster.node.process.compression_marker import CompressionMarker
 from pycluster.node.process.engine_log import flush_engine_log
 from pycluster.node.process.loading import warn_if_over_limit
 
@@ -32,7 +31,6 @@ class StartupLoop:
 
     Args:
         engine: An engine that is already listening.
-        compression_marker: Checks the load, and records changes of `value-compression`.
         on_loaded: Called in the thread as soon as there is nothing left to load.
 
     Attributes:
@@ -40,13 +38,10 @@ class StartupLoop:
         is_loaded: Whether ``on_loaded`` has been called.
     """
 
-    def __init__(
-        self, engine: Engine, compression_marker: CompressionMarker, on_loaded: Callable[[], None]
-    ) -> None:
+    def __init__(self, engine: Engine, on_loaded: Callable[[], None]) -> None:
         self.pending_requests: list[ControlRequest] = []
         self.is_loaded = False
         self._engine = engine
-        self._compression_marker = compression_marker
         self._on_loaded = on_loaded
         self._failure: Exception | None = None
         self._is_stopped = False
@@ -74,9 +69,7 @@ class StartupLoop:
         poller.register(self._engine.fileno(), select.POLLIN)
         try:
             was_loading = self._engine.is_loading
-            config_changes = self._engine.config_changes
             while not self._is_stopped:
-                self._compression_marker.check_load()
                 if not self.is_loaded and not self._engine.is_loading:
                     self.is_loaded = True
                     if was_loading:
@@ -86,9 +79,6 @@ class StartupLoop:
                 budget_us = TURN_BUDGET_US if self.is_loaded else LOADING_TURN_BUDGET_US
                 self.pending_requests += self._engine.turn(budget_us=budget_us)
                 flush_engine_log()
-                if self._engine.config_changes != config_changes:
-                    config_changes = self._engine.config_changes
-                    self._compression_marker.record_setting()
         except Exception as exc:
             # `__exit__` re-raises the error, which stops the node like any other engine error.
             self._failure = exc

@@ -16,6 +16,7 @@ import attrs
 import trio
 
 from pycluster.node._engine import Engine, EngineError
+from pycluster.node.process.loading import warn_if_replica_over_limit
 from pycluster.node.replication.apply_failures import ApplyFailures
 from pycluster.node.replication.handshake import (
     NO_REPLICATION_ID,
@@ -28,7 +29,6 @@ from pycluster.node.replication.handshake import (
 from pycluster.node.replication.lease_wait import NO_LEASE_MESSAGE, wait_for_lease
 from pycluster.node.replication.link_errors import LinkErrorTracker
 from pycluster.node.replication.link_stream import LinkStream, open_link
-from pycluster.node.replication.replica_memory import warn_if_replica_exceeds_limit
 from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
@@ -181,7 +181,7 @@ class PrimaryLink:
     def become_primary(self) -> None:
         """Stop replicating and become a primary. Raises `EngineError`."""
         if not self._is_primary:
-            warn_if_replica_exceeds_limit(self._engine)
+            warn_if_replica_over_limit(self._engine)
             self._engine.become_primary()
             self._is_primary = True
             self._switch_primary(None)
@@ -201,7 +201,7 @@ class PrimaryLink:
                     self._synced = trio.Event()
                     self._is_synced = True
                     self._apply_failures.record_synced()
-                    warn_if_replica_exceeds_limit(self._engine)
+                    warn_if_replica_over_limit(self._engine)
                 self.on_change()
             elif event == "promoted":
                 log.info("promoted to primary by the former primary's FAILOVER")

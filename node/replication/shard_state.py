@@ -25,14 +25,12 @@ from pycluster.node.replication.backfill_monitor import BackfillMonitor
 from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.misconf import write_rejection_reason
 from pycluster.node.replication.reachability import ReachabilityProber
-from pycluster.node.replication.replica_memory import is_oversized
 from pycluster.node.replication.shard_persistence import ShardSaver
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-COMPRESSION_SETTING = "value-compression"
 NO_FAILOVER_SETTING = "cluster-replica-no-failover"
 STREAM_IDLE_TIMEOUT_S = 0.02
 """A replication stream that is idle for this long is considered drained, even without EOF."""
@@ -150,8 +148,6 @@ class ShardState:
             is_syncing=is_syncing,
             probe=probe,
             backfill=self.backfills.read(),
-            compresses=self._engine.config_get(COMPRESSION_SETTING)[COMPRESSION_SETTING] == "yes",
-            is_oversized=self.is_fenced and is_oversized(self._engine),
             save=self.saver.report,
             settings_version=self.settings_version,
         )

@@ -14,7 +14,6 @@ from pathlib import Path
 
 from pycluster.node._engine import DirectoryLockedError, Engine
 from pycluster.node.process import loading
-from pycluster.node.process.compression_marker import CompressionMarker
 from pycluster.node.process.listening import listen, listen_memcached, listen_unix
 from pycluster.node.process.startup_loop import StartupLoop
 from pycluster.node.settings.baseline import current_settings
@@ -37,15 +36,14 @@ def run_standalone(spec: StandaloneSpec) -> bool:
 
     Raises:
         DirectoryLockedError: persistence is enabled, but another node has locked the directory.
-        EngineError: a setting is unknown or out of range, or a data file is corrupt or fits only with
-            `value-compression`.
+        EngineError: a setting is unknown or out of range, or a data file is corrupt.
         ListenError: the port is in use, or the address does not belong to this machine.
     """
     with pid_file(spec.settings.get("pidfile", "")):
         signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED_SIGNALS)
         node = open_standalone(spec)
         spec.on_listening()
-        with StartupLoop(node.engine, node.compression_marker, spec.on_ready) as startup_loop:
+        with StartupLoop(node.engine, spec.on_ready) as startup_loop:
             from pycluster.node.process.host_loop import HostLoop
             from pycluster.node.server import prepare_process
             from pycluster.node.standalone.server import serve_standalone
@@ -81,9 +79,11 @@ def open_standalone(spec: StandaloneSpec) -> ListeningNode:
     if spec.settings_file is not None:
         spec.settings_file.record_startup_adjustments(current_settings(engine))
     _lock_directory(engine, saves_by_default=spec.saves_by_default)
-    compression_marker = CompressionMarker(engine, cluster_path=None)
+    if Path(engine.config_get("dbfilename")["dbfilename"] + ".value-compression").exists():
+        # Release 0.5.0 recorded the setting in this marker file.
+        engine.assume_compressed_files()
     loading.begin_loading(engine, loading.find_stored_data(engine, Path()))
-    return ListeningNode(spec, engine, port or tls_port, compression_marker)
+    return ListeningNode(spec, engine, port or tls_port)
 
 
 def _lock_directory(engine: Engine, *, saves_by_default: bool) -> None:

@@ -55,7 +55,6 @@ async def serve_standalone(
         {**config_table, **acl_table, **ReplicationCommands(replication, failover).table()},
         replication,
         turns,
-        node.compression_marker,
         tasks_after_load=(notify_ready, replication.run, failover.run),
         exit_if_save_fails=spec.exit_if_save_fails,
         exit_on_second_sigint=True,

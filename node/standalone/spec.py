@@ -5,7 +5,6 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from pycluster.node._engine import Engine
-from pycluster.node.process.compression_marker import CompressionMarker
 from pycluster.runtime.lifecycle import service_manager
 
 if TYPE_CHECKING:
@@ -53,4 +52,3 @@ class ListeningNode(NamedTuple):
     spec: StandaloneSpec
     engine: Engine
     port: int
-    compression_marker: CompressionMarker

@@ -21,7 +21,7 @@ from pycluster.supervisor.diagnostics.cluster_checks import (
     check_users,
 )
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
-from pycluster.supervisor.diagnostics.compression_checks import check_compression, check_stopped_compression
+from pycluster.supervisor.diagnostics.compression_checks import check_compression
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
 from pycluster.supervisor.diagnostics.findings import STOPPED_KIND, ClusterFiles, Finding, check_files
@@ -127,8 +127,6 @@ def run_checks(
         findings += check_backups(directory.path, config.cluster_id, format_cmd)
         findings += check_duties(host.saved.committed_map, format_cmd) if host.saved else ()
         findings += check_followers(followed_databases(host), format_cmd)
-    else:
-        findings += check_stopped_compression(directory, config, format_cmd)
     return [
         attrs.evolve(each, remedy=each.remedy.preceded_by(supervisor))
         if supervisor is not None and each.remedy.needs_supervisor
@@ -224,7 +222,7 @@ def _check_running_cluster(
     cluster = attrs.evolve(cluster, recovery_remedies=recovery_remedies(host, cluster, supervisor))
     yield from check_resources(cluster, host.directory.path)
     yield from check_headroom(host.directory, cluster)
-    yield from check_compression(host.directory, cluster)
+    yield from check_compression(cluster)
     yield from check_replication(cluster)
     yield from check_indexes(cluster)
     yield from check_replies(cluster)

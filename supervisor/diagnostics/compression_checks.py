@@ -1,4 +1,4 @@
-"""The checks of `doctor` for `value-compression`: missing settings, large allowances and the saving."""
+"""The checks of `doctor` for `value-compression`: large allowances and the saving."""
 
 import time
 from collections.abc import Iterator, Sequence
@@ -7,16 +7,11 @@ from pycluster.cluster.view import NodeRecord, Role
 from pycluster.supervisor.connections.exchange import Query
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.diagnostics.context import CheckContext
-from pycluster.supervisor.diagnostics.decompression import starts_with_compression
 from pycluster.supervisor.diagnostics.findings import Finding
-from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.diagnostics.remedies import Remedy
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.state.collector import query_nodes
 from pycluster.supervisor.state.sample import locate_node
-from pycluster.supervisor.wording import join_truncated
 
 SAVING_BYTES_MIN = 16 << 20
 SAVING_SHARE_MIN = 0.2
@@ -30,7 +25,7 @@ _ESTIMATE_COMMAND = ("MEMORY", "COMPRESSION-ESTIMATE")
 _ESTIMATE_QUERY = Query([_ESTIMATE_COMMAND], lambda replies: _parse_estimate(replies[_ESTIMATE_COMMAND]))
 
 
-def check_compression(directory: ClusterDirectory, cluster: CheckContext) -> Iterator[Finding]:
+def check_compression(cluster: CheckContext) -> Iterator[Finding]:
     """Check the nodes that have replied to `doctor`. Blocks while they estimate their saving."""
     remedy = Remedy(
         "switch it on for all nodes",
@@ -39,24 +34,6 @@ def check_compression(directory: ClusterDirectory, cluster: CheckContext) -> Ite
     )
     nodes = [node for node in cluster.view.nodes if node.node_id in cluster.replies]
     compressing = {node.node_id for node in nodes if cluster.replies[node.node_id].compresses}
-    shards = {node.shard_id for node in nodes if node.node_id in compressing and node.role is Role.PRIMARY}
-    if lacking := [node for node in nodes if node.shard_id in shards and node.node_id not in compressing]:
-        yield Finding(
-            kind="compression",
-            where=join_truncated([*map(cluster.node_name, lacking)]),
-            problem=f"{COMPRESSION_SETTING} is on at the primary but not at this replica, so the data may "
-            "not fit after a failover",
-            remedy=remedy,
-        )
-    plans = [plan for plan in cluster.config.active_nodes if plan.node_id in compressing]
-    if temporary := _starting_without_compression(directory, cluster.config, plans):
-        yield Finding(
-            kind="compression-override",
-            where=join_truncated(temporary),
-            problem=f"{COMPRESSION_SETTING} is on only until the node restarts, so the data may not fit then",
-            remedy=remedy,
-            is_note=True,
-        )
     yield from _check_allowances(cluster, nodes)
     primaries = [node for node in nodes if node.role is Role.PRIMARY and node.node_id not in compressing]
     used_bytes = sum(cluster.replies[node.node_id].number("used_memory") for node in primaries)
@@ -70,22 +47,6 @@ def check_compression(directory: ClusterDirectory, cluster: CheckContext) -> Ite
             problem=f"{COMPRESSION_SETTING} would save about {saved_bytes / 2**20:.0f} MiB of the "
             f"{used_bytes / 2**20:.0f} MiB that the primaries use",
             remedy=remedy,
-            is_note=True,
-        )
-
-
-def check_stopped_compression(
-    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
-) -> Iterator[Finding]:
-    """Report the nodes of a stopped cluster that compressed their data, but would start without doing so."""
-    marked = [plan for plan in config.active_nodes if directory.compression_markers(plan)]
-    if names := _starting_without_compression(directory, config, marked):
-        yield Finding(
-            kind="compression-override",
-            where=join_truncated(names),
-            problem=f"the data was saved with {COMPRESSION_SETTING} on, but the node would start without it, "
-            "and refuses to start if the data then exceeds maxmemory",
-            remedy=Remedy("start with the setting", format_cmd(f"up --detach --{COMPRESSION_SETTING} yes")),
             is_note=True,
         )
 
@@ -105,17 +66,6 @@ def _check_allowances(cluster: CheckContext, nodes: Sequence[NodeRecord]) -> Ite
                     "which evicts the excess; to keep the keys, first raise it by more than the excess"
                 ),
             )
-
-
-def _starting_without_compression(
-    directory: ClusterDirectory, config: ClusterConfig, plans: Sequence[NodePlan]
-) -> list[str]:
-    """Return the names of those local nodes whose stored settings lack compression."""
-    try:
-        return [plan.name for plan in plans if not starts_with_compression(directory, config, plan)]
-    except SupervisorError:
-        # Such a node does not start at all, and then reports its unreadable file.
-        return []
 
 
 def _estimate_saving(cluster: CheckContext, primaries: Sequence[NodeRecord]) -> int:

@@ -5,13 +5,11 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 import attrs
-import trio
 
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.supervisor.connections.exchange import Query
-from pycluster.supervisor.connections.probe import PROBE_TIMEOUT_S
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -26,9 +24,10 @@ from pycluster.supervisor.report.limits import describe_ports
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.settings.memory import NOEVICTION, total_memory_bytes
 from pycluster.supervisor.settings.port_entries import names_at_port
-from pycluster.supervisor.state.collector import Collector, query_nodes
+from pycluster.supervisor.state.collector import query_nodes
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.sample import local_nodes
+from pycluster.supervisor.wording import format_mib
 
 FILE_EXPANSION_MAX = 100
 """An upper bound for the memory of a data file's contents, as a multiple of its size. LZF reaches 88."""
@@ -112,7 +111,7 @@ def predict_decompression(
         reply = replies.get(plan.node_id)
         if reply is not None and reply.number("used_memory") and not reply.is_loading:
             nodes.append(_measure(before, after, plan, reply))
-        elif starts_with_compression(directory, before, plan) or directory.compression_markers(plan):
+        elif starts_with_compression(directory, before, plan):
             bound_bytes = FILE_EXPANSION_MAX * _stored_bytes(directory.node_directory(plan), before.settings)
             share_bytes = available_bytes // len(plans)
             limit_bytes = min(maxmemory_bytes(after, plan.plain_port) or share_bytes, share_bytes)
@@ -124,40 +123,6 @@ def predict_decompression(
             f"{describe_ports(unknown, ())}: the data may not fit in memory without {COMPRESSION_SETTING}, "
             "and cannot be measured on a node that is stopped, loading or not responding"
         )
-    return losses
-
-
-def describe_oversized_replicas(
-    directory: ClusterDirectory, plans: Sequence[NodePlan] | None
-) -> list[str] | None:
-    """Describe the harm if primaries switch over to replicas that do not compress. Blocks.
-
-    Args:
-        directory: The cluster directory.
-        plans: The local nodes that switch over, or None for the primaries of all hosts. A local node is
-            assumed to compress if it does not respond.
-
-    Returns:
-        One line per replica, or None if the replicas are unknown because the bus does not respond.
-    """
-    collector = Collector(directory, _MEMORY_QUERY, timeout_s=PROBE_TIMEOUT_S, include_remote=True)
-    sample = trio.run(collector.collect)
-    if sample.bus is None:
-        return None
-    shards = {
-        shard_id
-        for shard_id, primary in sample.primaries.items()
-        if (plans is None or any(plan.node_id == primary.node_id for plan in plans))
-        and (info.compresses if (info := sample.replies.get(primary.node_id)) else plans is not None)
-    }
-    losses = []
-    for node in sample.nodes:
-        if (reply := node.reply) is None or reply.compresses or sample.shard_of(node.plan) not in shards:
-            continue
-        needed_bytes = reply.counted_bytes + reply.number("value_compression_saved_bytes")
-        if 0 < (limit_bytes := reply.number("maxmemory")) < needed_bytes:
-            evicts = reply.info.get("maxmemory_policy") != NOEVICTION
-            losses.append(f"{node.name}: {_describe_excess(needed_bytes, limit_bytes, evicts=evicts)}")
     return losses
 
 
@@ -174,16 +139,16 @@ def describe_growth(config: ClusterConfig, nodes: Sequence[NodeGrowth], availabl
     ]
     if (growth_bytes := sum(each.growth_bytes for each in nodes)) > (free_bytes := max(available_bytes, 0)):
         losses.append(
-            f"without {COMPRESSION_SETTING} the nodes need another {_format_mib(growth_bytes)}, but the host "
-            f"has only {_format_mib(free_bytes)} available, so the OOM killer may terminate them"
+            f"without {COMPRESSION_SETTING} the nodes need another {format_mib(growth_bytes)}, but the host "
+            f"has only {format_mib(free_bytes)} available, so the OOM killer may terminate them"
         )
     return losses
 
 
 def _describe_excess(needed_bytes: int, limit_bytes: int, *, evicts: bool) -> str:
     return (
-        f"without {COMPRESSION_SETTING} a node needs {_format_mib(needed_bytes)}, but maxmemory is "
-        f"{_format_mib(limit_bytes)}, so {'keys will be evicted' if evicts else 'writes will fail with OOM'}"
+        f"without {COMPRESSION_SETTING} a node needs {format_mib(needed_bytes)}, but maxmemory is "
+        f"{format_mib(limit_bytes)}, so {'keys will be evicted' if evicts else 'writes will fail with OOM'}"
     )
 
 
@@ -218,7 +183,3 @@ def _free_memory_bytes() -> int:
     """Return the memory that the machine can provide without swapping, or all of it if that is unknown."""
     found = _AVAILABLE_PATTERN.search(Path("/proc/meminfo").read_text())
     return int(found[1]) * 1024 if found else total_memory_bytes()
-
-
-def _format_mib(size_bytes: int) -> str:
-    return f"{size_bytes / 2**20:.1f} MiB"

@@ -26,7 +26,6 @@ from pathlib import Path
 import attrs
 
 from pycluster.node.file_names import NODE_RECORD_FILE_NAME
-from pycluster.node.marker_name import COMPRESSION_MARKER_SUFFIX
 from pycluster.runtime import clock
 from pycluster.runtime.files import make_private, replace_file
 from pycluster.runtime.member_login import secrets_of
@@ -212,10 +211,6 @@ class ClusterDirectory:
     def node_record_file(self, plan: NodePlan) -> Path:
         """Return the path of the record that holds the node's id and its current process."""
         return self.node_directory(plan) / NODE_RECORD_FILE_NAME
-
-    def compression_markers(self, plan: NodePlan) -> list[Path]:
-        """Return the existing files that record that the node's data may fit only when compressed."""
-        return list(self.node_directory(plan).glob(f"*{COMPRESSION_MARKER_SUFFIX}"))
 
     def node_log(self, plan: NodePlan) -> Path:
         return self.node_directory(plan) / "node.log"

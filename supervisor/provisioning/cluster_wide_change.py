@@ -99,6 +99,7 @@ def _with_retries(
         change = build_change(cluster_map.settings)
         # A cluster-wide value replaces those that clients have set at ports.
         replaced = entries_for_settings((each.name for each in cluster_map.settings.entries), change.given)
+        replaced = [name for name in replaced if name not in change.given]
         change = attrs.evolve(change, taken_back=tuple(dict.fromkeys((*change.taken_back, *replaced))))
         _check_utf8(change)
         try:

@@ -18,7 +18,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes, port_overrides
 from pycluster.supervisor.report.limits import describe_limit, describe_ports
 from pycluster.supervisor.settings.memory import NOEVICTION
-from pycluster.supervisor.wording import join_truncated, pluralize
+from pycluster.supervisor.wording import format_mib, join_truncated, pluralize
 
 QUERY_TIMEOUT_S = 2.0
 _RDB_HEADER_BYTES = 512
@@ -148,7 +148,7 @@ def predict_new_replicas(
         elif usage.evicts:
             losses += _describe_evictions(label, limit, [usage])
         else:
-            losses.append(f"{label}, but holds {_format_mib(usage.used_bytes)}: writes will fail with OOM")
+            losses.append(f"{label}, but holds {format_mib(usage.used_bytes)}: writes will fail with OOM")
     return Impact(losses=losses, remedy="To avoid that, give this host a larger --cache or --maxmemory.")
 
 
@@ -164,8 +164,8 @@ def describe_replica_overflow(
     if usage is None or usage.evicts or not 0 < limit_bytes < min(usage.used_bytes, usage.limit_bytes):
         return ""
     return (
-        f"the port holds {_format_mib(usage.used_bytes)} and cannot evict, but a replica's maxmemory would "
-        f"be {_format_mib(limit_bytes)}"
+        f"the port holds {format_mib(usage.used_bytes)} and cannot evict, but a replica's maxmemory would "
+        f"be {format_mib(limit_bytes)}"
     )
 
 
@@ -187,7 +187,7 @@ def _describe_evictions(label: str, limit_bytes: int, usage: Iterable[_MemoryUsa
     excess = sum(min(max(each.used_bytes - limit_bytes, 0), each.data_bytes) for each in primaries)
     total = sum(each.data_bytes for each in primaries)
     return (
-        [f"{label}: up to {_format_mib(excess)} of {_format_mib(total)} of data will be evicted"]
+        [f"{label}: up to {format_mib(excess)} of {format_mib(total)} of data will be evicted"]
         if excess
         else []
     )
@@ -286,7 +286,3 @@ def _memory_from_snapshot(
         data_bytes=used,
         keys=None,
     )
-
-
-def _format_mib(size_bytes: int) -> str:
-    return f"{max(size_bytes / 2**20, 0.1):.1f} MiB"

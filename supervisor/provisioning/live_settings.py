@@ -135,10 +135,6 @@ def apply_to_running_nodes(
     problems: list[tuple[str, str]] = []
     resized: list[Target] = []
     settings_rejected = False
-    for plan in before.nodes:
-        changes = changed_settings(before, after, plan, dropped)
-        if COMPRESSION_SETTING in changes and not is_compression_on(changes):
-            problems += [(plan.name, text) for text in _remove_compression_markers(directory, plan)]
     alive = adoption.running_nodes(directory, before)
     plans = [plan for plan in before.nodes if plan.node_id in alive]
     identities = [alive[plan.node_id].identity for plan in plans]
@@ -286,16 +282,6 @@ def _has_unequal_limits(target: Target) -> bool:
     except OSError:
         # The node has applied the setting, and a busy or restarting node is not worth waiting for.
         return False
-
-
-def _remove_compression_markers(directory: ClusterDirectory, plan: NodePlan) -> list[str]:
-    """Let a node start without compression after a confirmed change, even if it is down. Return errors."""
-    try:
-        for path in directory.compression_markers(plan):
-            path.unlink(missing_ok=True)
-    except OSError as exc:
-        return [f"cannot remove {exc.filename}: {exc.strerror}"]
-    return []
 
 
 def changed_settings(

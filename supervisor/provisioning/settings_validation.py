@@ -58,7 +58,12 @@ _CLUSTER_MANAGED_SETTINGS = {
 
 
 def check_change(
-    directory: ClusterDirectory, config: ClusterConfig, given: Mapping[str, str], unset: Sequence[str]
+    directory: ClusterDirectory,
+    config: ClusterConfig,
+    given: Mapping[str, str],
+    unset: Sequence[str],
+    *,
+    is_forced: bool = False,
 ) -> list[str]:
     """Raise `InputError` if these settings cannot be applied cluster-wide. Queries the running local nodes.
 
@@ -96,8 +101,7 @@ def check_change(
     if names:
         directory.check_writable(after)
     losses = predict_decompression(directory, config, after, nodes_switching_off(after, [*given, *unset]))
-    if losses and port_entries(given):
-        # A client of a port cannot confirm.
+    if losses and port_entries(given) and not is_forced:
         command = format_command(f"config set {COMPRESSION_SETTING} no", directory.path)
         raise InputError(f"{'; '.join(losses)}; raise maxmemory, or confirm with `{command}`")
     return losses

@@ -171,7 +171,9 @@ def confirm_data_loss(
     maxmemory = up_options.settings.get("maxmemory")
     is_running = adoption.running_supervisor(directory) is not None
     # A stopped cluster refuses to close a plain or Redis port.
-    switches_off = COMPRESSION_SETTING in up_options.settings and not is_compression_on(up_options.settings)
+    switches_off = COMPRESSION_SETTING in up_options.settings and not (
+        is_compression_on(up_options.settings) and is_compression_on(after.settings)
+    )
     if (after == before and maxmemory is None and not switches_off) or (
         up_options.closed_shard_ports and not is_running
     ):

@@ -65,6 +65,7 @@ from pycluster.supervisor.startup.checks import (
     plan_change,
     validated_config,
 )
+from pycluster.supervisor.startup.compression_migration import migrate_compression
 from pycluster.supervisor.startup.description import adopt_description, review_start, with_side_effects
 from pycluster.supervisor.startup.reconfigure import (
     apply_cluster_wide_options,
@@ -176,6 +177,7 @@ def _claim_existing(
     check_join(directory, up_options)
     is_start, start = adoption.running_supervisor(directory) is None, StartFacts()
     if is_start or is_replacement:
+        migrate_compression(directory, before)
         up_options, start = review_start(directory, before, up_options)
     config, up_options, kept = plan_change(directory, before, up_options)
     check_running_nodes(directory, before, config)
@@ -264,6 +266,7 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions, *, assume_y
         config = config.with_cluster_wide_settings(cluster_map.settings)
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
         store_user_history(directory, history)
+        notes += describe_overridden_options(config, up_options, ())
         print_notes([*notes, *join_user_notes(config, joiner.cluster.settings, history)])
         return DirectoryClaim(
             directory=directory,

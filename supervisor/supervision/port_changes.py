@@ -51,6 +51,7 @@ class _Wanted(NamedTuple):
 
     entries: Mapping[str, str]
     unchanged: Collection[str]
+    is_forced: bool = False
 
 
 class _AlreadyCommittedError(Exception):
@@ -115,7 +116,7 @@ class PortChanges:
             ):
                 since = min((config.common[name].version - 1 for name in entries), default=since)
                 raise _AlreadyCommittedError
-            return ChangeSettings(since=common.version, given=wanted.entries)
+            return ChangeSettings(since=common.version, given=wanted.entries, is_forced=wanted.is_forced)
 
         try:
             change_cluster_settings(self._tree.directory, build_change)
@@ -146,7 +147,9 @@ def _set_settings(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
             raise InputError(f"{name}: the value is not valid UTF-8")
         if not (name in FAILOVER_SETTINGS and name in unchanged and value == _configured(config, port, name)):
             entries[PortEntry(port, name).name] = value
-    return _Wanted(entries, [PortEntry(port, name).name for name in unchanged])
+    return _Wanted(
+        entries, [PortEntry(port, name).name for name in unchanged], request.get("is_forced", False)
+    )
 
 
 def _configured(config: ClusterConfig, port: int, name: str) -> str:

@@ -43,6 +43,7 @@ from pycluster.supervisor.startup.backup_options import BackupOptions
 from pycluster.supervisor.startup.claim import DirectoryClaim
 from pycluster.supervisor.supervision.children import Child, ChildEvent
 from pycluster.supervisor.supervision.cluster_meet import meet
+from pycluster.supervisor.supervision.compression_sync import CompressionSync
 from pycluster.supervisor.supervision.declared_users import STARTUP_TIMEOUT_S, DeclaredUsers
 from pycluster.supervisor.supervision.described_host import DescribedHost
 from pycluster.supervisor.supervision.description_sync import DescriptionSync
@@ -112,6 +113,7 @@ class SupervisorRun:
         )
         self._reporter = ClusterReporter(directory, self._tree, self._settings_sync)
         self._may_sync_settings = trio.Event()
+        self._compression = CompressionSync(self._tree, self._settings_sync)
         self._port_changes = PortChanges(self._tree, self._settings_sync)
         self._backups = BackupScheduler(directory.path, lambda: self._config.cluster_id)
         self._reconfiguration = Reconfiguration(
@@ -171,6 +173,7 @@ class SupervisorRun:
                 self._may_sync_settings.set()
                 tasks.start_soon(self._users.commit)
                 tasks.start_soon(self._description.run)
+                tasks.start_soon(self._compression.run)
                 tasks.start_soon(self._backups.run)
                 tasks.start_soon(self._placement.start_port_replicas)
                 tasks.start_soon(remove_replaced_hosts, self._directory)
@@ -330,6 +333,8 @@ class SupervisorRun:
             case "Status":
                 return {"t": "Report", "report": (await self.report()).to_plain()}
             case "Restart":
+                if not request.get("force"):
+                    await self._compression.wait_committed()
                 problem = await self._restarter.restart(
                     str(request.get("node")),
                     is_forced=bool(request.get("force")),
@@ -358,12 +363,18 @@ class SupervisorRun:
             case "Wait":
                 return await self._handle_wait(request.get("without_pids"))
             case "Configure":
-                return await self._description.change(
-                    partial(self._reconfiguration.configure, request), request
-                )
+                try:
+                    return await self._description.change(
+                        partial(self._reconfiguration.configure, request), request
+                    )
+                finally:
+                    self._compression.recheck()
             case "TrySettings":
                 given, unset = request["given"], request["taken_back"]
-                check = partial(check_change, self._directory, self._config, given, unset)
+                is_forced = bool(request.get("is_forced"))
+                check = partial(
+                    check_change, self._directory, self._config, given, unset, is_forced=is_forced
+                )
                 if facts := facts_among(given):
                     check = partial(predict_replica_losses, self._directory, self._config, facts)
                 return {"t": "Done", "losses": await trio.to_thread.run_sync(check)}

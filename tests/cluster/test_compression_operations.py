@@ -1,11 +1,8 @@
 """Operating a cluster whose data fits only with `value-compression`."""
 
 import json
-import os
 import random
 import re
-import signal
-import subprocess
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -71,6 +68,15 @@ def assert_refused(cli: CommandLine, *args: str, because: str) -> None:
 def start(cli: CommandLine, *options: str) -> int:
     port = find_free_port_range(6)
     cli.succeed("up", "-d", "--nodes", "1", "--replicas", "0", "--port", str(port), *options)
+    return port
+
+
+def join(cli: CommandLine, first: CommandLine, *options: str) -> int:
+    port = find_free_port_range(2)
+    cli.succeed(
+        *("up", "-d", "--nodes", "1", "--port", str(port), "--bus-port", str(free_port()), *options),
+        *("--join", f"127.0.0.1:{first.config.bus_port}", "--secret-file", str(first.path / "secret")),
+    )
     return port
 
 
@@ -261,7 +267,7 @@ def test_setting_from_a_port_survives_up_and_is_checked_on_every_shard(command_l
         assert client.dbsize() == KEYS
 
 
-def test_doctor_estimates_the_saving_and_restart_protects_a_temporary_setting(
+def test_doctor_estimates_the_saving_and_a_node_port_makes_the_setting_permanent(
     command_line: CommandLine,
 ) -> None:
     port = start(command_line)
@@ -276,16 +282,27 @@ def test_doctor_estimates_the_saving_and_restart_protects_a_temporary_setting(
     assert int(note["problem"].split("about ")[1].split()[0]) == pytest.approx(saved_mib, rel=0.25)
 
     command_line.succeed("config", "set", "maxmemory", LIMIT)
-    refused = command_line.run("restart", str(port))
-    assert (refused.returncode, f"config set {SETTING} yes" in refused.stderr) == (2, True), refused.stderr
+    command_line.succeed("restart", str(port))
+    assert_intact(port)
+    command_line.succeed("down")
+    command_line.succeed("up", "-d")
     assert_intact(port)
 
-    command_line.succeed("down")
-    _stopped, note = json.loads(command_line.succeed("doctor", "--json"))["notes"]
-    assert (note["kind"], f"--{SETTING} yes" in note["command"]) == ("compression-override", True)
-    command_line.shell(note["command"])
-    assert_intact(port)
-    wait_until_resolved(command_line, SETTING)
+
+def test_config_set_at_a_node_port_applies_to_the_replica(command_line: CommandLine) -> None:
+    port = find_free_port_range(6)
+    options = ("--port", str(port), "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru")
+    command_line.succeed("up", "-d", "--nodes", "2", "--replicas", "1", *options)
+    with redis.Redis(port=port) as primary, redis.Redis(port=port + 1) as replica:
+        replica.config_set(SETTING, "yes")
+        fill(port)
+        wait_until(lambda: replica.dbsize() == KEYS, "replication")
+        with pytest.raises(redis.ResponseError, match="FORCE"):
+            replica.config_set(SETTING, "no")
+        assert_intact(port)
+        replica.execute_command("CONFIG", "SET", SETTING, "no", "FORCE")
+        assert [memory(each)["value_compression"] for each in (port, port + 1)] == ["no", "no"]
+        wait_until(lambda: primary.dbsize() < KEYS, "eviction")
 
 
 @pytest.mark.parametrize("is_raised_first", [False, pytest.param(True, marks=pytest.mark.extended)])
@@ -318,16 +335,10 @@ def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(
 def test_every_host_checks_its_own_nodes_before_switching_off(
     command_line: CommandLine, tmp_path: Path
 ) -> None:
-    bus_port = free_port()
-    keeps_suspended_node = ("--cluster-node-timeout", "240000")
-    port = start(command_line, "--maxmemory", "64mb", "--bus-port", str(bus_port), *keeps_suspended_node)
-    other, other_port = CommandLine(tmp_path / "other"), find_free_port_range(2)
+    port = start(command_line, "--maxmemory", "64mb", "--bus-port", str(free_port()))
+    other = CommandLine(tmp_path / "other")
     try:
-        other.succeed(
-            *("up", "-d", "--nodes", "1", "--port", str(other_port), "--bus-port", str(free_port())),
-            *("--join", f"127.0.0.1:{bus_port}", "--secret-file", str(command_line.path / "secret")),
-            *("--maxmemory", LIMIT),
-        )
+        other_port = join(other, command_line, "--maxmemory", LIMIT)
         command_line.succeed("up", f"--{SETTING}", "yes")
         fill(port)
         with redis.Redis(port=other_port) as replica:
@@ -335,37 +346,44 @@ def test_every_host_checks_its_own_nodes_before_switching_off(
         for args in (("config", "unset", SETTING), ("up", f"--{SETTING}", "no")):
             assert_refused(command_line, *args, because=f"port {other_port}: without {SETTING}")
         assert memory(other_port)["value_compression"] == "yes"
-
-        with redis.Redis(port=other_port) as replica:
-            replica.execute_command("CONFIG", "SET", SETTING, "no", "FORCE")
-            # The replica has not decompressed its values yet.
-            with pytest.raises(redis.ResponseError, match=f"{SETTING} is off"):
-                replica.execute_command("CLUSTER", "FAILOVER")
-        assert "on at the primary but not at this replica" in command_line.run("doctor").stdout
-        for options in ([str(port)], [str(port), "--force"], ["--rolling"]):
-            refused = command_line.run("restart", *options)
-            assert (refused.returncode, "could take over" in refused.stderr) == (2, True), refused.stderr
-        refused = other.run("restart", "--rolling", "--all-hosts")
-        assert (refused.returncode, "could take over" in refused.stderr) == (2, True), refused.stderr
-        assert_intact(port)
-        # The check must not depend on a reply from the primary.
-        os.kill(command_line.pids()[str(port)], signal.SIGSTOP)
-        stopped = command_line.run("down")
-        assert (stopped.returncode, "could take over" in stopped.stderr) == (0, True), stopped.stderr
     finally:
         other.run("down")
 
 
-@pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
-def test_standalone_node_warns_if_a_copied_file_fits_only_when_compressed(
-    backup: Path, tmp_path: Path, policy: str
+def test_option_of_one_host_reaches_all_and_an_outdated_start_does_not_undo_a_change(
+    command_line: CommandLine, tmp_path: Path
 ) -> None:
-    [part] = json.loads((backup / "backup.json").read_text())["data"][0]["parts"]
-    (tmp_path / "dump.rdb").write_bytes((backup / part["file"]).read_bytes())
-    log = tmp_path / "warnings.log"
-    options = ("--dir", str(tmp_path), "--port", str(free_port()), "--logfile", str(log), "--save", "")
-    with running([*COMMAND, *options, "--maxmemory", LIMIT, "--maxmemory-policy", policy]):
-        wait_until(lambda: log.exists() and f"`{SETTING} yes`" in log.read_text(), "the warning")
+    port = start(command_line, "--bus-port", str(free_port()), f"--{SETTING}", "no")
+    other = CommandLine(tmp_path / "other")
+    try:
+        other_port = join(other, command_line, f"--{SETTING}", "yes")
+        wait_until(lambda: memory(port)["value_compression"] == "yes", "the setting of the new host")
+        command_line.succeed("config", "set", SETTING, "no")
+        other.succeed("down")
+        restarted = other.run("up", "-d", f"--{SETTING}", "yes")
+        assert (restarted.returncode, f"{SETTING} remains no" in restarted.stderr) == (0, True)
+        # A restart waits for any setting that the host has yet to commit.
+        other.succeed("restart", str(other_port))
+        assert [memory(each)["value_compression"] for each in (port, other_port)] == ["no", "no"]
+    finally:
+        other.run("down")
+
+
+@pytest.mark.parametrize("has_marker", [False, True])
+def test_standalone_node_loads_a_file_of_release_0_5_0(tmp_path: Path, has_marker: bool) -> None:
+    port, log = free_port(), tmp_path / "warnings.log"
+    options = (*standalone_options(tmp_path, port), "--logfile", str(log))
+    with running_server(*standalone_options(tmp_path, port), "--maxmemory", "0") as server:
+        fill(port)
+        server.terminate()
+        assert server.wait(EXIT_TIMEOUT_S) == 0
+    if has_marker:
+        (tmp_path / f"dump.rdb.{SETTING}").write_text(f"{SETTING} was on")
+    with running([*COMMAND, *options]):
+        expected = f"switched '{SETTING}' on" if has_marker else f"`{SETTING} yes`"
+        wait_until(lambda: log.exists() and expected in log.read_text(), "the log message")
+        if has_marker:
+            assert_intact(port)
 
 
 def standalone_options(folder: Path, port: int, *, appendonly: str = "no") -> tuple[str, ...]:
@@ -373,39 +391,32 @@ def standalone_options(folder: Path, port: int, *, appendonly: str = "no") -> tu
     return ("--dir", str(folder), "--port", str(port), "--appendonly", appendonly, *limit)
 
 
-def is_newer(path: Path, other: Path) -> bool:
-    return path.stat().st_mtime_ns > other.stat().st_mtime_ns
-
-
-def file_contents(folder: Path) -> dict[Path, bytes]:
-    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
-
-
-@pytest.mark.parametrize("appendonly", ["no", "yes"])
-def test_standalone_node_refuses_to_start_without_the_compression_that_its_files_need(
-    tmp_path: Path, appendonly: str
-) -> None:
-    port, marker = free_port(), tmp_path / f"dump.rdb.{SETTING}"
-    options = standalone_options(tmp_path, port, appendonly=appendonly)
+@pytest.mark.parametrize("files", ["snapshot", "aof", "aof-rewritten", "aof-of-commands"])
+def test_standalone_node_switches_on_the_compression_that_its_files_need(tmp_path: Path, files: str) -> None:
+    port = free_port()
+    options = standalone_options(tmp_path, port, appendonly="no" if files == "snapshot" else "yes")
     with running_server(*options) as server, redis.Redis(port=port) as client:
         client.config_set(SETTING, "yes")
         fill(port)
+        if files.startswith("aof-"):
+            client.config_set("aof-use-rdb-preamble", "no" if files == "aof-of-commands" else "yes")
+            client.bgrewriteaof()
+            wait_until(
+                lambda: list(tmp_path.glob("appendonlydir/*.base.*")) and is_rewritten(client), "a base"
+            )
         server.terminate()
         assert server.wait(EXIT_TIMEOUT_S) == 0
-    before = file_contents(tmp_path)
+    for _restart in range(2):
+        with running_server(*options, f"--{SETTING}", "no") as server:
+            wait_until(lambda: not memory(port)["value_compression_in_progress"], "the background pass")
+            assert_intact(port)
+            server.terminate()
+            assert server.wait(EXIT_TIMEOUT_S) == 0
 
-    refused = subprocess.run(
-        [*COMMAND, *options, f"--{SETTING}", "no"], capture_output=True, text=True, timeout=EXIT_TIMEOUT_S
-    )
-    assert refused.returncode == 1
-    assert f"`--{SETTING} yes`, or raise maxmemory, or delete {marker} to" in refused.stdout
-    assert file_contents(tmp_path) == before
 
-    with running_server(*options, f"--{SETTING}", "yes"):
-        assert_intact(port)
-    marker.unlink()
-    with running_server(*options), redis.Redis(port=port) as client:
-        wait_until(lambda: client.dbsize() < KEYS, "eviction")
+def is_rewritten(client: redis.Redis) -> bool:
+    info: Any = client.info("persistence")
+    return not (info["aof_rewrite_in_progress"] or info["aof_rewrite_scheduled"])
 
 
 @pytest.mark.parametrize("saves_again", [False, True])
@@ -418,19 +429,16 @@ def test_switching_off_keeps_protecting_a_snapshot_until_the_next_save(
     with running_server(*roomy) as server, redis.Redis(port=port) as client:
         fill(port)
         client.save()
-        marker = tmp_path / f"dump.rdb.{SETTING}"
         client.config_set(SETTING, "no")
-        wait_until(lambda: "switched off" in marker.read_text(), "the marker")
         if saves_again:
-            wait_until(lambda: client.save() and is_newer(tmp_path / "dump.rdb", marker), "a later save")
+            client.save()
         server.kill()
         server.wait(EXIT_TIMEOUT_S)
-    if saves_again:
-        with running_server(*options), redis.Redis(port=port) as client:
+    with running_server(*options), redis.Redis(port=port) as client:
+        if saves_again:
             wait_until(lambda: client.dbsize() < KEYS, "eviction")
-    else:
-        refused = subprocess.run([*COMMAND, *options], capture_output=True, text=True, timeout=EXIT_TIMEOUT_S)
-        assert (refused.returncode, f"delete {marker} to" in refused.stdout) == (1, True), refused.stdout
+        else:
+            assert_intact(port)
 
 
 def test_replica_without_compression_warns_that_a_promotion_would_evict(tmp_path: Path) -> None:
@@ -465,27 +473,25 @@ def test_node_whose_data_fitted_uncompressed_applies_a_lower_limit(tmp_path: Pat
         wait_until(lambda: client.dbsize() < KEYS - 1, "eviction")
 
 
-@pytest.mark.parametrize("value", ["yes", "no"])
-def test_crashed_node_stays_down_until_a_temporary_setting_is_resolved(
-    command_line: CommandLine, value: str
+@pytest.mark.parametrize("name", [f"dump.rdb.{SETTING}", "node.conf"])
+def test_marker_or_override_of_release_0_5_0_is_committed_for_the_shard(
+    command_line: CommandLine, name: str
 ) -> None:
-    port = start(command_line, "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru", "--save", "900 1")
-    with redis.Redis(port=port) as client:
-        client.config_set(SETTING, "yes")
-        fill(port)
-        client.save()
-        os.kill(client.info("server")["process_id"], signal.SIGKILL)
-    remedy = f"up --{SETTING} yes --dir {command_line.path}"
-    wait_until(lambda: remedy in command_line.run("status").stdout, "the refusal")
-    if value == "no":
-        assert_refused(command_line, "up", f"--{SETTING}", "no", because="may not fit")
-    command_line.succeed("up", f"--{SETTING}", value, "--yes")
-    wait_until(lambda: command_line.run("status").returncode == 0, "the restart")
-    if value == "yes":
-        assert_intact(port)
-    else:
-        with redis.Redis(port=port) as client:
-            wait_until(lambda: client.dbsize() < KEYS, "eviction")
+    port = find_free_port_range(6)
+    options = ("--port", str(port), "--maxmemory-policy", "allkeys-lru")
+    command_line.succeed("up", "-d", "--nodes", "2", "--replicas", "1", *options)
+    fill(port)
+    command_line.succeed("down")
+    folder = command_line.path / "nodes" / str(port)
+    (folder / name).write_text(f"{SETTING} yes\n")
+    assert_refused(
+        command_line, "up", "-d", f"--{SETTING}", "no", "--maxmemory", LIMIT, because="may not fit"
+    )
+    command_line.succeed("up", "-d")
+    wait_until(lambda: memory(port + 1)["value_compression"] == "yes", "the setting at the replica")
+    assert_intact(port)
+    assert [each for each in folder.iterdir() if SETTING in each.name] == []
+    assert SETTING not in (folder / "node.conf").read_text()
 
 
 def test_stopped_cluster_starts_without_compression_when_confirmed(command_line: CommandLine) -> None:

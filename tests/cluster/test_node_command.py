@@ -13,6 +13,8 @@ from redis.backoff import ExponentialBackoff
 from redis.retry import Retry
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.processes import running
+from support.server_program import COMMAND
+from support.waiting import wait_until
 
 from pycluster.node.spec import STATUS_UNSAVED
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -199,3 +201,28 @@ def test_port_in_use_gives_a_one_line_error(tmp_path: Path) -> None:
         done = CommandLine(tmp_path).run("node", "--port", str(port))
     assert done.returncode == 2
     assert done.stderr == f"pycluster: port {port} is in use\n"
+
+
+def test_config_set_during_the_load_keeps_the_append_only_file(tmp_path: Path) -> None:
+    options = ("--dir", str(tmp_path), "--save", "", "--appendonly", "yes")
+    with _node(*options) as (process, client):
+        wait_until(lambda: not client.info()["loading"], "the load")
+        client.mset({f"key:{index}": "x" * 1_000 for index in range(2_000)})
+        process.terminate()
+        assert process.wait(COMMAND_TIMEOUT_S) == 0
+    (held := tmp_path / "held.conf").write_text("key-load-delay 100000000\n")
+    port = find_free_port_range(1)
+    command = [*COMMAND, str(held), "--port", str(port), *options]
+    with running(command, stdout=subprocess.PIPE) as process, redis.Redis(port=port) as client:
+        assert process.stdout is not None
+        assert any("loading" in line for line in process.stdout)
+        client.config_set("hz", 11)
+        info = client.info()
+        assert (info["loading"], info["aof_rewrites"]) == (1, 0)
+        client.config_set("key-load-delay", 0)
+        wait_until(lambda: not client.info()["loading"], "the load")
+        process.terminate()
+        assert process.wait(COMMAND_TIMEOUT_S) == 0
+    with _node(*options) as (process, client):
+        wait_until(lambda: not client.info()["loading"], "the load")
+        assert client.dbsize() == 2_000

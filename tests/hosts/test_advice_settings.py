@@ -60,16 +60,6 @@ def test_lagging_host_and_node_are_reported_on_another_host(runbook: Runbook) ->
 
 
 @sampled
-def test_compression_is_switched_on_for_all_nodes(runbook: Runbook, single_host: Host) -> None:
-    cli = single_host.cli
-    _execute(runbook, single_host, PORT, "CONFIG SET value-compression yes")
-    temporary = advised_commands(cli, "on only until the node restarts")
-    assert [follow_advice(cli, "on at the primary but not at this replica")] == temporary
-    wait_until_resolved(cli, "value-compression")
-    runbook.finish(single_host)
-
-
-@sampled
 def test_full_redis_port_accepts_writes_again(runbook: Runbook, single_host: Host) -> None:
     require_program("redis-cli")
     cli = single_host.cli

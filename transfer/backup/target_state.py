@@ -10,6 +10,7 @@ from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import compression_overhead_bytes, keys_by_database
 from pycluster.runtime.polling import retry_on
+from pycluster.supervisor.wording import format_mib
 from pycluster.transfer.backup.key_restorer import TIMEOUT_S
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.sources import ALL_SLOTS, info, slot_owners
@@ -232,12 +233,8 @@ def _describe_memory_shortage(data: DataSet, state: TargetState, fraction: float
     backlog_bytes = min(state.backlog_bytes, sent_bytes + missing * COMMAND_BYTES_PER_KEY)
     if data_bytes + backlog_bytes <= state.free_bytes * ESTIMATE_TOLERANCE:
         return ""
-    backlog = f" and up to {_format_mib(backlog_bytes)} of replication backlog" if backlog_bytes else ""
+    backlog = f" and up to {format_mib(backlog_bytes)} of replication backlog" if backlog_bytes else ""
     return (
-        f"the data needs about {_format_mib(data_bytes)}{backlog}, but maxmemory leaves only "
-        f"{_format_mib(max(state.free_bytes, 0))}"
+        f"the data needs about {format_mib(data_bytes)}{backlog}, but maxmemory leaves only "
+        f"{format_mib(max(state.free_bytes, 0))}"
     )
-
-
-def _format_mib(count: int) -> str:
-    return f"{count / 2**20:.1f} MiB"

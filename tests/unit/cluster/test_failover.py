@@ -261,44 +261,6 @@ def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> No
     )
 
 
-@pytest.mark.parametrize(
-    ("compresses", "is_forced", "expected_primary", "outcome"),
-    [
-        (True, False, 0, SwitchoverOutcome.LACKS_COMPRESSION),
-        (True, True, 1, SwitchoverOutcome.DONE),
-        (False, False, 1, SwitchoverOutcome.DONE),
-    ],
-)
-def test_switchover_from_a_compressing_primary_to_an_oversized_replica_needs_force(
-    compresses: bool, is_forced: bool, expected_primary: int, outcome: SwitchoverOutcome
-) -> None:
-    world = served()
-    shard = world.shard()
-    switchover = world.host.begin_switchover(shard.shard_id, None, is_forced=is_forced, now_ms=world.now_ms)
-    world.advance(10)
-    world.report_state(
-        0, replication_id="a", offset=100, pause_version=shard.entry_version, compresses=compresses
-    )
-    report_fenced(world, 1, 100, is_oversized=True)
-    assert switchover is not None
-    assert (world.shard().primary, switchover.outcome) == (incarnation_of(expected_primary), outcome)
-
-
-@pytest.mark.parametrize("is_planned", [True, False])
-def test_replica_that_can_hold_the_data_is_preferred(is_planned: bool) -> None:
-    world = served(3)
-    if is_planned:
-        world.host.begin_switchover(world.shard().shard_id, None, now_ms=world.now_ms)
-        world.advance(10)
-        version = world.shard().entry_version
-        world.report_state(0, replication_id="a", offset=100, pause_version=version, compresses=True)
-    else:
-        world.exit_node(0, offset=100, counted=100)
-    report_fenced(world, 1, 100, is_oversized=True)
-    report_fenced(world, 2, 100)
-    assert world.shard().primary == incarnation_of(2)
-
-
 def test_acknowledged_mode_waits_for_a_dead_node_holding_acked_writes() -> None:
     """The replica acknowledged writes before its fsync, so only the primary's files have them all."""
     world = served(3, ack_replicas=1, fsync_always=True)

@@ -33,7 +33,6 @@ class FakeEngine(EngineStandIn):
         self.offset = 7
         self.data_version, self.shard_id = 0, ""
         self.settings = {"save": "3600 1", "stop-writes-on-bgsave-error": "yes", NO_FAILOVER_SETTING: "no"}
-        self.settings["value-compression"] = "no"
         self.persistence_info = {"rdb_last_bgsave_status": "ok", "aof_last_write_status": "ok"}
 
     def config_get(self, pattern: str) -> dict[str, str]:

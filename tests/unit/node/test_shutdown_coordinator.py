@@ -47,7 +47,6 @@ class FakeShard(EngineStandIn):
     outage_s: float = 0
     indexed_at_s: float = 0
     stalls_at_s: float = inf
-    lacks_compression: bool = False
     demoted_at_s: float = inf
     is_settled: bool = True
     states: list[str] = attrs.field(factory=list)
@@ -83,8 +82,6 @@ class FakeShard(EngineStandIn):
             return self.outage
         if self.now_s < self.load_s:
             return LOADING
-        if needs_indexes and self.lacks_compression:
-            return SwitchoverOutcome.LACKS_COMPRESSION.value
         if needs_indexes and self.now_s < self.indexed_at_s:
             is_stalled = self.now_s >= self.stalls_at_s
             return STALLED if is_stalled else INDEXING
@@ -126,14 +123,6 @@ async def test_shutdown_waits_for_search_indexes_for_a_limited_time_and_then_swi
     fake = FakeShard(**shard)
     assert await coordinator_for(fake, tmp_path).switch_over(wait_for_sync=wait_for_sync) == ""
     assert expected_wait_s <= fake.now_s < expected_wait_s + 1
-
-
-async def test_shutdown_warns_before_it_switches_over_to_a_replica_without_compression(
-    tmp_path: Path, autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
-) -> None:
-    shard = FakeShard(lacks_compression=True)
-    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == ""
-    assert "switching over although keys may be evicted" in caplog.text
 
 
 async def test_shutdown_retries_until_the_coordinator_knows_of_an_up_to_date_replica(
