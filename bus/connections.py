@@ -22,7 +22,7 @@ from pycluster.bus.requests.sessions import SessionManager, reply_sender
 from pycluster.bus.requests.settings_handler import stream_settings
 from pycluster.bus.requests.view_handler import stream_view
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
-from pycluster.cluster.controller.index_readiness import node_backfills
+from pycluster.cluster.controller.readiness import node_backfills, unready_replicas
 from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
 from pycluster.cluster.controller.view_builder import unavailable_shards
 from pycluster.cluster.host import Host
@@ -281,4 +281,5 @@ class Bus:
             waits=tuple(unavailable_shards(cluster_map, waits)),
             stalls=tuple(replication_stalls(cluster_map, all_lives)),
             backfills=tuple(node_backfills(cluster_map, all_lives)),
+            unready=tuple(unready_replicas(cluster_map, all_lives)),
         )

@@ -58,14 +58,15 @@ class Candidates:
         pool = [
             each for each in pool if not any(_precedes(self.reported[each], other) for other in survivors)
         ]
-        # On a tie, prefer the previous primary's node, then a node that has loaded its data, and then one
-        # whose search indexes are complete.
+        # On a tie, prefer the previous primary's node, then a node that has loaded its data, one whose search
+        # indexes are complete, and then one with newer settings.
         candidates = sorted(
             pool,
             key=lambda each: (
                 each.node_id != shard.primary_id,
                 self.reported[each].is_syncing,
                 self.reported[each].backfill is not None,
+                -(self.reported[each].settings_version or 0),
                 each,
             ),
         )

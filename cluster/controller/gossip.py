@@ -194,6 +194,8 @@ class Gossip:
                 up_to_date_replicas=node_state.up_to_date_replicas,
                 is_empty=node_state.is_empty,
                 backfill=node_state.backfill,
+                write_error=node_state.write_error,
+                settings_version=node_state.settings_version,
             )
             known = self._own.nodes.get(node_state.node_id)
             if known is None or attrs.evolve(known, seq=seq) != update:

@@ -9,7 +9,7 @@ failed import is removed from the map, the target discards the data that it has 
 import attrs
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.controller.index_readiness import awaited_backfill
+from pycluster.cluster.controller.readiness import awaited_backfill
 from pycluster.cluster.map.changes import Change, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.map.slot_changes import (

@@ -116,6 +116,16 @@ class LocalNodeState:
         return None if self.data is None else self.data.backfill
 
     @property
+    def write_error(self) -> str:
+        """The reason why the node would refuse writes as a primary; empty if there is none."""
+        return "" if self.data is None else self.data.write_error
+
+    @property
+    def settings_version(self) -> int | None:
+        """The version of the cluster-wide settings that the node has applied."""
+        return None if self.data is None else self.data.settings_version
+
+    @property
     def report(self) -> IncarnationReport | None:
         """The report on the current incarnation for the coordinator.
 

@@ -16,10 +16,11 @@ from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover import Decision
 from pycluster.cluster.controller.failover_waits import PAUSE_WAIT
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.controller.index_readiness import awaited_backfill
+from pycluster.cluster.controller.readiness import promotion_obstacle
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective
+from pycluster.cluster.messages.readiness import Obstacle
 from pycluster.cluster.view import NodeId
 
 SWITCHOVER_TIMEOUT_MS = 5_000
@@ -43,11 +44,10 @@ class SwitchoverOutcome(enum.Enum):
         "cluster-replica-no-failover prevents the automatic promotion of this shard's replicas"
     )
     LOADING = "the replica is still loading its files"
-    INDEXING = "the replica is still building its search indexes"
-    INDEXING_STALLED = (
-        "the replica has stopped building its search indexes, probably because its memory is full"
-    )
-    REFUSES_WRITES = "the replica would refuse writes"
+    INDEXING = Obstacle.INDEXING.value
+    INDEXING_STALLED = Obstacle.INDEXING_STALLED.value
+    OUTDATED_SETTINGS = Obstacle.OUTDATED_SETTINGS.value
+    REFUSES_WRITES = Obstacle.REFUSES_WRITES.value
     TIMED_OUT = "no replica caught up in time"
     PRIMARY_DOWN = "the primary is down"
     COORDINATOR_REPLACED = COORDINATOR_CHANGED_ERROR
@@ -62,8 +62,8 @@ class Switchover:
         target: The node to promote, or None for the first replica that catches up, preferably on
             another host.
         is_forced: If the primary is down, promote the best available replica even if that loses data.
-        needs_indexes: Unless forced, fail instead of promoting a replica that lacks a search index of the
-            primary. Otherwise such a replica is only the last choice.
+        needs_indexes: Unless forced, fail instead of promoting a replica that lacks a search index or the
+            settings of the primary. Otherwise such a replica is only the last choice.
     """
 
     old_primary: Incarnation | None
@@ -118,19 +118,13 @@ class Switchover:
             for incarnation in sorted(self._candidates)
             if (report := incarnations.live_report(incarnation)) is not None
         ]
-        # When a replica reports its offset, it also reports again whether it could accept writes.
-        writable = [report for report in candidates if not _refuses_writes(report)]
-        if not writable and _refuses_writes(primary_report):
-            # The current primary refuses writes too, so such a replica is no worse.
-            writable = candidates
-        replicas = self._best_prepared(writable, primary_report)
+        # When a replica reports its offset, it also reports again whether it is ready.
+        replicas = self._best_prepared(candidates, primary_report)
         if not replicas or now_ms >= self.deadline_ms:
             if replicas:
                 self.outcome = SwitchoverOutcome.TIMED_OUT
-            elif writable:
-                self.outcome = _unprepared_outcome(writable, primary_report)
             elif candidates:
-                self.outcome = SwitchoverOutcome.REFUSES_WRITES
+                self.outcome = _unprepared_outcome(candidates, primary_report)
             else:
                 self.outcome = self._no_candidate_outcome(shard, members, incarnations)
             # The new entry version also releases the fenced replicas.
@@ -161,11 +155,14 @@ class Switchover:
     def _best_prepared(
         self, replicas: list[IncarnationReport], primary: IncarnationReport
     ) -> list[IncarnationReport]:
-        """Return the replicas that have the primary's indexes and can hold its data, or else all, if that is
-        allowed.
-        """
-        ready = [each for each in replicas if awaited_backfill(each, primary) is None]
-        return ready if ready or (self.needs_indexes and not self.is_forced) else replicas
+        """Return the replicas that are ready or, if that is allowed, those that at least accept writes."""
+        # A replica that refuses writes is ready only if the primary refuses them too.
+        replicas = [each for each in replicas if not (each.data and each.data.write_error)] or replicas
+        obstacles = [(each, promotion_obstacle(each.data, primary.data)) for each in replicas]
+        ready = [each for each, obstacle in obstacles if obstacle is None]
+        if ready or (self.needs_indexes and not self.is_forced):
+            return ready
+        return [each for each, obstacle in obstacles if obstacle is not Obstacle.REFUSES_WRITES]
 
     def _expects_candidate(
         self, shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
@@ -211,13 +208,9 @@ def _remote_or_all(
 def _unprepared_outcome(
     replicas: Sequence[IncarnationReport], primary: IncarnationReport
 ) -> SwitchoverOutcome:
-    is_stalled = all(each.data and each.data.backfill and each.data.backfill.is_stalled for each in replicas)
-    return SwitchoverOutcome.INDEXING_STALLED if is_stalled else SwitchoverOutcome.INDEXING
-
-
-def _refuses_writes(report: IncarnationReport) -> bool:
-    """Whether an incarnation refuses writes, or would refuse them as primary."""
-    return report.data is not None and bool(report.data.write_error)
+    """Return the obstacle that is most likely to end soon."""
+    obstacles = {promotion_obstacle(each.data, primary.data) for each in replicas}
+    return next(SwitchoverOutcome(each.value) for each in Obstacle if each in obstacles)
 
 
 def _has_reached_offset(report: IncarnationReport, fence_version: int, offset: int) -> bool:

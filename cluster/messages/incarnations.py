@@ -213,7 +213,7 @@ class SwitchoverRequest:
     false.
 
     `is_forced` accepts the loss of acknowledged writes if there is no other way. With `needs_indexes`, the
-    switchover fails instead of promoting a replica that lacks a search index of the primary.
+    switchover fails instead of promoting a replica that lacks a search index or the settings of the primary.
     """
 
     wire_name = "HandoverRequest"

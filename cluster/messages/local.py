@@ -11,6 +11,7 @@ import attrs
 from attrs.validators import instance_of, optional
 
 from pycluster.cluster.messages.backfills import NodeBackfill
+from pycluster.cluster.messages.readiness import UnreadyReplica
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import (
     NOTHING_ANNOUNCED,
@@ -311,3 +312,4 @@ class BusStatus:
     waits: tuple[ShardWait, ...] = attrs.field(default=(), metadata={LATER: True})
     stalls: tuple[ReplicationStall, ...] = attrs.field(default=(), metadata={LATER: True})
     backfills: tuple[NodeBackfill, ...] = attrs.field(default=(), metadata={LATER: True})
+    unready: tuple[UnreadyReplica, ...] = attrs.field(default=(), metadata={LATER: True})

@@ -386,6 +386,8 @@ class NodeGossip:
         up_to_date_replicas: The replicas that the node, as a primary, has confirmed to be up to date.
         is_empty: The node has had no copy of its shard's data for the node timeout.
         backfill: The node's incomplete search indexes.
+        write_error: The reason why the node would refuse writes as a primary.
+        settings_version: The version of the cluster-wide settings that the node has applied.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -401,6 +403,8 @@ class NodeGossip:
     up_to_date_replicas: tuple[RunId, ...] = attrs.field(default=(), metadata={LATER: True})
     is_empty: bool = attrs.field(default=False, metadata={LATER: True})
     backfill: Backfill | None = attrs.field(default=None, metadata={LATER: True})
+    write_error: str = attrs.field(default="", metadata={LATER: True})
+    settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
 
 
 @message_class

@@ -11,7 +11,7 @@ import attrs
 
 from pycluster.cluster.consensus.proposer import Proposal
 from pycluster.cluster.controller.controller import Controller
-from pycluster.cluster.controller.index_readiness import awaited_backfill
+from pycluster.cluster.controller.readiness import awaited_backfill, promotion_obstacle, readiness_of
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement import Goals, PortReplica
 from pycluster.cluster.map.placement_changes import SetGoals, current_goals, fingerprint, is_placement_pending
@@ -223,10 +223,13 @@ class PlacementDriver:
         report_of = self._controller.incarnations.get
         for shard in layout.shards:
             for node in shard.running_nodes:
-                if backfill := awaited_backfill(report_of(node.node_id), report_of(shard.primary.node_id)):
+                report, primary = report_of(node.node_id), report_of(shard.primary.node_id)
+                if backfill := awaited_backfill(report, primary):
                     self._waits_for = f"{node.name}, which {backfill}"
                     if backfill.is_stalled:
                         self._obstacle = f"{node.name} {backfill}"
+                elif obstacle := promotion_obstacle(readiness_of(report), readiness_of(primary)):
+                    self._waits_for = f"{node.name}, because {obstacle.value}"
 
     def _replan(self, layout: Layout, previous: Goals, refused: Collection[StepKey]) -> None:
         """Start the next plan after one that is complete or stuck, or record that nothing is left to do."""

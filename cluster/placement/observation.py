@@ -3,7 +3,7 @@
 from collections import Counter
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.controller.index_readiness import awaited_backfill
+from pycluster.cluster.controller.readiness import promotion_obstacle, readiness_of
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, MemberRecord, ShardRecord
 from pycluster.cluster.placement.layout import Layout, Node, Shard
 from pycluster.cluster.view import NodeId, ShardId
@@ -57,10 +57,11 @@ def _shard(
     nodes_per_host: Counter[HostId],
 ) -> Shard:
     members = cluster_map.members_by_shard[shard.shard_id]
+    primary = readiness_of(incarnations.get(shard.primary_id))
     synced = {
         report.incarnation.node_id
         for report in incarnations.up_to_date_replicas(shard, members)
-        if awaited_backfill(report, incarnations.get(shard.primary_id)) is None
+        if promotion_obstacle(report.data, primary) is None
     }
     if shard.primary is not None and incarnations.live_report(shard.primary) is not None:
         synced.add(shard.primary_id)

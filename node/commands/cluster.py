@@ -142,6 +142,8 @@ class ClusterCommands:
             raise CommandError(
                 f"ERR {problem}; `pycluster status` shows the progress, and FORCE does not wait"
             )
+        if problem == SwitchoverOutcome.OUTDATED_SETTINGS.value:
+            raise CommandError(f"ERR {problem}; `pycluster status` shows why, and FORCE does not wait")
         if problem == SwitchoverOutcome.PRIMARY_DOWN.value:
             raise CommandError("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
         return ok_or_raise(problem)

@@ -34,12 +34,20 @@ CATCH_UP_TIMEOUT_S = 2.0
 """How long a replica may take to catch up after it has loaded its files."""
 COORDINATOR_TIMEOUT_S = 5.0
 """How long a node with an up-to-date replica retries while its bus restarts or a coordinator is elected."""
+_PATIENCE_S = {
+    SwitchoverOutcome.INDEXING.value: REPLICA_SYNC_TIMEOUT_S,
+    SwitchoverOutcome.OUTDATED_SETTINGS.value: 5.0,
+    SwitchoverOutcome.INDEXING_STALLED.value: 0.0,
+}
+"""How long a stopping node waits for a replica that is not ready. After the node's exit, that replica would
+be promoted anyway.
+"""
 REDIRECT_QUIET_S = 0.1
 """After a switchover, the node keeps running until it has redirected no command for this long."""
 REDIRECT_TIMEOUT_S = 1.0
 """The limit of that wait, because some clients never update their slot table."""
 RETRY_DELAY_S = 0.1
-INDEXING_RETRY_DELAY_S = 0.5
+UNREADY_RETRY_DELAY_S = 0.5
 """Longer, because the coordinator maintains the in-sync set only between two switchovers."""
 POLL_INTERVAL_S = 0.02
 CLUSTER_STOP_POLLS_MAX = 15
@@ -49,7 +57,7 @@ CLUSTER_STOP_POLLS_MAX = 15
 _TRANSIENT_ERRORS = (
     SwitchoverOutcome.LOADING.value,
     SwitchoverOutcome.NO_REPLICA.value,
-    SwitchoverOutcome.INDEXING.value,
+    *_PATIENCE_S,
 )
 _COORDINATOR_DECISIONS = frozenset(
     outcome.value for outcome in SwitchoverOutcome if outcome is not SwitchoverOutcome.COORDINATOR_REPLACED
@@ -134,18 +142,11 @@ class ShutdownCoordinator:
                 if not problem:
                     break
                 now_s = trio.current_time()
-                if needs_indexes and (
-                    problem == SwitchoverOutcome.INDEXING_STALLED.value
-                    or (
-                        problem == SwitchoverOutcome.INDEXING.value
-                        and now_s >= began_s + REPLICA_SYNC_TIMEOUT_S
-                    )
-                ):
-                    # A restart from a file would need a backfill too, and would interrupt all commands.
-                    log.warning("switching over although searches will fail for a while: %s", problem)
+                if needs_indexes and now_s >= began_s + _PATIENCE_S.get(problem, inf):
+                    log.warning("switching over although %s", problem)
                     needs_indexes = False
                     continue
-                if problem in (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.INDEXING.value) or (
+                if problem in (SwitchoverOutcome.LOADING.value, *_PATIENCE_S) or (
                     problem == SwitchoverOutcome.NO_REPLICA.value and self._is_sending_full_sync
                 ):
                     last_progress_s = now_s
@@ -163,8 +164,7 @@ class ShutdownCoordinator:
                     )
                     # Show in INFO what the shutdown is waiting for.
                     self._engine.set_failover_state("waiting-for-sync")
-                is_indexing = problem == SwitchoverOutcome.INDEXING.value
-                await trio.sleep(INDEXING_RETRY_DELAY_S if is_indexing else RETRY_DELAY_S)
+                await trio.sleep(UNREADY_RETRY_DELAY_S if problem in _PATIENCE_S else RETRY_DELAY_S)
                 await self.wait_for_stable_primary()
                 if self.has_primary and self._engine.replication()["role"] != "primary":
                     break  # the switchover was committed, but its reply was lost

@@ -20,7 +20,7 @@ from pycluster.supervisor.connections.proxy_control import query_proxy_stats
 from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
-from pycluster.supervisor.state.backfills import backfills_of
+from pycluster.supervisor.state.backfills import backfills_of, unready_in
 
 BUS_TIMEOUT_S = 2.0
 CACHE_TTL_MS = 200
@@ -73,10 +73,10 @@ class Readiness:
         except BusUnresponsiveError as exc:
             return [f"the bus is not responding: {exc}"]
         nodes = {node.record.node_id: node.record for node in bus.nodes}
-        rebuilding = {
-            each.node_id for each in backfills_of(bus) if each.is_behind and each.backfill.is_rebuild
-        }
-        return list(readiness_problems(nodes, local_ids, rebuilding))
+        # All hosts build a new index at the same time, and must not become unready together.
+        new_indexes = {each.node_id for each in backfills_of(bus) if not each.backfill.is_rebuild}
+        unready = {each.node_id: each.obstacle for each in unready_in(bus) if each.node_id not in new_indexes}
+        return list(readiness_problems(nodes, local_ids, unready))
 
 
 def membership_problems(cluster_map: ClusterMap, host_id: HostId) -> Iterator[str]:
@@ -94,10 +94,10 @@ def membership_problems(cluster_map: ClusterMap, host_id: HostId) -> Iterator[st
 
 
 def readiness_problems(
-    nodes: Mapping[NodeId, NodeRecord], local_ids: Collection[NodeId], rebuilding: Collection[NodeId] = ()
+    nodes: Mapping[NodeId, NodeRecord], local_ids: Collection[NodeId], unready: Mapping[NodeId, str] = {}
 ) -> Iterator[str]:
     """Yield a problem for each local shard that has neither its primary nor an up-to-date replica on this
-    host. The replicas in `rebuilding` lack a search index of their primary, so they do not count.
+    host. The replicas in `unready` do not count; each has the obstacle to its promotion.
     """
     shards: dict[ShardId, list[NodeRecord]] = {}
     for node_id in local_ids:
@@ -106,7 +106,10 @@ def readiness_problems(
         else:
             yield f"node {node_id:.8} has not joined yet"
     for members in shards.values():
-        if not any(_is_ready(node) and node.node_id not in rebuilding for node in members):
+        in_sync = [node for node in members if _is_ready(node)]
+        if all(node.node_id in unready for node in in_sync):
+            yield from (f"{node.port}: {unready[node.node_id]}" for node in in_sync)
+        if not in_sync:
             problem = "is not in sync or" if len(members) == 1 else "are not in sync or"
             yield f"{' and '.join(str(node.port) for node in members)} {problem} not serving yet"
 

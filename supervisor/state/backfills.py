@@ -1,4 +1,4 @@
-"""Waits for nodes to build their search indexes, on behalf of planned steps."""
+"""Waits for nodes to build their search indexes and be ready for promotion, on behalf of planned steps."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -6,6 +6,7 @@ from math import inf
 
 from pycluster.cluster.messages.backfills import NodeBackfill
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
+from pycluster.cluster.messages.readiness import UnreadyReplica
 from pycluster.supervisor.connections.bus_watchdog import try_query_bus
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
@@ -19,13 +20,20 @@ Selector = Callable[[NodeBackfill], bool]
 
 
 def query_backfills(directory: ClusterDirectory, selects: Selector) -> list[NodeBackfill]:
-    """Return the selected backfills of all hosts. Blocks.
+    """Return the selected backfills of all hosts. Blocks."""
+    return [*filter(selects, backfills_of(query_status(directory)))]
 
-    The result is empty if the bus does not reply. The coordinator still checks each switchover then.
-    """
+
+def query_status(directory: ClusterDirectory) -> BusStatus | None:
+    """Return None if the bus does not reply. The coordinator still checks each switchover then. Blocks."""
     request = BusStatusRequest(with_nodes=False)
-    status = try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
-    return [*filter(selects, backfills_of(status))]
+    return try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
+
+
+def unready_in(status: BusStatus | None) -> Sequence[UnreadyReplica]:
+    """Return the replicas in a bus's status that are not ready to be promoted."""
+    # A metrics process that a fork server of release 0.5.0 has started uses that release's `BusStatus`.
+    return getattr(status, "unready", ())
 
 
 def backfills_of(status: BusStatus | None) -> Sequence[NodeBackfill]:

@@ -6,6 +6,7 @@ from functools import partial
 
 import trio
 
+from pycluster.cluster.messages.readiness import Obstacle
 from pycluster.runtime import clock
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -19,7 +20,13 @@ from pycluster.supervisor.report.redundancy import (
 )
 from pycluster.supervisor.rolling_restart.nodes import next_to_restart
 from pycluster.supervisor.rolling_restart.replacement import collect_cluster_state
-from pycluster.supervisor.state.backfills import ProgressNotes, check_progress, query_backfills
+from pycluster.supervisor.state.backfills import (
+    ProgressNotes,
+    backfills_of,
+    check_progress,
+    query_status,
+    unready_in,
+)
 from pycluster.supervisor.state.convergence import has_quorum
 from pycluster.supervisor.supervision.children import Child
 from pycluster.supervisor.supervision.process_tree import ProcessTree
@@ -64,13 +71,13 @@ class NodeRestarter:
         Raises:
             InputError: there is no such node.
             StartError: the node keeps serving because it cannot save data that no other node has or because
-                a replica has rejected a setting or stopped building its search indexes, a required quorum is
+                a replica lacks a setting or has stopped building its search indexes, a required quorum is
                 missing, or the node does not come back.
         """
         async with self._lock:
             node = self._child_of(self._tree.config.find_node(name))
             has_no_replica = await self._wait_for_replicas(node, is_forced=is_forced) and not is_forced
-            while not is_forced and await self._wait_for_indexes(node):
+            while not is_forced and await self._wait_until_promotable(node):
                 has_no_replica = await self._wait_for_replicas(node, is_forced=False)
             if needs_quorum:
                 await self._check_quorum(node)
@@ -139,18 +146,34 @@ class NodeRestarter:
             return True
         return state is None or node.name in unreplicated_primaries(state)
 
-    async def _wait_for_indexes(self, node: Child) -> bool:
-        """Wait until a replica has the search indexes to take over. Return whether that took any waiting."""
+    async def _wait_until_promotable(self, node: Child) -> bool:
+        """Wait until a replica has the indexes and settings to take over. Return whether that took waiting.
+
+        If the replicas only refuse writes, the node does not switch over, and restarts from its files.
+        """
         assert node.plan is not None, "the child is a node, not the bus"
-        node_id, has_waited = node.plan.node_id, False
-        query = partial(query_backfills, self._directory, lambda each: each.awaited_by == node_id)
+        node_id, has_waited, last_progress_ms = node.plan.node_id, False, clock.monotonic_ms()
         notes = ProgressNotes(partial(log.info, "%s: %s", node.name))
-        while backfills := await trio.to_thread.run_sync(query, abandon_on_cancel=True):
-            check_progress(backfills)
-            notes.show(backfills)
+        while True:
+            status = await trio.to_thread.run_sync(query_status, self._directory, abandon_on_cancel=True)
+            outdated = [
+                each.name
+                for each in unready_in(status)
+                if each.awaited_by == node_id and each.obstacle == Obstacle.OUTDATED_SETTINGS.value
+            ]
+            if backfills := [each for each in backfills_of(status) if each.awaited_by == node_id]:
+                check_progress(backfills)
+                notes.show(backfills)
+                last_progress_ms = clock.monotonic_ms()
+            elif not outdated:
+                return has_waited
+            elif clock.monotonic_ms() - last_progress_ms >= STALL_TIMEOUT_MS:
+                raise StartError(
+                    f"{node.name} was not restarted, because its replica {outdated[0]} has not applied the "
+                    "cluster-wide settings; `status` shows why, and `restart --force` does not wait"
+                )
             has_waited = True
             await trio.sleep(POLL_INTERVAL_S)
-        return has_waited
 
     async def _wait_in_sync(self, node: Child) -> str:
         """Wait until a restarted node is in sync. Return a warning if it stops making progress."""

@@ -3,6 +3,7 @@
 import json
 import random
 import re
+import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -369,6 +370,39 @@ def test_option_of_one_host_reaches_all_and_an_outdated_start_does_not_undo_a_ch
         other.run("down")
 
 
+@pytest.mark.extended
+def test_replica_that_lacks_the_setting_is_not_promoted(command_line: CommandLine, tmp_path: Path) -> None:
+    port = start(command_line, "--bus-port", str(free_port()))
+    other, metrics_port = CommandLine(tmp_path / "other"), free_port()
+    try:
+        other_port = join(other, command_line, "--metrics-port", str(metrics_port))
+        wait_until(lambda: readiness_problem(metrics_port) == "", "the replica")
+        # A directory in place of the file keeps the supervisor from applying a change.
+        (overrides := other.path / "nodes" / str(other_port) / "node.conf").mkdir()
+        command_line.run("config", "set", SETTING, "yes")
+        lacks = "has not applied the cluster-wide settings"
+        wait_until(lambda: lacks in readiness_problem(metrics_port), "the readiness check to fail")
+        with redis.Redis(port=other_port) as replica:
+            with pytest.raises(redis.ResponseError, match=lacks):
+                replica.execute_command("CLUSTER", "FAILOVER")
+            assert lacks in command_line.run("restart", str(port)).stderr
+            overrides.rmdir()
+            wait_until(lambda: readiness_problem(metrics_port) == "", "the setting")
+            replica.execute_command("CLUSTER", "FAILOVER")
+        assert memory(other_port)["value_compression"] == "yes"
+    finally:
+        other.run("down")
+
+
+def readiness_problem(metrics_port: int) -> str:
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:{metrics_port}/ready"):
+            return ""
+    except urllib.error.HTTPError as exc:
+        with exc:
+            return exc.read().decode()
+
+
 @pytest.mark.parametrize("has_marker", [False, True])
 def test_standalone_node_loads_a_file_of_release_0_5_0(tmp_path: Path, has_marker: bool) -> None:
     port, log = free_port(), tmp_path / "warnings.log"
@@ -401,9 +435,7 @@ def test_standalone_node_switches_on_the_compression_that_its_files_need(tmp_pat
         if files.startswith("aof-"):
             client.config_set("aof-use-rdb-preamble", "no" if files == "aof-of-commands" else "yes")
             client.bgrewriteaof()
-            wait_until(
-                lambda: list(tmp_path.glob("appendonlydir/*.base.*")) and is_rewritten(client), "a base"
-            )
+            wait_until(lambda: is_rewritten(client), "the rewrite")
         server.terminate()
         assert server.wait(EXIT_TIMEOUT_S) == 0
     for _restart in range(2):

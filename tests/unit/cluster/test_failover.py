@@ -261,6 +261,16 @@ def test_switchover_is_aborted_if_the_only_replica_reports_a_write_error() -> No
     )
 
 
+@pytest.mark.parametrize(("offset", "expected_primary"), [(100, 2), (99, 1)])
+def test_failover_uses_the_settings_version_only_to_break_a_tie(offset: int, expected_primary: int) -> None:
+    world = served(3)
+    world.report_state(0, replication_id="a", offset=100, settings_version=9)
+    world.exit_node(0, offset=100, counted=90)
+    report_fenced(world, 2, offset, settings_version=5)
+    report_fenced(world, 1, 100, settings_version=4)
+    assert world.shard().primary == incarnation_of(expected_primary)
+
+
 def test_acknowledged_mode_waits_for_a_dead_node_holding_acked_writes() -> None:
     """The replica acknowledged writes before its fsync, so only the primary's files have them all."""
     world = served(3, ack_replicas=1, fsync_always=True)

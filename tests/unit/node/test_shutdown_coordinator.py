@@ -47,6 +47,7 @@ class FakeShard(EngineStandIn):
     outage_s: float = 0
     indexed_at_s: float = 0
     stalls_at_s: float = inf
+    has_settings_at_s: float = 0
     demoted_at_s: float = inf
     is_settled: bool = True
     states: list[str] = attrs.field(factory=list)
@@ -82,6 +83,8 @@ class FakeShard(EngineStandIn):
             return self.outage
         if self.now_s < self.load_s:
             return LOADING
+        if needs_indexes and self.now_s < self.has_settings_at_s:
+            return SwitchoverOutcome.OUTDATED_SETTINGS.value
         if needs_indexes and self.now_s < self.indexed_at_s:
             is_stalled = self.now_s >= self.stalls_at_s
             return STALLED if is_stalled else INDEXING
@@ -123,6 +126,15 @@ async def test_shutdown_waits_for_search_indexes_for_a_limited_time_and_then_swi
     fake = FakeShard(**shard)
     assert await coordinator_for(fake, tmp_path).switch_over(wait_for_sync=wait_for_sync) == ""
     assert expected_wait_s <= fake.now_s < expected_wait_s + 1
+
+
+@pytest.mark.parametrize(("has_settings_at_s", "expected_s"), [(3, 3), (inf, 5)])
+async def test_shutdown_waits_briefly_for_the_settings_of_a_replica(
+    tmp_path: Path, autojump_clock: trio.testing.MockClock, has_settings_at_s: float, expected_s: float
+) -> None:
+    shard = FakeShard(has_settings_at_s=has_settings_at_s)
+    assert await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True) == ""
+    assert expected_s <= shard.now_s < expected_s + 1
 
 
 async def test_shutdown_retries_until_the_coordinator_knows_of_an_up_to_date_replica(

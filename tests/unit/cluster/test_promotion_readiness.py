@@ -1,4 +1,4 @@
-"""Planned steps wait for the search indexes of the node that takes over."""
+"""Planned steps wait until the node that takes over is ready."""
 
 from typing import Any
 
@@ -7,8 +7,8 @@ from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run_id
 from unit.cluster.test_migration import MigrationHarness
 
-from pycluster.cluster.controller.index_readiness import node_backfills
 from pycluster.cluster.controller.migration import STALL_TIMEOUT_MS
+from pycluster.cluster.controller.readiness import node_backfills, unready_replicas
 from pycluster.cluster.controller.switchover import CANDIDATE_WAIT_MS, Switchover, SwitchoverOutcome
 from pycluster.cluster.messages.backfills import Backfill
 from pycluster.cluster.placement.observation import observe_layout
@@ -58,6 +58,38 @@ def test_switchover_fails_without_pausing_writes_if_the_replica_lacks_an_index(b
     switchover = world.switch_over()
     world.advance(CANDIDATE_WAIT_MS)
     assert (switchover.outcome, world.is_pausing, world.awaited()) == (outcome, False, [node_id(1)])
+
+
+@pytest.mark.parametrize(
+    ("primary", "replica", "outcome"),
+    [
+        ({"settings_version": 5}, {"settings_version": 4}, SwitchoverOutcome.OUTDATED_SETTINGS),
+        ({}, {"write_error": "disk full"}, SwitchoverOutcome.REFUSES_WRITES),
+        ({"settings_version": 5}, {"settings_version": 5}, None),
+        ({"settings_version": 5}, {"settings_version": None}, None),
+        ({"settings_version": None}, {"settings_version": 0}, None),
+        ({"write_error": "disk full"}, {"write_error": "disk full"}, None),
+    ],
+)
+def test_switchover_placement_and_status_agree_on_readiness(primary, replica, outcome):
+    world = Shard(None)
+    world.report_state(0, **primary)
+    world.report_replica(1, None, **replica)
+    cluster_map, incarnations = world.host.cluster_map, world.host._duties.controller.incarnations
+    [shard] = observe_layout(cluster_map, incarnations, ack_replicas=0).shards
+    unready = [each.obstacle for each in unready_replicas(cluster_map, world.host.node_states)]
+    switchover = world.switch_over()
+    world.advance(CANDIDATE_WAIT_MS)
+    assert (switchover.outcome, world.is_pausing) == (outcome, outcome is None)
+    assert (shard.nodes[1].is_synced, unready) == (outcome is None, [outcome.value] if outcome else [])
+
+
+def test_forced_switchover_does_not_wait_for_settings():
+    world = Shard(None)
+    world.report_state(0, settings_version=5)
+    world.report_replica(1, None, settings_version=4)
+    world.switch_over(is_forced=True)
+    assert world.is_pausing
 
 
 def test_switchover_waits_for_a_short_backfill():
