@@ -15,7 +15,7 @@ import click
 import psutil
 import psycopg
 
-from pycluster.bench import results
+from pycluster.bench import dependencies, results
 from pycluster.bench.definitions.kinds import Benchmark, Metric, absolute
 from pycluster.chaos.postgres import PostgresError, PostgresServer
 from pycluster.client import Cluster
@@ -46,6 +46,7 @@ class Stage:
     """A followed database. `scale` multiplies the number of operations."""
 
     dsn: str
+    address: tuple[str, int]
     connection: psycopg.Connection[Any]
     cache: Cache
     db: Database[None]
@@ -120,6 +121,15 @@ def _idle(stage: Stage) -> Figures:
     return {"cpu": 100 * (stage.follower_cpu_s() - before_s) / duration_s}
 
 
+def _automatic_hits(stage: Stage) -> Figures:
+    return {
+        "hot keys": dependencies.hit_cpu_ratio(stage.dsn, stage.cache, stage.db, dependencies.HOT_KEYS),
+        "asyncio": dependencies.async_hit_cpu_ratio(stage.dsn, stage.address, stage.db),
+        "many keys": dependencies.hit_cpu_ratio(stage.dsn, stage.cache, stage.db, int(1_200 * stage.scale)),
+        "first hit": dependencies.first_hit_cpu_ratio(stage.dsn, stage.address, stage.db),
+    }
+
+
 def _percentiles(times_ms: list[float]) -> Figures:
     return {"median": statistics.median(times_ms), "p99": statistics.quantiles(times_ms, n=100)[-1]}
 
@@ -149,6 +159,23 @@ BENCHMARKS: tuple[tuple[Benchmark, Callable[[Stage], Figures]], ...] = (
         _huge_transaction,
     ),
     (_row("idle", "an idle follower", absolute("cpu", "%", None, None)), _idle),
+    (
+        _row(
+            "auto-hit",
+            "client CPU of a hit with depends=db, relative to declared dependencies",
+            *(absolute(name, "x", 1.2, 1.05) for name in ("hot keys", "asyncio", "many keys", "first hit")),
+        ),
+        _automatic_hits,
+    ),
+    (
+        _row(
+            "auto-miss",
+            "a miss with one statement and depends=db, beyond one with declared dependencies",
+            absolute("cache round trips", "", None, None),
+            absolute("database round trips", "", None, None),
+        ),
+        lambda stage: dependencies.miss_cost(stage.dsn, stage.cache, stage.db),
+    ),
 )
 
 
@@ -192,7 +219,9 @@ def _followed_database(scale: float) -> Iterator[Stage]:
                 db.sync()
                 if follower.poll() is not None:
                     raise click.ClickException("the follower has exited")
-                yield Stage(server.dsn(), connection, cache, db, psutil.Process(follower.pid), scale)
+                yield Stage(
+                    server.dsn(), cluster.address, connection, cache, db, psutil.Process(follower.pid), scale
+                )
             finally:
                 follower.terminate()
 

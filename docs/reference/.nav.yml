@@ -26,4 +26,5 @@ nav:
       - client.md
       - client-search.md
       - patterns.md
+      - dependencies.md
   - Python API: api

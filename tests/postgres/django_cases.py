@@ -41,6 +41,7 @@ settings.configure(
     INSTALLED_APPS=["shop"],
     DATABASES={
         "default": DATABASE,
+        "sqlite": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"},
         "option": DATABASE | {"OPTIONS": {"isolation_level": 3}},
         "server": DATABASE | {"OPTIONS": {"options": "-c default_transaction_isolation=serializable"}},
     },
@@ -367,3 +368,40 @@ def test_only_a_thread_with_a_connection_may_hold_one():
         return holders.may_hold_connection()
 
     assert in_thread(asyncio.run, check())
+
+
+@pytest.mark.parametrize("kind", ["new connection", "atomic", "async"])
+def test_automatic_dependency_is_on_the_filtered_rows(kind):
+    def load(user):
+        return counted.loaded([order.item for order in Order.objects.filter(user_id=user)])
+
+    async def load_async(user):
+        return counted.loaded([order.item async for order in Order.objects.filter(user_id=user)])
+
+    def call():
+        connection.close()
+        with transaction.atomic() if kind == "atomic" else contextlib.nullcontext():
+            return async_to_sync(cached)(user) if kind == "async" else cached(user)
+
+    counted, user = CountedReads(), next(users)
+    cached = cache.cached(600, key="automatic:{user}", depends=db)(load_async if kind == "async" else load)
+    counted.function = call
+    counted.warm()
+    for buyer, expected in ((next(users), (True, [])), (user, (False, ["tea"]))):
+        execute_elsewhere(f"INSERT INTO orders (user_id, item) VALUES ({buyer}, 'tea')")
+        db.sync()
+        assert (counted.is_hit(), call()) == expected
+
+
+@pytest.mark.parametrize(
+    ("read", "reason"),
+    [
+        (lambda: execute("SELECT 1", alias="sqlite"), "a sqlite database"),
+        (lambda: cache.get("any"), "cached value"),
+    ],
+)
+def test_automatic_dependencies_are_in_doubt_with_another_source(caplog, read, reason):
+    counted = CountedReads()
+    cached = cache.cached(600, key=f"other:{next(users)}", depends=db)
+    counted.function = cached(lambda: counted.loaded([Order.objects.count(), read()]))
+    assert (counted.is_hit(), counted.is_hit(), reason in caplog.text) == (False, False, True)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from support.cached_reads import ORDERS_SQL
 from support.type_checkers import CHECKOUT
+from support.waiting import wait_until
 
 TABLES_SQL = """
 CREATE SCHEMA "Sales";
@@ -65,8 +66,8 @@ def test_guide_leads_from_an_empty_database_to_a_cached_view(database, cache_clu
     page = re.sub(r'(cache, |"NAME": )"shop"', rf'\1"{database.name}"', page)
     page = page.replace("7000", str(cache_cluster.address[1]))
     settings, models, urls, *programs = re.findall(r"^```python\n(.*?)^```", page, re.M | re.S)
-    _create_database, replica_identity, insert = re.findall(r"^```sql\n(.*?)^```", page, re.M | re.S)
-    ((dsn, table),) = re.findall(r"^pycluster follow (\S+) --table (\S+)$", page, re.M)
+    _create_database, insert, replica_identity = re.findall(r"^```sql\n(.*?)^```", page, re.M | re.S)
+    ((dsn, option),) = re.findall(r"^pycluster follow (\S+) (--schema \S+)$", page, re.M)
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/__init__.py").touch()
     (tmp_path / "shop/models.py").write_text(models)
@@ -88,7 +89,10 @@ def test_guide_leads_from_an_empty_database_to_a_cached_view(database, cache_clu
     ) as site:
         assert site.stdout is not None
         assert site.stdout.readline() == "migrated\n"
-        database.execute(replica_identity)
-        database.follow(table, dsn=dsn)
+        database.follow(args=tuple(option.split()), dsn=dsn)
         site.communicate(f"{dsn}\n{insert}")
     assert site.returncode == 0
+    database.execute(replica_identity)
+    wait_until(
+        lambda: database.followed().get("public.shop_order") == ["id", "user_id"], "the indexed column"
+    )

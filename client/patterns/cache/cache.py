@@ -27,7 +27,9 @@ from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limit
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.switch import is_switched_off
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.freshness.rows import Rows, literal_dependencies
+from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.recording import check_inner_call
+from pycluster.client.patterns.freshness.rows import DependencySource, Rows, literal_dependencies
 from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
@@ -58,7 +60,7 @@ class Cached(DecoratedFunction, Generic[P, R]):
         copy_function_metadata(self, site.function)
         self._cache, self._cached, self._bound = cache, site, bound
         self._identify = site.identify
-        self._lookup = None if cache.near is None or site.selections else cache.near.lookup
+        self._lookup = None if cache.near is None or site.has_dependencies else cache.near.lookup
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or call the function on a miss."""
@@ -67,6 +69,8 @@ class Cached(DecoratedFunction, Generic[P, R]):
             key, variant = self._identify(call_args, kwargs)
             if (local_value := lookup(key, variant)) is not MISSING:
                 self._cache.counts.hits += 1
+                if running_loads.get():
+                    check_inner_call(())
                 return local_value  # type: ignore[no-any-return]
         loader = functools.partial(self._cached.function, *call_args, **kwargs)
         request = self._cached.request_for(call_args, kwargs)
@@ -139,6 +143,7 @@ class Cache:
         self._read_through = ReadThrough(
             values, cluster.breaker, threading.Event, outage=outage, **wait_limits(cluster.options)
         )
+        self._read_through.new_runner = functools.partial(self._driver.runner, self._read_through.budget)
         self.store = Store(prefix, values, self._read_through.flights)
         self._outage = OutagePolicy.from_mode(cluster, outage)
         self.counts, self.breaker = self._read_through.counts, cluster.breaker
@@ -150,7 +155,7 @@ class Cache:
         key: str | None = None,
         tags: Sequence[str] = (),
         guard: GuardCheck | None = None,
-        depends: Sequence[Rows] = (),
+        depends: Sequence[Rows] | DependencySource = (),
         **policy: Unpack[PolicySettings],
     ) -> Callable[[Callable[P, R]], Cached[P, R]]:
         """Return a decorator that caches a function's results, one per combination of arguments.
@@ -161,7 +166,8 @@ class Cache:
                 key is derived from the function's name and all arguments.
             tags: Tag templates in the same format. See :meth:`invalidate`.
             guard: Skips the function for IDs that do not exist, such as ``users.for_id("{user_id}")``.
-            depends: Database rows whose changes invalidate the result, such as
+            depends: A :class:`Database`, to invalidate the result whenever something changes that the
+                function's queries have read. Alternatively, the rows to depend on, such as
                 ``[db.rows("orders", user_id="{user_id}")]``. Such results are neither kept in a near cache
                 nor refreshed in the background.
             policy: See :class:`~pycluster.client.patterns.cache.policy.PolicySettings`.
@@ -198,13 +204,14 @@ class Cache:
         *,
         tags: Iterable[str] = (),
         guard: GuardCheck | None = None,
-        depends: Sequence[Rows] = (),
+        depends: Sequence[Rows] | DependencySource = (),
         **policy: Unpack[PolicySettings],
     ) -> R:
         """Return the cached value of ``key``. On a miss, call ``loader`` once for all concurrent callers.
 
         If ``guard``, such as ``users.for_id(7)``, rules out the ID, the loader is not called. The value is
         invalidated when a database row in ``depends``, such as ``[db.rows("orders", user_id=7)]``, changes.
+        With ``depends=db``, those are the rows that the loader's queries have read.
 
         Raises:
             LoadTimeoutError: timed out waiting for another caller to load the value.
@@ -216,8 +223,10 @@ class Cache:
             self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape, guard
         )
         if depends:
-            request.depend_on(literal_dependencies(depends))
-            check_guard_without_dependencies(guard, request.dependencies)
+            request.depend_on(
+                depends if isinstance(depends, DependencySource) else literal_dependencies(depends), loader
+            )
+            check_guard_without_dependencies(guard, bool(request.databases))
         if guard is not None:
             validate_guard(guard, request.policy.absent_errors)
             if guard.filter.is_template(guard.id):
@@ -280,10 +289,12 @@ class Cache:
         if not self.enabled:
             return loader()
         near = self.near
-        if near is None or wanted.dependencies:
+        if near is None or wanted.databases:
             return self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
         if (local_value := near.lookup(wanted.key, wanted.tags.variant)) is not MISSING:
             self.counts.hits += 1
+            if running_loads.get():
+                check_inner_call(())
             return local_value
         value = self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
         if near.is_hot(wanted.key) and not self._driver.client.breaker.is_open:

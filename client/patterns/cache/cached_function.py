@@ -17,7 +17,7 @@ from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.freshness.rows import Dependency, Rows, selections_of
+from pycluster.client.patterns.freshness.rows import Dependency, DependencySource, Rows, selections_of
 from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, receiver_class
 from pycluster.client.patterns.values.serializers import NATIVE_TYPES_BY_SERIALIZER, Serializer
 from pycluster.client.patterns.values.shapes import Shape, no_shape, shape_at_call_time, shape_of_result
@@ -95,7 +95,8 @@ class CachedFunction:
         registry: The registry of the cache's functions, used to detect key collisions.
         serializer: The cache's serializer.
         guard: The penetration guard, whose ID is a template, or None.
-        depends: The database rows that the results depend on. Their values may be templates.
+        depends: The database rows that the results depend on. Their values may be templates. A database
+            selects automatic dependencies.
     """
 
     def __init__(
@@ -108,7 +109,7 @@ class CachedFunction:
         registry: FunctionRegistry,
         serializer: Serializer,
         guard: GuardCheck | None = None,
-        depends: Iterable[Rows] = (),
+        depends: Iterable[Rows] | DependencySource = (),
     ) -> None:
         watch_pools()
         self.function = function
@@ -125,11 +126,15 @@ class CachedFunction:
         self._requests: dict[tuple[Any, ...], CacheRequest] = {}
         self._untagged = None if tags else Tags(prefix, ())
         self._guard = guard
+        self._source = depends if isinstance(depends, DependencySource) else None
         self.selections = [
             (tracker, selection, [self._keys.value_getter(one.value) for one in selection.conditions])
-            for tracker, selection in selections_of(depends)
+            for tracker, selection in selections_of(() if isinstance(depends, DependencySource) else depends)
         ]
-        check_guard_without_dependencies(guard, self.selections)
+        self.has_dependencies = bool(self.selections or self._source)
+        check_guard_without_dependencies(guard, self.has_dependencies)
+        if self._source is not None:
+            self._source._install_hooks()
         if guard is not None:
             validate_guard(guard, policy.absent_errors)
             # The text of another type, such as bytes, may differ from that of the same ID in the filter.
@@ -169,21 +174,24 @@ class CachedFunction:
             self._shape_for, receiver_class(args[0]) if args else None
         )
         request = CacheRequest(key or own_key, tags, self._policy, get_shape, guard)
-        if self.selections:
+        if self._source is not None:
+            request.depend_on(self._source, self.function)
+        elif self.selections:
             request.depend_on(
                 tuple(
                     [
                         Dependency(tracker, selection, tuple([get(args, kwargs) for get in getters]))
                         for tracker, selection, getters in self.selections
                     ]
-                )
+                ),
+                self.function,
             )
         return request
 
 
-def check_guard_without_dependencies(guard: GuardCheck | None, dependencies: Sequence[object]) -> None:
+def check_guard_without_dependencies(guard: GuardCheck | None, has_dependencies: bool) -> None:
     """Raise UsageError if there are both: a guard would hide the rows that other programs insert."""
-    if guard is not None and dependencies:
+    if guard is not None and has_dependencies:
         raise UsageError(
             "guard cannot be combined with depends, because the follower does not add inserted rows to the "
             "guard; remove the guard, and cache missing rows with absent_ttl"

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from pycluster.client.errors import ClusterError
-from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, encode_absent_error, encode_failure
+from pycluster.client.patterns.cache.failures import (
+    NO_RESULT_MESSAGE,
+    UNSHAREABLE_ERROR_MESSAGE,
+    encode_absent_error,
+    encode_failure,
+)
 from pycluster.client.patterns.cache.holders import running_loader
 from pycluster.client.patterns.cache.load_locks import Claim, LoadLocks
 from pycluster.client.patterns.cache.lookup import CacheRequest, Lookup, Result
@@ -17,12 +22,16 @@ from pycluster.client.patterns.cache.single_flight import (
     InFlightLoads,
     LoadOutcome,
 )
+from pycluster.client.patterns.cache.tags import TAG_LIST_BYTES_MAX, Tags
 from pycluster.client.patterns.errors import SerializationError
 from pycluster.client.patterns.freshness import schemas
 from pycluster.client.patterns.freshness.checks import is_in_load, is_in_transaction, loading
+from pycluster.client.patterns.freshness.listing import listing_in
 from pycluster.client.patterns.freshness.loads import Load
+from pycluster.client.patterns.freshness.recording import Recording
 from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.tracker import TransactionState
+from pycluster.client.patterns.steps.runners import Runner
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, Steps
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED
 from pycluster.client.patterns.values.values import EncodedValue
@@ -37,10 +46,12 @@ class LoadAndStore(Lookup):
     Attributes:
         flights: This process's loads in progress.
         load_locks: The steps for the locks that all processes share.
+        new_runner: Returns the means by which the calling loader's statements can use the cache's client.
     """
 
     flights: InFlightLoads
     load_locks: LoadLocks
+    new_runner: Callable[[], Runner]
 
     def _load_and_store(
         self, request: CacheRequest, claim: Claim | None, flight: InFlightLoad
@@ -48,34 +59,24 @@ class LoadAndStore(Lookup):
         """Call the loader and replace the claim with its value. If ``claim`` is None, the value is not
         stored.
         """
-        policy, tags = request.policy, request.tags.variant
-        if claim is not None and request.tags.has_keys:
+        policy, tags, known = request.policy, request.tags.variant, request.tags
+        if request.source is not None:
+            known = Tags(known.prefix, known.names, known.variant)
+        if claim is not None and known.has_keys:
             try:
-                tags = yield from request.tags.ensure_versions(policy.ttl_ms + policy.stale_ms)
+                tags = yield from known.ensure_versions(policy.ttl_ms + policy.stale_ms)
             except ClusterError as exc:
                 self.handle_cluster_error(exc, request.key)
                 claim = None
         if claim is not None:
             claim.tag_versions = tags
-        started_us, flight.loaded_at = clock.monotonic_us(), self.flights.tick()
-        result, value, flags = Result(), None, 0
-        try:
-            renewal = None if claim is None else self.load_locks.make_renewal(claim, policy.load_timeout_ms)
-            with running_loader():
-                value = yield from self._call_loader(request, renewal, flight)
-            result = Result(value)
-        except policy.absent_errors as exc:
-            result, value, flags = (
-                Result(error=exc),
-                encode_absent_error(exc, policy.absent_errors),
-                FLAG_ERROR,
-            )
-            if value is None:
-                if claim is not None:
-                    message = encode_failure(exc, request.failure_variant)
-                    yield from self._release_load_lock(request, claim, message, flight)
-                return result, LoadOutcome(error=exc)
-        encode, fresh_ms = self.encode(request, value, started_us, tags, flags)
+        load = self._load_and_encode if request.source is None else self._load_and_record
+        result, encode, fresh_ms = yield from load(request, claim, flight, tags)
+        if encode is None:
+            if claim is not None:
+                message = encode_failure(result.error, request.failure_variant)
+                yield from self._release_load_lock(request, claim, message, flight)
+            return result, LoadOutcome(error=result.error)
         if flight.is_private or flight.has_other_tables:
             if claim is not None:
                 yield from self._release_load_lock(request, claim, NO_RESULT_MESSAGE, flight)
@@ -87,6 +88,54 @@ class LoadAndStore(Lookup):
             yield from self._release_load_lock(request, claim, message, flight)
         return result, LoadOutcome(encode.entry)
 
+    def _load_and_encode(
+        self, request: CacheRequest, claim: Claim | None, flight: InFlightLoad, tags: bytes
+    ) -> Steps[tuple[Result, EncodedValue | None, int]]:
+        """Return the loader's result, its encoding unless it is an error that has none, and its freshness."""
+        policy, started_us, flight.loaded_at = request.policy, clock.monotonic_us(), self.flights.tick()
+        try:
+            renewal = None if claim is None else self.load_locks.make_renewal(claim, policy.load_timeout_ms)
+            with running_loader():
+                value = yield from self._call_loader(request, renewal, flight)
+            result, flags = Result(value), 0
+        except policy.absent_errors as exc:
+            result, flags = Result(error=exc), FLAG_ERROR
+            if (value := encode_absent_error(exc, policy.absent_errors)) is None:
+                return result, None, 0
+        return result, *self.encode(request, value, started_us, tags, flags)
+
+    def _load_and_record(
+        self, request: CacheRequest, claim: Claim | None, flight: InFlightLoad, tags: bytes
+    ) -> Steps[tuple[Result, EncodedValue | None, int]]:
+        """Like :meth:`_load_and_encode`, and add the automatic dependencies to the encoding.
+
+        A result with unknown inputs may depend on the caller's session, so it is not shared either.
+        """
+        assert request.source is not None
+        tracker, policy, found = request.source._tracker, request.policy, None
+        try:
+            if claim is None or (subscription := tracker.subscription) is None:
+                return (yield from self._load_and_encode(request, claim, flight, tags))
+            request.source._install_hooks()
+            ttl_ms, name = policy.ttl_ms + policy.stale_ms, request.loader_name
+            # The encoding belongs to the load, because it can evaluate a lazy query.
+            with Recording(tracker, subscription, ttl_ms, name, self.new_runner()) as recording:
+                result, encode, fresh_ms = yield from self._load_and_encode(request, claim, flight, tags)
+            if encode is None or flight.is_private:
+                return result, encode, fresh_ms
+            try:
+                found = yield from recording.finish(TAG_LIST_BYTES_MAX - len(tags))
+            except ClusterError as exc:
+                self.handle_cluster_error(exc, request.key)
+            if found is not None:
+                self._remember_listing(request, listing_in(found))
+                return result, self.values.with_tags(request.key, encode, tags + found), fresh_ms
+            if recording.problem:
+                tracker.warn_once(f"not caching the result of {name}, because {recording.problem}")
+            return result, encode, fresh_ms
+        finally:
+            flight.is_private = found is None
+
     def _call_loader(
         self, request: CacheRequest, renewal: Renewal | None, flight: InFlightLoad
     ) -> Steps[Any]:
@@ -95,14 +144,14 @@ class LoadAndStore(Lookup):
         ``renewal`` is None if the value will not be stored.
         """
         step = CallLoader(request.key, request.policy.cancel_after_ms, renewal)
-        if not request.dependencies:
+        if not request.databases:
             return (yield step)
         # Inner calls wait for the follower only if the value ends up in the cache, here or in an outer load.
         flight.has_stale_inputs = renewal is None and not is_in_load()
         # A call without checks may lack them because it does not know yet which tables the names mean.
         resolves = renewal is not None or not request.tags.checks
         known = [one for one in request.dependencies if resolves and one.tracker.subscription is not None]
-        load = Load(one.selection.table for one in known)
+        load = Load((one.selection.table for one in known), request.loader_name, known if renewal else ())
         flight.is_private = True  # it stays private if a check raises
         try:
             with load, contextlib.nullcontext() if flight.has_stale_inputs else loading():
@@ -119,7 +168,7 @@ class LoadAndStore(Lookup):
             if not load.problem:
                 flight.is_private = is_in_transaction(request.databases, TransactionState.WRITING)
             elif renewal is not None:
-                request.dependencies[0].tracker.warn_once(f"not caching a value, because {load.problem}")
+                next(iter(request.databases)).warn_once(f"not caching a value, because {load.problem}")
 
     def _verify_tables(
         self, request: CacheRequest, dependencies: Sequence[Dependency], load: Load, flight: InFlightLoad
@@ -187,7 +236,8 @@ class LoadAndStore(Lookup):
     ) -> Steps[None]:
         """Release the load lock and notify the waiters."""
         if flight.is_private or flight.has_other_tables:
-            message = NO_RESULT_MESSAGE
+            # If no load of the value can be stored, its waiters must not take turns.
+            message = NO_RESULT_MESSAGE if request.source is None else UNSHAREABLE_ERROR_MESSAGE
         try:
             steps = self.load_locks.release(claim, message, request.tags.read_commands)
             yield from self._end_claim(request, claim, steps, flight)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import logging
+import shlex
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Literal, TypeAlias, get_args
 
@@ -24,8 +25,11 @@ from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PatternError, UnreadableValueError
 from pycluster.client.patterns.freshness import schemas
-from pycluster.client.patterns.freshness.checks import plan_checks
-from pycluster.client.patterns.freshness.rows import Dependency
+from pycluster.client.patterns.freshness.checks import plan_checks, plan_key_checks
+from pycluster.client.patterns.freshness.listing import EMPTY_LISTING, decode_listing, listing_in
+from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.recording import pass_outwards
+from pycluster.client.patterns.freshness.rows import Dependency, DependencySource
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
 from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.near.state import Decode
@@ -38,10 +42,12 @@ from pycluster.client.patterns.values.envelope import (
     FLAG_TYPE_CONVERTED,
     FLAG_UNCONFIRMED,
     FLAG_UNWRITTEN,
+    HEADER_BYTES,
     Entry,
     LoadLock,
     parse_envelope,
     parse_if_tagged,
+    stored_tags,
 )
 from pycluster.client.patterns.values.serializers import BYTES_SERIALIZER_CODE
 from pycluster.client.patterns.values.shapes import Shape, no_shape
@@ -56,6 +62,9 @@ CacheOutage: TypeAlias = Literal["allow", "raise"]
 
 EARLY_REFRESH_FACTOR: Final = 5
 """Nearly all early refreshes happen within this multiple of the load duration before expiry."""
+LISTINGS_MAX: Final = 10_000
+"""How many keys' automatic dependencies a cache remembers. A hit of another key takes two round trips."""
+REMEMBERED_LISTING_BYTES_MAX: Final = 1_024
 _FLAGS_WITH_MORE_READS: Final = FLAG_MULTIPART | FLAG_UNWRITTEN
 
 
@@ -75,6 +84,9 @@ class CacheRequest:
         checked: The last copy of this request whose tags include the checks of the dependencies. Later calls
             reuse it while the checks are current.
         resolution: The tables that the checks are for, if a name in the dependencies is ambiguous.
+        source: The database, if the dependencies are automatic.
+        loader_name: The name of the loader, for warnings about dependencies.
+        is_superseded: Whether the value has had other automatic dependencies than those in ``tags``.
         command: The GET command for the key, once a read has built it.
     """
 
@@ -88,6 +100,9 @@ class CacheRequest:
     checked: CacheRequest | None = None
     command: PackedRead | None = None
     resolution: schemas.Resolution | None = None
+    source: DependencySource | None = None
+    loader_name: str = ""
+    is_superseded: bool = False
 
     @property
     def failure_variant(self) -> bytes:
@@ -97,9 +112,13 @@ class CacheRequest:
         """
         return self.tags.variant + "".join(sorted({f"{one.keys.name}\n" for one in self.databases})).encode()
 
-    def depend_on(self, dependencies: tuple[Dependency, ...]) -> None:
+    def depend_on(self, depends: tuple[Dependency, ...] | DependencySource, loader: object = None) -> None:
         """Set the dependencies of a new request."""
-        self.dependencies, self.databases = dependencies, frozenset([one.tracker for one in dependencies])
+        self.loader_name = getattr(loader, "__qualname__", "a loader")
+        if isinstance(depends, tuple):
+            self.dependencies, self.databases = depends, frozenset([one.tracker for one in depends])
+        else:
+            self.source, self.databases = depends, frozenset([depends._tracker])
 
 
 @attrs.define(eq=False)
@@ -157,6 +176,7 @@ class Lookup:
         self.values, self._breaker, self._may_bypass = values, breaker, outage == "allow"
         self._now_ms, self.monotonic_ms = now_ms, monotonic_ms
         self.grants = LockGrants(monotonic_ms)
+        self._listings: dict[str, bytes] = {}
 
     @property
     def budget(self) -> RetryBudget | None:
@@ -190,6 +210,15 @@ class Lookup:
             except ClusterError as exc:
                 self.handle_read_error(exc, tracker.keys.subscription)
                 return request
+        if request.source is not None:
+            last = request.checked
+            is_known = last is not None and not last.is_superseded
+            listing = (
+                last.tags.listing if last and is_known else self._listings.get(request.key, EMPTY_LISTING)
+            )
+            listed = self._with_listing(request, listing)
+            request.checked = listed if listed.tags.checks else None
+            return listed
         if any(map(schemas.is_ambiguous, request.dependencies)):
             return (yield from self._with_resolved_checks(request))
         last, tags = request.checked, request.tags
@@ -204,8 +233,41 @@ class Lookup:
             dependencies=request.dependencies,
             databases=request.databases,
             command=None if last is None else last.command,
+            loader_name=request.loader_name,
         )
         return checked
+
+    def _with_listing(self, request: CacheRequest, listing: bytes) -> CacheRequest:
+        """Return the request with the checks of a listing. Without a follower, the copy has no listing."""
+        (tracker,), tags = request.databases, request.tags
+        if (subscription := tracker.subscription) is None:
+            name = shlex.quote(tracker.keys.name)
+            tracker.warn_once(
+                "bypassing the cache, because no follower has this name; use a name that `pycluster status` "
+                f"lists, or run `pycluster follow DSN --name {name} --schema public`"
+            )
+            checks, listing = tags.checks[:0], b""
+        else:
+            checks = plan_key_checks(tracker, subscription, decode_listing(subscription, listing))
+        return CacheRequest(
+            request.key,
+            Tags(tags.prefix, tags.names, tags.variant, checks, listing),
+            request.policy,
+            request.get_shape,
+            databases=request.databases,
+            source=request.source,
+            loader_name=request.loader_name,
+        )
+
+    def _remember_listing(self, request: CacheRequest, listing: bytes) -> None:
+        """Let later calls read a value and its automatic dependencies in one round trip."""
+        if listing == request.tags.listing:
+            return
+        request.is_superseded = True
+        if len(self._listings) >= LISTINGS_MAX:
+            self._listings.clear()
+        if len(listing) <= REMEMBERED_LISTING_BYTES_MAX:
+            self._listings[request.key] = listing
 
     def _with_resolved_checks(self, request: CacheRequest) -> Steps[CacheRequest]:
         """Like :meth:`_with_checks`, for the tables that the value's last loader has read."""
@@ -226,8 +288,8 @@ class Lookup:
 
         With ``locking``, a server that supports GETORLOCK stores a load lock if the key is missing.
         """
-        if request.dependencies:
-            if not request.tags.checks:
+        if request.databases:
+            if not request.tags.checks and not request.tags.listing:
                 return None
             locking = False  # the same round trip may show that the cache must be bypassed
         if self._breaker.is_open and not (yield from self.is_available(request.key)):
@@ -254,7 +316,7 @@ class Lookup:
         elif command is None:
             command = request.command = packed_read("GET", request.key)
         try:
-            if tags.read_commands:
+            if tags.read_commands or tags.listing:
                 raw, *versions = yield SendAll([command, *tags.read_commands], any_order=True)
                 if isinstance(raw, Exception):
                     raise raw
@@ -275,6 +337,15 @@ class Lookup:
             if type(raw) is int or raw == lock:  # `raw == lock` if the command was retried after a lost reply
                 return ReadResult(lock, load_lock=LoadLock.from_bytes(lock), is_granted=True)
             self.grants.withdraw_lock(lock)
+        if tags.listing and raw and not (tag_versions and raw.startswith(tag_versions, HEADER_BYTES)):
+            listing = listing_in(stored_tags(raw))
+            if listing and listing != tags.listing:
+                self._remember_listing(request, listing)
+                request = self._with_listing(request, listing)
+                if not (tags := request.tags).checks:
+                    return ReadResult(raw)
+                versions = yield SendAll(tags.read_commands, any_order=True)
+                tag_versions = tags.encode_versions(versions)
         if tag_versions is None and (stale := tags.stale_leases(versions)):
             for check, lease in stale:
                 if not (may_wait and (yield from check.catch_up(lease))):
@@ -331,6 +402,8 @@ class Lookup:
         Raises:
             UnreadableValueError: the entry is an unwritten value, which the loader cannot reproduce.
         """
+        if running_loads.get():
+            pass_outwards(request.tags.checks, request.source is not None, entry.tags)
         try:
             if not entry.flags:  # the usual case, with two calls fewer
                 return Result(self.values.codec.loads(entry.code, entry.payload()))

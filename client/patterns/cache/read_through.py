@@ -43,6 +43,7 @@ from pycluster.client.patterns.cache.single_flight import (
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import are_current, is_in_transaction
 from pycluster.client.patterns.freshness.loads import running_loads, warn_about_unfollowed_input
+from pycluster.client.patterns.freshness.recording import check_inner_call, discard_recordings
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
 from pycluster.client.patterns.values.envelope import Entry, LoadLock
@@ -128,14 +129,14 @@ class ReadThrough(LoadAndStore):
             Exception: any exception that the loader raises.
         """
         started_at, guard = self.flights.tick(), request.guard
-        if request.dependencies:
+        if loads := running_loads.get():
+            check_inner_call(request.databases)
+        if request.databases:
             if is_in_transaction(request.databases, _SNAPSHOT):
                 self.counts.without += 1
-                value = yield CallLoader(request.key, request.policy.cancel_after_ms)
-                self.encode(request, value, clock.monotonic_us(), b"")  # rejects the same values as a miss
-                return value
+                return (yield from self._load_alone(request))
             checked = request.checked
-            if checked is not None and are_current(checked.tags.checks):
+            if checked is not None and not checked.is_superseded and are_current(checked.tags.checks):
                 request = checked
             else:
                 request = yield from self._with_checks(request)
@@ -154,7 +155,7 @@ class ReadThrough(LoadAndStore):
             hit = self.decode_result(seen.entry, request)
             if hit is not None:
                 counts.hits += 1
-                if running_loads.get() and not request.dependencies:
+                if loads and not request.databases and any(one.declared for one in loads):
                     warn_about_unfollowed_input(request.key)
                 if self.should_refresh(seen.entry, request):
                     hit = (yield from self._refresh(request, seen)) or hit
@@ -165,6 +166,8 @@ class ReadThrough(LoadAndStore):
             return Result(error=None if guard.error is None else guard.error(guard.id)).get()
         if seen is None:
             counts.without += 1
+            if request.source is not None:
+                return (yield from self._load_alone(request))
         else:
             counts.misses += 1
         try:
@@ -180,6 +183,12 @@ class ReadThrough(LoadAndStore):
         return self._shared_reads.read((request.key, request.tags, request.databases), read)
 
     # Loading a missing value.
+
+    def _load_alone(self, request: CacheRequest) -> Steps[Any]:
+        """Call the loader, and neither store nor share its result."""
+        value = yield CallLoader(request.key, request.policy.cancel_after_ms)
+        self.encode(request, value, clock.monotonic_us(), b"")  # rejects the same values as a miss
+        return value
 
     def patience(self, policy: Policy) -> Patience:
         """Start a call's wait for other callers' loads."""
@@ -232,8 +241,11 @@ class ReadThrough(LoadAndStore):
             until_ms = self.monotonic_ms() + 2 * request.policy.load_timeout_ms
             if not (yield from self.wait_for_flight(request, flight, patience, until_ms)):
                 abandoned = flight
+            elif flight.is_private and request.source is not None:
+                return (yield from self._load_alone(request))  # taking turns would serialize all calls
             outcome = flight.outcome_for(started_at, request.tags, request.databases)
             if outcome is not None and outcome.error is not None and not outcome.batch_keys:
+                discard_recordings()
                 raise outcome.error
             if outcome is not None and outcome.entry is not None:
                 shared = self.decode_result(outcome.entry, request)
@@ -292,6 +304,7 @@ class ReadThrough(LoadAndStore):
                     break  # load without the lock: taking turns would delay every caller's failure
                 if isinstance(notified, Exception):
                     flight.mark_verified(locked_after if request.tags.has_keys else read_at, request.tags)
+                    discard_recordings()
                     raise notified
                 if notified is not None and (result := self.decode_result(notified, request)) is not None:
                     flight.mark_verified(read_at, request.tags)
@@ -368,7 +381,7 @@ class ReadThrough(LoadAndStore):
             return None
         # In the background, the loader could use the caller's connection during one of the caller's later
         # transactions, which the transaction checks of another thread or task would not report.
-        if not request.dependencies and (yield RunInBackground(lambda: self._reload(request, seen))):
+        if not request.databases and (yield RunInBackground(lambda: self._reload(request, seen))):
             return None
         return (yield from self._reload(request, seen))
 

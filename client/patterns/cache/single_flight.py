@@ -90,7 +90,8 @@ class InFlightLoad:
             return None
         if databases and self.has_stale_inputs and is_in_load():
             return None
-        is_verified = started_at <= self.verified_at and tags == self.verified_tags
+        # A listing is only a guess at the dependencies of the value that the leader has found.
+        is_verified = started_at <= self.verified_at and tags == self.verified_tags and not tags.listing
         return self.outcome if is_verified or started_at <= self.loaded_at else None
 
 

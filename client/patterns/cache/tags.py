@@ -15,19 +15,14 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import NoPermissionError, UsageError
-from pycluster.client.patterns.freshness.checks import PartitionCheck
+from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies
 from pycluster.client.patterns.freshness.tracker import raise_errors
 from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
+from pycluster.client.patterns.steps.versions import INVALID_VERSION, VERSION_LENGTH, create_versions
 from pycluster.client.patterns.values.envelope import Entry
 from pycluster.client.protocol.request import PackedRead, packed_read
-from pycluster.runtime import clock
 
-VERSION_LENGTH: Final = 16
 TAG_LIST_BYTES_MAX: Final = 65_535
-VERSION_TTL_PERIOD_MIN_MS: Final = 60_000
-_INVALID_VERSION: Final = b"-" * VERSION_LENGTH
-_UNHASHED_BYTES_MAX: Final = 3 * VERSION_LENGTH
-"""The versions of one dependency are stored as they are. Those of more are hashed, to save memory."""
 
 
 # Tags are never mutated, but frozen classes are slower to build.
@@ -44,6 +39,8 @@ class Tags:
             key.
         checks: The tags of the value's database dependencies. A value stores their versions as the name of a
             tag that never exists, so a reader that does not check the dependencies considers it invalid.
+        listing: With automatic dependencies, the stored form of the checks' tags. Without checks, no value
+            is valid.
         read_commands: The commands that read the tag versions. Pass their replies to :meth:`encode_versions`.
     """
 
@@ -51,6 +48,7 @@ class Tags:
     names: tuple[str, ...]
     variant: bytes = b""
     checks: tuple[PartitionCheck, ...] = ()
+    listing: bytes = b""
     read_commands: list[PackedRead] = attrs.field(init=False, eq=False, repr=False)
     _line_ends: list[bytes] = attrs.field(init=False, eq=False, repr=False)
 
@@ -87,7 +85,7 @@ class Tags:
     @property
     def has_keys(self) -> bool:
         """Whether the validity of a value depends on other keys."""
-        return bool(self.names or self.checks)
+        return bool(self.names or self.checks or self.listing)
 
     def encode_versions(self, versions: Sequence[Any]) -> bytes | None:
         """Encode the tag versions in the form in which a valid value stores them. Return None if a tag has no
@@ -112,10 +110,8 @@ class Tags:
         if not is_complete:
             return None
         if not checked:
-            return encoded
-        if len(checked) > _UNHASHED_BYTES_MAX:
-            checked = hashlib.blake2b(checked, digest_size=VERSION_LENGTH).hexdigest().encode()
-        return encoded + _INVALID_VERSION + checked + b"\n"
+            return None if self.listing else encoded
+        return encoded + encode_dependencies(checked, self.listing)
 
     def stale_leases(self, versions: Sequence[Any]) -> list[tuple[PartitionCheck, bytes | None]]:
         """Return the checks whose lease is not fresh, each with that lease."""
@@ -124,7 +120,7 @@ class Tags:
 
     def has_versions(self, encoded: bytes) -> Steps[bool]:
         """Return whether the tags still have the ``encoded`` versions."""
-        versions = (yield SendAll(self.read_commands)) if self.has_keys else []
+        versions = (yield SendAll(self.read_commands)) if self.read_commands else []
         return self.encode_versions(versions) == encoded
 
     def ensure_versions(self, ttl_ms: int) -> Steps[bytes]:
@@ -135,19 +131,8 @@ class Tags:
         """
         if not self.has_keys:
             return self.variant
-        # Round the expiry up to fixed periods. Changing it on every load would invalidate the key in all near
-        # caches.
-        period_ms = max(ttl_ms, VERSION_TTL_PERIOD_MIN_MS)
-        end_ms = (clock.unix_ms() // period_ms + 2) * period_ms
-        requests = []
         keys: list[str | bytes] = [*self.keys, *(key for check in self.checks for key in check.keys[1:])]
-        for key in keys:
-            version = clock.new_token()
-            requests += [
-                # Not repeatable: after an invalidation, a retry would make the old values valid again.
-                write_request("SET", key, version, "NX", "PXAT", end_ms),
-                write_request("PEXPIREAT", key, end_ms, "GT", repeatable=True),
-            ]
+        requests = create_versions(keys, ttl_ms)
         replies = yield SendAll([*requests, *self.read_commands])
         # Other errors are transient, but without permission no value would ever be valid.
         raise_errors(
@@ -155,7 +140,7 @@ class Tags:
         )
         # If a tag was invalidated concurrently, use a dummy version so that the value is invalid from the
         # start.
-        return self.encode_versions(replies[len(requests) :]) or self.variant + _INVALID_VERSION + b"-\n"
+        return self.encode_versions(replies[len(requests) :]) or self.variant + INVALID_VERSION + b"-\n"
 
     def invalidate(self) -> Steps[None]:
         """Invalidate all values that have any of these tags."""

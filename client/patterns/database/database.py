@@ -9,7 +9,7 @@ import anyio.to_thread
 
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.database import libraries, transactions
-from pycluster.client.patterns.freshness.rows import Condition, Rows, Selection
+from pycluster.client.patterns.freshness.rows import Condition, DependencySource, Rows, Selection
 from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
@@ -35,11 +35,14 @@ class StepRunner(Protocol[Done_co]):
         """Run the steps. An async cache returns a coroutine."""
 
 
-class Database(Generic[Done_co]):
+class Database(DependencySource, Generic[Done_co]):
     """A PostgreSQL database whose changes invalidate cached values. Requires ``pycluster follow``.
 
     A cached call that starts more than ``max_lag`` after a commit reflects that commit. While that cannot be
     established, for example because the follower is down, calls run their loader.
+
+    With ``depends=db``, a result depends on whatever its loader reads through watched connections. If that
+    is in doubt, the result is not cached, and the reason is logged. :meth:`rows` is the alternative.
 
     Django's and SQLAlchemy's connections are watched automatically. See :meth:`watch`.
 
@@ -138,6 +141,9 @@ class Database(Generic[Done_co]):
             if self._is_async
             else anyio.to_thread.run_sync(self._cache.run, steps)
         )
+
+    def _install_hooks(self) -> None:
+        libraries.install_recording_hooks()
 
     def _is_unused(self) -> bool:
         return not self._cache.enabled or transactions.is_replaced_by_tests(self._tracker.keys.name)

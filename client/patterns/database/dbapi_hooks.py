@@ -8,6 +8,8 @@ import sys
 from collections.abc import Iterator
 from typing import Any, Final
 
+from pycluster.client.patterns.database import statement_hooks
+from pycluster.client.patterns.database.statement_tracking import CacheCall, track
 from pycluster.client.patterns.database.statements import Effects, classify
 from pycluster.client.patterns.database.transactions import (
     WatchedConnection,
@@ -77,27 +79,39 @@ class DbapiConnection(WatchedConnection):
         return None if level in (None, "autocommit") else is_snapshot_level(level)
 
     def query_value(self, sql: str) -> Any:
-        """Return the single value of a query that the hooks do not see."""
+        """Return the single value, if any, of a statement that the hooks do not see."""
         with contextlib.closing(self.connection.cursor()) as cursor:
             cursor.execute(sql)
-            return cursor.fetchone()[0]
+            return cursor.fetchone()[0] if cursor.description else None
 
     @contextlib.contextmanager
-    def statement(self, effects: Effects, cursor: Any) -> Iterator[None]:
+    def statement(self, effects: Effects, cursor: Any, sql: object, parameters: object) -> Iterator[None]:
         """Record the statement that the block sends through ``cursor``."""
         self.observe()
         # In a failed transaction, a probe would fail like a query, but ROLLBACK TO must succeed.
         while (effects.reads or effects.table) and (probe := self.next_probe(effects)):
             self.learn(probe, self.query_value(probe), effects.table)
-        self.start(effects)
-        if getattr(cursor, "name", None) or getattr(cursor, "server_side", False):
-            self.open_cursor(effects)
-        try:
-            yield
-            for sql, learn in self.checks(effects):
-                learn(self.query_value(sql))
-        finally:
-            self.finish(effects)
+        tracking: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
+        if statement_hooks.is_tracked():
+            actions = track(self, sql, parameters, can_query=True)
+            tracking = statement_hooks.performing(actions, self.query_value, self._call_cache)
+        with tracking:
+            self.start(effects)
+            if getattr(cursor, "name", None) or getattr(cursor, "server_side", False):
+                self.open_cursor(effects)
+            try:
+                yield
+                for sql, learn in self.checks(effects):
+                    learn(self.query_value(sql))
+            finally:
+                self.finish(effects)
+
+    def _call_cache(self, call: CacheCall) -> Any:
+        if not self._is_asyncpg:
+            return call.runner.run(call.steps)
+        from sqlalchemy.util import await_only
+
+        return await_only(call.runner.run_async(call.steps))
 
 
 def prepare_cursors(connection: Any) -> None:
@@ -125,7 +139,7 @@ def _watched_class(base: type) -> type:
     def wrap(name: str) -> Any:
         def send(self: Any, *args: Any, **kwargs: Any) -> Any:
             watched = getattr(self, _ATTRIBUTE)
-            with watched.statement(_effects(name, args), self) if watched else contextlib.nullcontext():
+            with _statement(watched, self, name, args) if watched else contextlib.nullcontext():
                 return getattr(base, name)(self, *args, **kwargs)
 
         return send
@@ -133,8 +147,12 @@ def _watched_class(base: type) -> type:
     return type(base.__name__, (base,), {_ATTRIBUTE: None} | {name: wrap(name) for name in _SENDING_METHODS})
 
 
-def _effects(method: str, args: tuple[Any, ...]) -> Effects:
-    return Effects(writes=True) if method in _WRITING_METHODS or not args else classify(args[0])
+def _statement(
+    watched: DbapiConnection, cursor: Any, method: str, args: tuple[Any, ...]
+) -> contextlib.AbstractContextManager[None]:
+    if method in _WRITING_METHODS or not args:
+        return watched.statement(Effects(writes=True), cursor, None, None)
+    return watched.statement(classify(args[0]), cursor, args[0], args[1] if len(args) > 1 else None)
 
 
 class WatchedCursor:
@@ -149,7 +167,7 @@ class WatchedCursor:
             return found
 
         def send(*args: Any, **kwargs: Any) -> Any:
-            with self._watched.statement(_effects(name, args), self._cursor):
+            with _statement(self._watched, self._cursor, name, args):
                 return found(*args, **kwargs)
 
         return send

@@ -12,9 +12,10 @@ import weakref
 from typing import Any, Final
 
 from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.models.sql.compiler import SQLCompiler
 from django.utils.connection import ConnectionProxy
 
-from pycluster.client.patterns.database import transactions
+from pycluster.client.patterns.database import django_queries, equalities, statement_hooks, transactions
 from pycluster.client.patterns.database.dbapi_hooks import (
     DbapiConnection,
     is_psycopg,
@@ -22,6 +23,7 @@ from pycluster.client.patterns.database.dbapi_hooks import (
     watch_cursor,
 )
 from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, WatchedConnection
+from pycluster.client.patterns.freshness.recording import recordings
 from pycluster.client.patterns.freshness.tracker import TransactionState
 
 _ATTRIBUTE: Final = "_pycluster_watched"
@@ -79,14 +81,30 @@ def _detect_tests(wrapper: Any) -> None:
         transactions.test_databases[wrapper.alias] = str(wrapper.settings_dict["NAME"])
 
 
+def _wrap_compiler() -> None:
+    as_sql = SQLCompiler.as_sql
+
+    @functools.wraps(as_sql)
+    def compile_and_announce(self: Any, *args: Any, **kwargs: Any) -> Any:
+        sql, parameters = compiled = as_sql(self, *args, **kwargs)
+        if recordings():
+            equalities.announce(sql, parameters, functools.partial(django_queries.selections, self))
+        return compiled
+
+    SQLCompiler.as_sql = compile_and_announce
+
+
 def _install() -> None:
+    _wrap_compiler()
     base = BaseDatabaseWrapper
+    base.connect = statement_hooks.untracked(base.connect)
     prepare_cursor, set_autocommit = base._prepare_cursor, base.set_autocommit
 
     @functools.wraps(prepare_cursor)
     def prepare_watched_cursor(self: Any, cursor: Any) -> Any:
         _detect_tests(self)
-        watched = _watch(self)
+        if (watched := _watch(self)) is None:
+            statement_hooks.note_unwatched(f"a {self.vendor} database")
         return prepare_cursor(
             self, watch_cursor(cursor, watched) if isinstance(watched, DbapiConnection) else cursor
         )

@@ -37,8 +37,8 @@ def selections(model: Any, equal: Mapping[str, Any]) -> tuple[Selection, ...]:
         convert = guarded(functools.partial(_convert, fields[0]))
         for field in fields:  # a parent link has the same value as the parent's primary key
             fields += [one for pair in links if field in pair for one in pair if one not in fields]
-            conditions[field.model].append(Condition(_unquote(field.column), value, convert))
-    return tuple(Selection(_unquote(one._meta.db_table), tuple(found)) for one, found in conditions.items())
+            conditions[field.model].append(Condition(unquote(field.column), value, convert))
+    return tuple(Selection(unquote(one._meta.db_table), tuple(found)) for one, found in conditions.items())
 
 
 def _find_field(model: Any, name: str) -> Any:
@@ -57,7 +57,7 @@ def _find_field(model: Any, name: str) -> Any:
     )
 
 
-def _unquote(name: str) -> str:
+def unquote(name: str) -> str:
     """Return the stored form of a ``db_table`` or ``db_column``, such as ``'"sales"."orders"'``."""
     quoted = name if name.startswith('"') and name.endswith('"') else f'"{name}"'
     return ".".join(stored_name(part.replace('""', '"')) for part in re.findall(r'"((?:[^"]|"")*)"', quoted))

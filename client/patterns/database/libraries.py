@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
+from pycluster.client.patterns.database import thread_hooks
 from pycluster.client.patterns.database.dbapi_hooks import is_psycopg
 from pycluster.client.patterns.freshness.rows import Selection
 
@@ -23,6 +24,13 @@ def install_orm_hooks() -> None:
     importlib.import_module(f"{__package__}.worker_threads")
     for orm in _ORMS:
         _module(orm, "hooks")
+
+
+def install_recording_hooks() -> None:
+    """Install the ORMs' hooks, and those that notice the statements which a load cannot track."""
+    install_orm_hooks()
+    thread_hooks.install()
+    _module("psycopg", "hooks")
 
 
 def adapt_cache(cache: Any) -> None:

@@ -17,13 +17,16 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 from psycopg.sql import Composable
 
-from pycluster.client.patterns.database.statements import UNKNOWN, Effects, classify
+from pycluster.client.patterns.database import statement_hooks
+from pycluster.client.patterns.database.statement_tracking import Actions, track
+from pycluster.client.patterns.database.statements import Effects, classify
 from pycluster.client.patterns.database.transactions import HAS_WRITTEN_SQL, WatchedConnection
 
 _ATTRIBUTE: Final = "_pycluster_watched"
 _BUSY: Final = frozenset({TransactionStatus.ACTIVE, TransactionStatus.INTRANS, TransactionStatus.INERROR})
 _USABLE: Final = frozenset({TransactionStatus.IDLE, TransactionStatus.INTRANS})
 _SERVER_CURSORS: Final = (psycopg.ServerCursor, psycopg.AsyncServerCursor)
+_UNTRACKED: Final = contextlib.nullcontext()
 _execute: Final[Any] = psycopg.Cursor.execute
 _execute_async: Final[Any] = psycopg.AsyncCursor.execute
 
@@ -107,14 +110,15 @@ async def has_uncommitted_writes_async(connection: psycopg.AsyncConnection[Any])
 
 
 def query_value(connection: psycopg.Connection[Any], sql: str) -> Any:
-    """Return the single value of a query that the hooks do not see."""
+    """Return the single value, if any, of a statement that the hooks do not see."""
     with psycopg.Cursor(connection, row_factory=tuple_row) as cursor:
-        return _decode(_execute(cursor, sql, prepare=False).fetchone()[0])
+        return _decode(cursor.fetchall()[0][0]) if _execute(cursor, sql, prepare=False).description else None
 
 
 async def _query_value_async(connection: psycopg.AsyncConnection[Any], sql: str) -> Any:
     async with psycopg.AsyncCursor(connection, row_factory=tuple_row) as cursor:
-        return _decode((await (await _execute_async(cursor, sql, prepare=False)).fetchone())[0])
+        await _execute_async(cursor, sql, prepare=False)
+        return _decode((await cursor.fetchall())[0][0]) if cursor.description else None
 
 
 def _decode(value: Any) -> Any:
@@ -130,52 +134,72 @@ def _can_query(connection: Any) -> bool:
     return connection.pgconn.transaction_status in _USABLE and not connection.pgconn.pipeline_status
 
 
-def _effects(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Effects:
+def _text(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> object:
     query = args[0] if args else kwargs.get("query", kwargs.get("statement"))
     try:
-        return classify(query.as_bytes(cursor) if isinstance(query, Composable) else query)
+        return query.as_bytes(cursor) if isinstance(query, Composable) else query
     except Exception:  # psycopg raises the same error when it converts the query
-        return UNKNOWN
+        return None
+
+
+def _track(
+    connection: Any, watched: WatchedConnection, sql: object, args: tuple[Any, ...], kwargs: dict[str, Any]
+) -> Actions[None]:
+    return track(watched, sql, args[1] if len(args) > 1 else kwargs.get("params"), _can_query(connection))
 
 
 @contextlib.contextmanager
 def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Iterator[None]:
     connection = cursor.connection
     if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
+        statement_hooks.note_unwatched("a psycopg connection that was not passed to `db.watch`")
         yield
         return
-    effects = _effects(cursor, args, kwargs)
+    effects = classify(text := _text(cursor, args, kwargs))
     while probe := _next_probe(connection, watched, effects):
         watched.learn(probe, query_value(connection, probe), effects.table)
-    watched.start(effects)
-    if isinstance(cursor, _SERVER_CURSORS):
-        watched.open_cursor(effects, cursor.name)
-    try:
-        yield
-        for sql, learn in watched.checks(effects) if _can_query(connection) else ():
-            learn(query_value(connection, sql))
-    finally:
-        watched.finish(effects)
+    tracking: contextlib.AbstractContextManager[None] = _UNTRACKED
+    if statement_hooks.is_tracked():
+        actions = _track(connection, watched, text, args, kwargs)
+        tracking = statement_hooks.performing(actions, functools.partial(query_value, connection))
+    with tracking:
+        watched.start(effects)
+        if isinstance(cursor, _SERVER_CURSORS):
+            watched.open_cursor(effects, cursor.name)
+        try:
+            yield
+            for sql, learn in watched.checks(effects) if _can_query(connection) else ():
+                learn(query_value(connection, sql))
+        finally:
+            watched.finish(effects)
 
 
 @contextlib.asynccontextmanager
 async def _statement_async(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> AsyncIterator[None]:
     connection = cursor.connection
     if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
+        statement_hooks.note_unwatched("a psycopg connection that was not passed to `db.watch`")
         yield
         return
-    effects = _effects(cursor, args, kwargs)
+    effects = classify(text := _text(cursor, args, kwargs))
     while probe := _next_probe(connection, watched, effects):
         watched.learn(probe, await _query_value_async(connection, probe), effects.table)
-    watched.start(effects)
-    if isinstance(cursor, _SERVER_CURSORS):
-        watched.open_cursor(effects, cursor.name)
-    try:
-        yield
-        for sql, learn in watched.checks(effects) if _can_query(connection) else ():
-            learn(await _query_value_async(connection, sql))
-    finally:
-        watched.finish(effects)
+    tracking: contextlib.AbstractAsyncContextManager[None] = _UNTRACKED
+    if statement_hooks.is_tracked():
+        actions = _track(connection, watched, text, args, kwargs)
+        tracking = statement_hooks.performing_async(
+            actions, functools.partial(_query_value_async, connection)
+        )
+    async with tracking:
+        watched.start(effects)
+        if isinstance(cursor, _SERVER_CURSORS):
+            watched.open_cursor(effects, cursor.name)
+        try:
+            yield
+            for sql, learn in watched.checks(effects) if _can_query(connection) else ():
+                learn(await _query_value_async(connection, sql))
+        finally:
+            watched.finish(effects)
 
 
 def _wrap_execute(method: Any) -> Any:

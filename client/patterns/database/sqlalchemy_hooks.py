@@ -10,11 +10,12 @@ from sqlalchemy import Connection, Engine, Pool, RootTransaction, event
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.attributes import instance_state
 
-from pycluster.client.patterns.database import transactions
+from pycluster.client.patterns.database import equalities, sqlalchemy_queries, statement_hooks, transactions
 from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg
 from pycluster.client.patterns.database.statements import classify
 from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, WRITING, WatchedConnection
 from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.recording import recordings
 from pycluster.client.patterns.freshness.tracker import TransactionState
 
 _KEY: Final = "_pycluster_watched"
@@ -77,7 +78,7 @@ def _wrap_dialect(dialect: Any) -> None:
         connection = getattr(context, "root_connection", None)
         if not isinstance(watched := connection and _watch(connection), DbapiConnection):
             return method(cursor, statement, *args, **kwargs)
-        with watched.statement(classify(statement), cursor):
+        with watched.statement(classify(statement), cursor, statement, args[0] if args else None):
             return method(cursor, statement, *args, **kwargs)
 
     def commit(method: Any, pooled: Any) -> None:
@@ -126,10 +127,12 @@ def _is_snapshot(bind: Engine | Connection) -> bool:
     return transactions.is_snapshot_level(level or getattr(bind.dialect, "default_isolation_level", None))
 
 
-def _on_execute(
-    _connection: Any, _cursor: Any, _sql: str, _parameters: Any, context: Any, _many: bool
-) -> None:
-    """Record the tables that a loader's ``schema_translate_map`` substitutes."""
+def _on_execute(connection: Any, _cursor: Any, sql: str, parameters: Any, context: Any, _many: bool) -> None:
+    """Record a loader's equalities, and the tables that its ``schema_translate_map`` substitutes."""
+    if connection.dialect.name != "postgresql":
+        statement_hooks.note_unwatched(f"a {connection.dialect.name} database")
+    elif recordings():
+        equalities.announce(sql, parameters, functools.partial(sqlalchemy_queries.selections, context))
     for load in running_loads.get():
         schemas = getattr(context, "execution_options", {}).get("schema_translate_map") or {}
         for name in load.tables:
@@ -191,6 +194,7 @@ def _install() -> None:
     event.listen(Session, "after_transaction_create", _join_session)
     event.listen(Session, "before_attach", _join_session)
     event.listen(Engine, "before_cursor_execute", _on_execute)
+    Engine.raw_connection = statement_hooks.untracked(Engine.raw_connection)  # type: ignore[method-assign]
     event.listen(Pool, "checkout", _on_checkout)
     event.listen(Engine, "begin", _on_begin)
     event.listen(Engine, "begin_twophase", lambda connection, _xid: _on_begin(connection))

@@ -81,15 +81,16 @@ def _mapped_columns(mapper: Mapper[Any], name: str) -> list[Column[Any]]:
 
 def _select(table: Table, lookups: list[tuple[list[Column[Any]], Any]]) -> Selection:
     conditions = tuple(
-        Condition(_stored(column.name), value, guarded(functools.partial(_convert, columns[0])))
+        Condition(stored(column.name), value, guarded(functools.partial(_convert, columns[0])))
         for columns, value in lookups
         for column in columns
         if column.table is table
     )
-    return Selection(".".join(_stored(name) for name in (table.schema, table.name) if name), conditions)
+    return Selection(".".join(stored(name) for name in (table.schema, table.name) if name), conditions)
 
 
-def _stored(name: str) -> str:
+def stored(name: str) -> str:
+    """Return the name of a table or a column as PostgreSQL stores it."""
     return stored_name(str(name).lower() if getattr(name, "quote", None) is False else name)
 
 

@@ -128,7 +128,7 @@ def _classify_tokens(tokens: list[str], text: str) -> Effects:
         reads=is_read,
         writes=not is_read,
         sets_default="default_transaction_isolation" in text,
-        sets_path=not is_query or "set_config" in tokens,
+        sets_path=not is_query or "set_config" in tokens or "into" in tokens,
         alters=first in ("create", "alter", "drop", "do"),
         table="" if only_locks and "into" not in tokens else None,
     )

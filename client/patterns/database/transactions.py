@@ -141,6 +141,7 @@ class WatchedConnection(abc.ABC):
     def __init__(self) -> None:
         self._number = self._running = self._path_version = 0
         self._default_is_snapshot: bool | None = None
+        self._search_path: tuple[int, tuple[str, ...] | None] = 0, None
         self._written: frozenset[str] | None  # the transaction's tables; None stands for any table
         self._reset()
         # The earlier statements of an open transaction are unknown.
@@ -218,6 +219,21 @@ class WatchedConnection(abc.ABC):
         if chosen is None or self._began_by_sql:
             return bool(chosen) or self._default_is_snapshot is not False
         return chosen
+
+    def may_differ_from_committed_state(self) -> bool:
+        """Return whether the next statement may miss an earlier commit, or see uncommitted writes."""
+        self.observe()
+        return (self._is_open or not self.is_autocommit()) and (self._wrote or self.uses_snapshot())
+
+    @property
+    def search_path(self) -> tuple[str, ...] | None:
+        """The schemas that the session searches, or None if they may have changed since this was set."""
+        version, path = self._search_path
+        return path if version == self._path_version else None
+
+    @search_path.setter
+    def search_path(self, path: tuple[str, ...]) -> None:
+        self._search_path = self._path_version, path
 
     def start(self, effects: Effects) -> None:
         """Record that a statement is about to be sent."""

@@ -25,7 +25,7 @@ from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.key_pattern import infer_key_pattern
-from pycluster.client.patterns.freshness.rows import Rows
+from pycluster.client.patterns.freshness.rows import DependencySource, Rows
 from pycluster.client.patterns.steps.durations import Duration
 
 P = ParamSpec("P")
@@ -48,7 +48,7 @@ class CachingBackend(Backend):
         *,
         key: str | None = None,
         tags: Sequence[str] = (),
-        depends: Sequence[Rows] = (),
+        depends: Sequence[Rows] | DependencySource = (),
         **policy: Unpack[PolicySettings],
     ) -> Callable[[Callable[P, R]], DjangoCached[P, R]]:
         """Return a decorator that caches the results of a ``def`` or ``async def`` function.

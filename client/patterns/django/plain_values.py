@@ -11,6 +11,7 @@ import attrs
 from pycluster.client.errors import WrongTypeError
 from pycluster.client.patterns.cache.tags import Tags, tags_of
 from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.freshness.recording import check_inner_call
 from pycluster.client.patterns.locks.shared_names import overwrite, overwrite_all
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
@@ -62,6 +63,7 @@ class PlainValues:
 
     def get(self, key: str, default: Any) -> Steps[Any]:
         """Return the value of ``key``, or ``default``. See :meth:`get_many`."""
+        check_inner_call(())
         try:
             raw = yield Send(read_request("GET", key))
             return default if raw is None else (yield from self._decode_value(key, raw, default))
@@ -74,6 +76,7 @@ class PlainValues:
 
         Values written by another program or serializer are logged and treated as missing.
         """
+        check_inner_call(())
         found = {}
         for (full_key, name), raw in zip(
             keys.items(), (yield SendAll([read_request("GET", key) for key in keys])), strict=True

@@ -7,8 +7,9 @@ That holds on a replica that was promoted too early, on a deposed primary, and a
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from typing import Any, Final
 
@@ -28,11 +29,15 @@ from pycluster.client.patterns.freshness.tracker import (
     lease_time_ms,
 )
 from pycluster.client.patterns.steps.steps import Steps
+from pycluster.client.patterns.steps.versions import INVALID_VERSION, VERSION_LENGTH
 from pycluster.client.patterns.values.envelope import PROTECTED_PREFIX
 from pycluster.client.protocol.request import PackedRead, packed_read
 
 BARRIER_TIMEOUT_MS: Final = 250
 """How long calls wait for the follower to pass a commit of this process, before they run their loaders."""
+
+_UNHASHED_BYTES_MAX: Final = 3 * VERSION_LENGTH
+"""The versions of one dependency are stored as they are. Those of more are hashed, to save memory."""
 
 _enclosing_load: ContextVar[Barrier | None] = ContextVar("_enclosing_load", default=None)
 
@@ -164,6 +169,37 @@ def plan_checks(
     )
 
 
+def plan_key_checks(
+    tracker: FreshnessTracker,
+    subscription: Subscription,
+    keys: Mapping[int, Sequence[bytes]],
+    *,
+    is_for_loader: bool = False,
+) -> tuple[PartitionCheck, ...]:
+    """Return the checks of these tag keys.
+
+    A loader's statement reads the database itself, so with ``is_for_loader`` its load is no barrier.
+    """
+    tags = [key[len(subscription.prefixes[index]) :] for index, group in keys.items() for key in group]
+    names = [tag.removesuffix(b":*").decode(errors="replace") for tag in tags]
+    tables = tuple({table_key(name) for name in names if name in subscription.tables_by_name})
+    barrier = _latest_barrier(tracker, tables, is_for_loader)
+    groups = [(index, (subscription.lease_key(index), *group)) for index, group in keys.items()]
+    return tuple(
+        [
+            PartitionCheck(tracker, subscription, index, group, packed_read("MGET", *group), tables, barrier)
+            for index, group in groups
+        ]
+    )
+
+
+def encode_dependencies(versions: bytes, listing: bytes) -> bytes:
+    """Return the last line of a value's tag list, given the joined ``PartitionCheck.versions``."""
+    if len(versions) > _UNHASHED_BYTES_MAX:
+        versions = hashlib.blake2b(versions, digest_size=VERSION_LENGTH).hexdigest().encode()
+    return INVALID_VERSION + versions + listing + b"\n"
+
+
 def is_in_transaction(trackers: Iterable[FreshnessTracker], state: TransactionState) -> bool:
     """Return whether the caller has a transaction in this or a worse state in one of these databases."""
     for tracker in trackers:  # noqa: SIM110  # every hit runs this, and `any` is slower
@@ -191,8 +227,10 @@ def loading() -> Iterator[None]:
         _enclosing_load.set(outer)
 
 
-def _latest_barrier(tracker: FreshnessTracker, tables: Iterable[str]) -> Barrier | None:
-    commit, load = tracker.last_commit, _enclosing_load.get()
+def _latest_barrier(
+    tracker: FreshnessTracker, tables: Iterable[str], ignores_load: bool = False
+) -> Barrier | None:
+    commit, load = tracker.last_commit, None if ignores_load else _enclosing_load.get()
     for table in tables:
         other = tracker.table_commits.get(table)
         if other is not None and (commit is None or other.at_ns > commit.at_ns):

@@ -8,6 +8,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from contextvars import ContextVar
 from typing import Self
 
+from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.subscription import Subscription
 
 log = logging.getLogger(__name__)
@@ -23,6 +24,8 @@ class Load:
 
     Args:
         names: The table names whose meaning the hooks must determine.
+        name: The loader's name, for warnings.
+        declared: The dependencies to compare the loader's statements with, if any.
 
     Attributes:
         started_ns: The start, on the monotonic clock.
@@ -36,7 +39,10 @@ class Load:
         search_paths: Identifies each search path that the loader has used, and whether ``tables`` covers it.
     """
 
-    def __init__(self, names: Iterable[str] = ()) -> None:
+    def __init__(
+        self, names: Iterable[str] = (), name: str = "", declared: Sequence[Dependency] = ()
+    ) -> None:
+        self.name, self.declared = name, declared
         self.tables: dict[str, set[str]] = {name: set() for name in names}
         self.search_paths: dict[Hashable, bool] = {}
         self.started_ns, self.problem, self.has_read_standby = time.monotonic_ns(), "", False

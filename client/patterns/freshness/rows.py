@@ -50,6 +50,16 @@ class Rows:
     selections: tuple[Selection, ...]
 
 
+class DependencySource:
+    """The base class of :class:`Database`. As ``depends``, it selects automatic dependencies."""
+
+    _tracker: FreshnessTracker
+
+    def _install_hooks(self) -> None:
+        """Start watching the database libraries that have been imported."""
+        raise NotImplementedError
+
+
 @attrs.define(eq=False)
 class Dependency:
     """A selection with the values of one call.
@@ -114,7 +124,9 @@ def selections_of(depends: Iterable[Rows]) -> Iterator[tuple[FreshnessTracker, S
         raise UsageError('depends must be a list, such as [db.rows("orders")]')
     for count, rows in enumerate(depends):
         if not isinstance(rows, Rows):
-            raise UsageError(f"depends must contain only results of Database.rows(), got {rows!r}")
+            raise UsageError(
+                f"depends must contain only results of Database.rows(), or be a Database, got {rows!r}"
+            )
         if count == DEPENDENCIES_MAX:
             raise UsageError(f"depends has more than {DEPENDENCIES_MAX} items; depend on the whole table")
         for selection in rows.selections:

@@ -26,6 +26,9 @@ FORMAT: Final = 1
 PARTITIONS_DEFAULT: Final = 16
 PARTITIONS_MAX: Final = 256
 
+DEFINITIONS: Final = "pg_catalog.pg_class"
+"""A follower that lists this table invalidates it whenever a view or the name of any relation changes."""
+
 CLOCK_EXPIRY_MS: Final = 8_000_000_000_000
 """The fixed expiry of the subscription's key, in the year 2223. Its PTTL therefore gives the *reference
 time*: the clock of one node, read with a keyed command that needs no further permission.

@@ -12,6 +12,7 @@ from anyio.abc import TaskGroup
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import LoadTimeoutError
+from pycluster.client.patterns.steps.runners import LoopRunner, Runner
 from pycluster.client.patterns.steps.steps import (
     UNPIPELINED_COMMANDS_MAX,
     CallLoader,
@@ -75,6 +76,10 @@ class AsyncDriver:
         except StopIteration as stop:
             result: R = stop.value
             return result
+
+    def runner(self, hurry: RetryBudget | None) -> Runner:
+        """Return a runner for other threads and tasks. Call it in the event loop."""
+        return LoopRunner(lambda steps: self.run(steps, hurry=hurry))
 
     async def _execute(
         self, step: Step, loader: Callable[[], Awaitable[Any]] | None, hurry: RetryBudget | None

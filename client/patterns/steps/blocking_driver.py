@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.steps.renewer import RENEWER
+from pycluster.client.patterns.steps.runners import BlockingRunner, Runner
 from pycluster.client.patterns.steps.steps import (
     UNPIPELINED_COMMANDS_MAX,
     CallLoader,
@@ -78,6 +79,10 @@ class BlockingDriver:
         except StopIteration as stop:
             result: R = stop.value
             return result
+
+    def runner(self, hurry: RetryBudget | None) -> Runner:
+        """Return a runner for other threads and tasks."""
+        return BlockingRunner(lambda steps: self.run(steps, hurry=hurry))
 
     def _execute(self, step: Step, loader: Callable[[], Any] | None, hurry: RetryBudget | None) -> Any:
         if isinstance(step, SendAll):

@@ -214,6 +214,19 @@ def with_unique_id(raw: bytes, number: int) -> bytes:
     return b"".join((raw[:2], flags, raw[3:offset], _ENTRY_ID_STRUCT.pack(0, number), raw[offset:]))
 
 
+def stored_tags(raw: bytes) -> bytes:
+    """Return the tag list of an envelope, or b"" if ``raw`` is not one."""
+    if len(raw) < HEADER_BYTES or raw[0] != MAGIC or raw[:4] == _LOAD_LOCK_PREFIX:
+        return b""
+    return raw[HEADER_BYTES : HEADER_BYTES + int.from_bytes(raw[HEADER_BYTES - 2 : HEADER_BYTES])]
+
+
+def replace_tags(entry: Entry, tags: bytes) -> bytes:
+    """Return the entry's envelope with another tag list."""
+    rest = memoryview(entry.raw)[HEADER_BYTES + len(entry.tags) :]
+    return b"".join((entry.raw[: HEADER_BYTES - 2], len(tags).to_bytes(2), tags, rest))
+
+
 def with_fresh_until(raw: bytes, until_ms: int) -> bytes:
     """Return a copy of the envelope with a new ``fresh_until_ms``."""
     return raw[:4] + _FRESH_UNTIL_STRUCT.pack(until_ms) + raw[12:]

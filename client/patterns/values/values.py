@@ -7,7 +7,13 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request, write_request
-from pycluster.client.patterns.values.envelope import HEADER_BYTES, Entry, pack_envelope, parse_envelope
+from pycluster.client.patterns.values.envelope import (
+    HEADER_BYTES,
+    Entry,
+    pack_envelope,
+    parse_envelope,
+    replace_tags,
+)
 from pycluster.client.patterns.values.parts import join_parts, part_keys, split_envelope
 from pycluster.client.patterns.values.serializers import Codec
 from pycluster.runtime import clock
@@ -75,6 +81,13 @@ class ValueCodec:
             entry_id=entry_id,
             compress_above=self.compress_above,
         )
+        return self._split(key, envelope, never_split)
+
+    def with_tags(self, key: str, encoded: EncodedValue, tags: bytes) -> EncodedValue:
+        """Return an encoded value with another tag list."""
+        return self._split(key, replace_tags(encoded.entry, tags), False)
+
+    def _split(self, key: str, envelope: bytes, never_split: bool) -> EncodedValue:
         entry = parse_envelope(envelope)
         assert isinstance(entry, Entry)
         parts = (

@@ -1,0 +1,51 @@
+"""Finds the equalities that restrict the rows of a compiled Django query."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from django.core.exceptions import EmptyResultSet, FullResultSet
+from django.db.models.expressions import Col
+from django.db.models.lookups import Exact, In
+from django.db.models.sql.datastructures import BaseTable, Join
+from django.db.models.sql.where import AND, WhereNode
+
+from pycluster.client.patterns.database.django_models import unquote
+from pycluster.client.patterns.freshness.rows import Condition, Selection
+
+
+def selections(compiler: Any) -> list[Selection]:
+    """Return a selection for each ``column = value`` or ``column IN (values)`` that every row satisfies."""
+    query, found = compiler.query, list[Selection]()
+    # The compiler moves the conditions on aggregates and window functions out of `where`.
+    if query.combinator or compiler.qualify or compiler.where is None:
+        return found
+    for lookup in _conjuncts(compiler.where):
+        if not isinstance(lookup, (Exact, In)) or type(lookup.lhs) is not Col:
+            continue
+        source = query.alias_map.get(lookup.lhs.alias)
+        if isinstance(source, (BaseTable, Join)) and (values := _values(compiler, lookup)):
+            condition = Condition(unquote(lookup.lhs.target.column), values)
+            found.append(Selection(unquote(source.table_name).rpartition(".")[2], (condition,)))
+    return found
+
+
+def _conjuncts(node: Any) -> Iterator[Any]:
+    if type(node) is not WhereNode:
+        yield node
+    elif not node.negated and (node.connector == AND or len(node.children) == 1):
+        for child in node.children:
+            yield from _conjuncts(child)
+
+
+def _values(compiler: Any, lookup: Any) -> list[Any]:
+    """Return the values as the driver gets them, unless the lookup or the field adds any other SQL."""
+    if not lookup.rhs_is_direct_value():
+        return []
+    try:
+        (sql, values), (column, _) = compiler.compile(lookup), compiler.compile(lookup.lhs)
+    except (EmptyResultSet, FullResultSet):
+        return []
+    is_plain = sql in (f"{column} = %s", f"{column} IN ({', '.join(['%s'] * len(values))})")
+    return list(values) if is_plain else []

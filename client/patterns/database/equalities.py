@@ -1,0 +1,34 @@
+"""Passes the equalities of an ORM's query to the hook that sees its statement."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from contextvars import ContextVar
+from typing import TypeAlias
+
+from pycluster.client.patterns.freshness.rows import Selection
+
+log = logging.getLogger(__name__)
+
+Find: TypeAlias = Callable[[], Sequence[Selection]]
+"""Returns equalities that a statement's outermost WHERE clause joins with AND. Tables have no schemas."""
+
+_announced: ContextVar[tuple[str, object, Find] | None] = ContextVar("_announced", default=None)
+
+
+def announce(sql: str, parameters: object, find: Find) -> None:
+    """Record the statement that an ORM is about to run."""
+    _announced.set((sql, parameters, find))
+
+
+def take(sql: object, parameters: object) -> Sequence[Selection]:
+    """Return the equalities that were announced for exactly this statement, if any."""
+    if (announced := _announced.get()) is None or announced[1] is not parameters or announced[0] != sql:
+        return ()
+    _announced.set(None)
+    try:
+        return announced[2]()
+    except Exception:  # custom fields and other versions of an ORM must not make the query fail
+        log.warning("depending on whole tables, because a query's conditions are unreadable", exc_info=True)
+        return ()

@@ -1,0 +1,98 @@
+"""What the hooks of all drivers do around a statement, so that loads learn which tables they read."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from typing import Any
+
+from pycluster.client.patterns.database import thread_hooks
+from pycluster.client.patterns.database.statement_tracking import Actions, CacheCall
+from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.recording import reject_recordings
+
+
+def is_tracked() -> bool:
+    """Return whether the caller's next statement belongs to a load."""
+    if thread_hooks.is_connecting.get():
+        return False
+    if running_loads.get():
+        return True
+    thread_hooks.check_thread()
+    return False
+
+
+def note_unwatched(connection: str) -> None:
+    """Record that the caller uses a connection whose statements cannot be tracked."""
+    if is_tracked():
+        reject_recordings(f"its loader has used {connection}")
+
+
+def untracked(connect: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap an ORM's method that opens a connection. Its queries are not the loader's."""
+
+    @functools.wraps(connect)
+    def connect_untracked(*args: Any, **kwargs: Any) -> Any:
+        token = thread_hooks.is_connecting.set(True)
+        try:
+            return connect(*args, **kwargs)
+        finally:
+            thread_hooks.is_connecting.reset(token)
+
+    return connect_untracked
+
+
+def call_blocking(call: CacheCall) -> Any:
+    """Call the cache from blocking code."""
+    return call.runner.run(call.steps)
+
+
+@contextlib.contextmanager
+def performing(
+    actions: Actions[None],
+    query: Callable[[str], Any],
+    call: Callable[[CacheCall], Any] = call_blocking,
+) -> Iterator[None]:
+    """Perform the actions around the block, which runs the application's statement."""
+
+    def advance() -> None:
+        action = next(actions, None)
+        with contextlib.suppress(StopIteration):
+            while action is not None:
+                try:
+                    reply = query(action) if isinstance(action, str) else call(action)
+                except Exception as exc:
+                    action = actions.throw(exc)
+                else:
+                    action = actions.send(reply)
+
+    with contextlib.closing(actions):
+        advance()
+        yield
+        advance()
+
+
+@contextlib.asynccontextmanager
+async def performing_async(
+    actions: Actions[None], query: Callable[[str], Awaitable[Any]]
+) -> AsyncIterator[None]:
+    """Async version of :func:`performing`."""
+
+    async def advance() -> None:
+        action = next(actions, None)
+        with contextlib.suppress(StopIteration):
+            while action is not None:
+                try:
+                    reply = await (
+                        query(action) if isinstance(action, str) else action.runner.run_async(action.steps)
+                    )
+                except Exception as exc:
+                    action = actions.throw(exc)
+                else:
+                    action = actions.send(reply)
+
+    with contextlib.closing(actions):
+        await advance()
+        yield
+        await advance()

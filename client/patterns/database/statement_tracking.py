@@ -1,0 +1,257 @@
+"""Records the dependencies of a loader's statement, and checks declared ones. Does no I/O.
+
+What a query reads is looked up once per shape. The result is reused while the tags that DDL on its tables
+deletes have the versions that they had before the lookup. Those tags are read together with the query's own.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import time
+from collections.abc import Generator, Hashable, Mapping, Sequence
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+
+import attrs
+
+from pycluster.client.errors import ClusterError
+from pycluster.client.patterns.database import equalities
+from pycluster.client.patterns.database.references import RELATIVE_TIMES, References, find_references
+from pycluster.client.patterns.database.relations import Queries, Reads, find_reads
+from pycluster.client.patterns.database.statement_tags import (
+    UncacheableError,
+    ddl_keys,
+    dependency_keys,
+    followed_tables,
+)
+from pycluster.client.patterns.database.transactions import WatchedConnection
+from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.recording import (
+    ROW_TAGS_MAX,
+    Keys,
+    Recording,
+    Versions,
+    discard_recordings,
+    group_keys,
+    recordings,
+    reject_recordings,
+)
+from pycluster.client.patterns.freshness.rows import Selection
+from pycluster.client.patterns.steps.runners import LoopUnavailableError, Runner
+from pycluster.client.patterns.steps.steps import Steps
+
+R = TypeVar("R")
+
+SHAPES_MAX: Final = 1_024
+UNCONFIRMED_SHAPE_TTL_NS: Final = 60_000_000_000
+_PATH_SQL: Final = "SELECT pg_catalog.to_json(pg_catalog.current_schemas(true))::text"
+_TEMPORARY_SQL: Final = (
+    "SELECT to_json(ARRAY(SELECT relname FROM pg_class WHERE relnamespace = pg_my_temp_schema()))::text"
+)
+
+
+class CacheCall(NamedTuple):
+    """Steps for the hook to run with the cache's client."""
+
+    runner: Runner
+    steps: Steps[Any]
+
+
+Actions: TypeAlias = Generator[str | CacheCall | None, Any, R]
+"""Yields what the hook must do: run SQL, call the cache, or for None, run the application's statement."""
+
+
+@attrs.define
+class _Shape:
+    """What the queries with the same references read.
+
+    Attributes:
+        reads: The result of the lookup.
+        ddl_versions: The versions of the tables' DDL tags from before a lookup that confirmed it, or None.
+        expires_ns: When to repeat the lookup, unless ``ddl_versions`` shows that it is current.
+    """
+
+    reads: Reads
+    ddl_versions: Versions | None = None
+    expires_ns: int = attrs.field(factory=lambda: time.monotonic_ns() + UNCONFIRMED_SHAPE_TTL_NS)
+
+
+_shapes: dict[Hashable, _Shape] = {}
+
+
+def track(watched: WatchedConnection, sql: object, parameters: object, can_query: bool) -> Actions[None]:
+    """Track one statement of a loader. Close the generator if the statement fails."""
+    if (references := find_references(sql)) is None:
+        return
+    statement, running = _Statement(watched, references), recordings()
+    try:
+        if not can_query:
+            raise UncacheableError(
+                "its loader has used a pipeline, a busy connection or a failed transaction"
+            )
+        if watched.may_differ_from_committed_state():
+            raise UncacheableError(
+                "its loader has used a transaction that is not READ COMMITTED, or that may have written"
+            )
+        yield from statement.check_declared()
+        if running:
+            _check(watched, running, references.doubt or _parameter_doubt(parameters))
+            yield from statement.record(running, equalities.take(sql, parameters))
+    except (UncacheableError, LoopUnavailableError) as exc:
+        reject_recordings(str(exc))
+    except ClusterError as exc:
+        reject_recordings(f"its dependencies could not be recorded: {exc}")
+    except BaseException:
+        discard_recordings()  # the loader may handle the error, and return a fallback
+        raise
+
+
+def _check(watched: WatchedConnection, running: Sequence[Recording], doubt: str) -> None:
+    subscription, name = running[-1].subscription, watched.database_name()
+    if name not in (None, subscription.dbname, subscription.database.name):
+        raise UncacheableError(
+            f"its loader has read from the database {name}, which is not the followed one; if that is a "
+            "pooler's alias, use it in `Database` and `pycluster follow --name`"
+        )
+    if doubt:
+        raise UncacheableError(doubt)
+
+
+def _parameter_doubt(parameters: object) -> str:
+    values = list(parameters.values()) if isinstance(parameters, Mapping) else [parameters]
+    for value in values:
+        if isinstance(value, (list, tuple)):
+            values += value
+        elif isinstance(value, str) and RELATIVE_TIMES(value):
+            return "a parameter of its query may be a relative time, such as 'now' or 'today'"
+        elif type(value).__name__ == "AsIs":
+            return "a parameter of its query is SQL"
+    return ""
+
+
+class _Statement:
+    """A query that is about to run on a watched connection."""
+
+    def __init__(self, watched: WatchedConnection, references: References) -> None:
+        self._watched, self._references = watched, references
+        self._path: tuple[str, ...] = ()
+
+    def check_declared(self) -> Actions[None]:
+        """Warn about each table that the query reads, and that a load's list of dependencies omits."""
+        loads = [load for load in running_loads.get() if load.declared and not load.problem]
+        if not loads or not self._references.relations:
+            return
+        shape = yield from self._shape((yield from self._shape_key(b"")))
+        for load in loads:
+            declared = {one.selection.table for one in load.declared}
+            for table in shape.reads.tables:
+                if declared.isdisjoint(
+                    name for full in table.names for name in (full, full.partition(".")[2])
+                ):
+                    load.declared[0].tracker.warn_once(
+                        f"{load.name} reads {table.names[0]}, which its `depends` omits, so its results can "
+                        "be stale; add the table, or use `depends=db`"
+                    )
+
+    def record(self, running: Sequence[Recording], found: Sequence[Selection]) -> Actions[None]:
+        """Add the query's tags to the recordings, and run it. Raises UncacheableError."""
+        last = running[-1]
+        subscription = last.subscription
+        if self._references.has_outer_or or max(len(one.versions) for one in running) >= ROW_TAGS_MAX:
+            found = ()
+        key = yield from self._shape_key(subscription.stamp)
+        shape = yield from self._shape(key)
+        tables = followed_tables(shape.reads, subscription)
+        keys = dependency_keys(last.tracker, subscription, tables, found)
+        if shape.ddl_versions is not None:
+            versions = yield from _read_versions(running, keys)
+            needed = _with_leases(last, keys)
+            is_complete = all(one in versions for one in needed)
+            ddl = [one for one in needed if one in shape.ddl_versions]
+            if not is_complete or all(versions[one] == shape.ddl_versions[one] for one in ddl):
+                _add(running, keys, versions)
+                yield None
+                return
+            _shapes.pop(key, None)
+            shape = yield from self._shape(key)
+            tables = followed_tables(shape.reads, subscription)
+            keys = dependency_keys(last.tracker, subscription, tables, found)
+        ddl_tags = ddl_keys(subscription, tables)
+        pairs = ((one, index) for part in (keys, ddl_tags) for index, group in part.items() for one in group)
+        versions = yield from _read_versions(running, group_keys(pairs))
+        _add(running, keys, versions)
+        yield None
+        # A query that has succeeded names only relations that exist, so this lookup cannot miss one.
+        if (yield from self._look_up()) != shape.reads:
+            _shapes.pop(key, None)
+            discard_recordings()
+        elif all(one in versions for one in _with_leases(last, ddl_tags)):
+            shape.ddl_versions = {one: versions[one] for one in _with_leases(last, ddl_tags)}
+
+    def _shape_key(self, stamp: bytes) -> Actions[Hashable]:
+        watched = self._watched
+        if (path := watched.search_path) is None:
+            path = watched.search_path = tuple(json.loads((yield from self._run(_one(_PATH_SQL)))))
+        self._path = tuple(schema for schema in path if not schema.startswith("pg_temp_"))
+        if self._path != path:
+            names = json.loads((yield from self._run(_one(_TEMPORARY_SQL))))
+            if not self._references.words.isdisjoint(names):
+                raise UncacheableError("its query may read a temporary table")
+        return stamp, watched.database_name(), watched.is_standby(), self._path, self._references
+
+    def _shape(self, key: Hashable) -> Actions[_Shape]:
+        shape = _shapes.get(key)
+        if shape is None or (not shape.ddl_versions and time.monotonic_ns() >= shape.expires_ns):
+            shape = _Shape((yield from self._look_up()))
+            for oldest in list(_shapes)[: max(0, len(_shapes) + 1 - SHAPES_MAX)]:
+                _shapes.pop(oldest, None)
+            _shapes[key] = shape
+        return shape
+
+    def _look_up(self) -> Actions[Reads]:
+        return self._run(find_reads(self._references, self._path))
+
+    def _run(self, queries: Queries[R]) -> Actions[R]:
+        """Run queries on the loader's connection. A failure does not abort its transaction."""
+        has_savepoint = False
+        try:
+            if self._watched.in_transaction() or not self._watched.is_autocommit():
+                yield "SAVEPOINT pycluster"
+                has_savepoint = True
+            result = yield from queries
+            if has_savepoint:
+                yield "RELEASE pycluster"
+            return result
+        except Exception as exc:  # each driver has its own classes
+            if has_savepoint:
+                with contextlib.suppress(Exception):  # the application's statement reports a lost connection
+                    yield "ROLLBACK TO pycluster"
+                    yield "RELEASE pycluster"
+            reason = str(exc).partition("\n")[0]
+            raise UncacheableError(f"its tables could not be looked up: {reason}") from exc
+
+
+def _one(sql: str) -> Queries[Any]:
+    return (yield sql)
+
+
+def _with_leases(recording: Recording, keys: Keys) -> list[bytes]:
+    return [one for index, group in keys.items() for one in (recording.subscription.lease_key(index), *group)]
+
+
+def _read_versions(running: Sequence[Recording], keys: Keys) -> Actions[Versions]:
+    """Read the tags' versions, unless an earlier statement has."""
+    last = running[-1]
+    if all(one in last.versions for one in _with_leases(last, keys)):
+        return last.versions
+    steps = last.read_versions(keys, max(one.ttl_ms for one in running))
+    versions: Versions = yield CacheCall(last.runner, steps)
+    return versions
+
+
+def _add(running: Sequence[Recording], keys: Keys, versions: Versions) -> None:
+    for recording in running:
+        if recording.subscription.stamp == running[-1].subscription.stamp:
+            recording.add(keys, versions)
+        else:
+            recording.is_outdated = True

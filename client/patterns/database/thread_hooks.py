@@ -1,0 +1,58 @@
+"""Detects threads that work for a loader without its context. Their statements would be missed."""
+
+from __future__ import annotations
+
+import functools
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
+from typing import Any, Final
+
+from pycluster.client.patterns.freshness.recording import Recording, recordings
+
+_ATTRIBUTE: Final = "_pycluster_recordings"
+_PROBLEM: Final = (
+    "its loader has run a statement in another thread; call it with `contextvars.copy_context().run`"
+)
+
+
+is_connecting: ContextVar[bool] = ContextVar("is_connecting", default=False)
+"""Whether an ORM is opening a connection. Its queries and its pool's threads do not work for the loader."""
+
+
+def check_thread() -> None:
+    """Reject the loads that have started the calling thread or job. Call it outside of any load."""
+    for recording in getattr(threading.current_thread(), _ATTRIBUTE, ()):
+        recording.reject(_PROBLEM)
+
+
+@functools.cache
+def install() -> None:
+    """Wrap the functions that start threads and jobs. They only pass the caller's loads along."""
+    start = threading.Thread.start
+    submit: Any = ThreadPoolExecutor.submit
+
+    @functools.wraps(start)
+    def start_marked(self: threading.Thread) -> None:
+        if (running := recordings()) and not is_connecting.get():
+            setattr(self, _ATTRIBUTE, running)
+        start(self)
+
+    @functools.wraps(submit)
+    def submit_marked(self: Any, function: Any, /, *args: Any, **kwargs: Any) -> Any:
+        # A subclass may send the job to another interpreter.
+        if (running := recordings()) and type(self).__name__ != "InterpreterPoolExecutor":
+            function = functools.partial(_run_marked, running, function)
+        return submit(self, function, *args, **kwargs)
+
+    threading.Thread.start = start_marked  # type: ignore[method-assign]
+    ThreadPoolExecutor.submit = submit_marked  # type: ignore[method-assign]
+
+
+def _run_marked(running: list[Recording], function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    setattr(thread := threading.current_thread(), _ATTRIBUTE, running)
+    try:
+        return function(*args, **kwargs)
+    finally:
+        setattr(thread, _ATTRIBUTE, ())

@@ -1,0 +1,216 @@
+"""Records the dependencies of a load with ``depends=db`` while its loader runs.
+
+The version of each tag is read before the first statement that depends on it. A commit that the statement
+misses therefore deletes the tag afterwards, which invalidates the value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final, TypeAlias
+
+import attrs
+
+from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies, plan_key_checks
+from pycluster.client.patterns.freshness.listing import decode_listing, encode_listing, listing_in
+from pycluster.client.patterns.freshness.loads import Load, running_loads
+from pycluster.client.patterns.freshness.subscription import (
+    LEASE_GENERATION_OFFSET,
+    LEASE_TIME_OFFSET,
+    Subscription,
+)
+from pycluster.client.patterns.freshness.tracker import FreshnessTracker, raise_errors
+from pycluster.client.patterns.steps.runners import Runner
+from pycluster.client.patterns.steps.steps import SendAll, Steps
+from pycluster.client.patterns.steps.versions import create_versions
+
+Keys: TypeAlias = Mapping[int, Sequence[bytes]]
+"""The keys of tags, by partition."""
+Versions: TypeAlias = dict[bytes, bytes]
+"""The version of each tag and the generation of each lease, by key."""
+
+ROW_TAGS_MAX: Final = 200
+"""Once a load has this many tags, its further statements depend on whole tables."""
+INPUTS_MAX: Final = 1_000
+
+
+@attrs.frozen
+class Input:
+    """A value that an inner cached call has not loaded itself.
+
+    Attributes:
+        keys: The tags of its dependencies.
+        listing: Its listing, or b"" if its dependencies are declared.
+        encoded_tags: The tag list that it was stored with.
+    """
+
+    keys: Keys
+    listing: bytes
+    encoded_tags: bytes
+
+
+class Recording(Load):
+    """A load that finds its own dependencies. Threads and tasks of its loader can share it.
+
+    Args:
+        tracker: The state of the database.
+        subscription: The subscription that names the tags.
+        ttl_ms: How long the value will be stored.
+        name: The loader's name, for warnings.
+        runner: Sends commands to the cache from the loader's statements.
+
+    Attributes:
+        versions: The earliest reading of each tag and lease.
+        is_outdated: Whether a dependency is known to have changed during the load.
+    """
+
+    def __init__(
+        self, tracker: FreshnessTracker, subscription: Subscription, ttl_ms: int, name: str, runner: Runner
+    ) -> None:
+        super().__init__(name=name)
+        self.tracker, self.subscription, self.ttl_ms, self.runner = tracker, subscription, ttl_ms, runner
+        self.versions: Versions = {}
+        self.is_outdated = self._has_ended = False
+        self._keys: dict[bytes, int] = {}
+        self._inputs: list[Input] = []
+
+    def __exit__(self, *exc_info: object) -> None:
+        super().__exit__(*exc_info)
+        self._has_ended = True
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the loader is running, and its result may still be stored."""
+        return not (self.problem or self.is_outdated or self._has_ended)
+
+    def reject(self, problem: str) -> None:
+        """Prevent the result from being stored. Only the first problem is logged."""
+        self.problem = self.problem or problem
+
+    def add(self, keys: Keys, versions: Versions) -> None:
+        """Depend on these tags, whose versions were read before the rows."""
+        for index, partition_keys in keys.items():
+            for key in (self.subscription.lease_key(index), *partition_keys):
+                version = versions.get(key)
+                if version is None or self.versions.setdefault(key, version) != version:
+                    self.is_outdated = True
+            self._keys.update(dict.fromkeys(partition_keys, index))
+
+    def add_input(self, one: Input) -> None:
+        """Depend on the dependencies of another value. :meth:`finish` verifies them."""
+        if len(self._inputs) < INPUTS_MAX:
+            self._inputs.append(one)
+        else:
+            self.reject(f"its loader has made more than {INPUTS_MAX} cached calls")
+
+    def read_versions(self, keys: Keys, ttl_ms: int, may_wait: bool = True) -> Steps[Versions]:
+        """Create the missing tags, and read their versions in one round trip. Raises ClusterError.
+
+        A tag that was deleted in between is omitted, and so is a partition whose lease is not fresh.
+        """
+        checks = plan_key_checks(self.tracker, self.subscription, keys, is_for_loader=True)
+        writes = create_versions([key for check in checks for key in check.keys[1:]], ttl_ms)
+        replies = yield SendAll([*writes, *(check.command for check in checks)])
+        raise_errors(replies)
+        versions, has_waited = Versions(), False
+        for check, (lease, *found) in zip(checks, replies[len(writes) :], strict=True):
+            if check.is_fresh(lease):
+                versions[check.keys[0]] = lease[LEASE_GENERATION_OFFSET:LEASE_TIME_OFFSET]
+                versions.update(
+                    pair for pair in zip(check.keys[1:], found, strict=True) if pair[1] is not None
+                )
+            elif may_wait:  # for a commit of this process
+                may_wait = has_waited = yield from check.catch_up(lease)
+        return (yield from self.read_versions(keys, ttl_ms, False)) if has_waited else versions
+
+    def finish(self, size_max: int) -> Steps[bytes | None]:
+        """Return the dependencies in their stored form, or None if the result must not be stored.
+
+        Call it after the ``with`` block. Raises ClusterError.
+        """
+        self.check_sources([self.subscription])
+        if self._inputs and not (self.problem or self.is_outdated):
+            yield from self._inherit()
+        if self.problem or self.is_outdated:
+            return None
+        keys = group_keys(self._keys.items())
+        listing = encode_listing(self.subscription, keys)
+        if not keys:
+            self.reject("its loader has read no table through a watched connection")
+        encoded = self._encode(keys, self.versions, listing)
+        if len(encoded) > size_max:
+            self.reject("it has too many dependencies")
+        if b"\n" in listing:
+            self.reject("the name of a table or a column has a line break")
+        return None if self.problem else encoded
+
+    def _inherit(self) -> Steps[None]:
+        """Add the inputs' tags. If an input is still valid, their current versions precede its rows."""
+        pairs = ((key, index) for one in self._inputs for index, keys in one.keys.items() for key in keys)
+        keys = group_keys(pairs)
+        versions = yield from self.read_versions(keys, self.ttl_ms)
+        self.add(keys, versions)
+        self.is_outdated = self.is_outdated or not all(
+            one.encoded_tags.endswith(self._encode(one.keys, versions, one.listing)) for one in self._inputs
+        )
+
+    def _encode(self, keys: Keys, versions: Versions, listing: bytes) -> bytes:
+        lease_key = self.subscription.lease_key
+        found = (versions[key] for index, group in keys.items() for key in (lease_key(index), *group))
+        return encode_dependencies(b"".join(found), listing)
+
+
+def recordings() -> list[Recording]:
+    """Return the caller's active recordings, outermost first."""
+    return [load for load in running_loads.get() if isinstance(load, Recording) and load.is_active]
+
+
+def reject_recordings(problem: str) -> None:
+    """Prevent the results of the caller's recordings from being stored."""
+    for recording in recordings():
+        recording.reject(problem)
+
+
+def discard_recordings() -> None:
+    """Like :func:`reject_recordings`, but without a warning, for a cause that does not recur."""
+    for recording in recordings():
+        recording.is_outdated = True
+
+
+def pass_outwards(checks: Sequence[PartitionCheck], is_automatic: bool, encoded_tags: bytes) -> None:
+    """Make the caller's recordings depend on a value that another load has produced.
+
+    Args:
+        checks: The checks of the call that got the value.
+        is_automatic: Whether that call has automatic dependencies.
+        encoded_tags: The value's tag list.
+    """
+    for recording in recordings():
+        if is_automatic:
+            listing = listing_in(encoded_tags)
+            keys: Keys = decode_listing(recording.subscription, listing)
+        elif all(one.subscription == recording.subscription for one in checks):
+            listing, keys = b"", {one.partition: one.keys[1:] for one in checks}
+        else:
+            listing, keys = b"", {}
+        if keys:
+            recording.add_input(Input(keys, listing, encoded_tags))
+        else:
+            recording.is_outdated = True
+
+
+def check_inner_call(databases: Collection[FreshnessTracker]) -> None:
+    """Reject the caller's recordings that cannot inherit the dependencies of a call with these databases."""
+    for recording in recordings():
+        if not databases:
+            recording.reject("its loader has used a cached value without `depends`")
+        elif any(one.keys != recording.tracker.keys for one in databases):
+            recording.reject("its loader has used a cached value that depends on another database")
+
+
+def group_keys(pairs: Iterable[tuple[bytes, int]]) -> dict[int, list[bytes]]:
+    """Group keys by their partitions, in a stable order and without duplicates."""
+    keys: dict[int, list[bytes]] = {}
+    for key, index in sorted(set(pairs)):
+        keys.setdefault(index, []).append(key)
+    return keys

@@ -1,0 +1,463 @@
+"""`depends=db` with psycopg and SQLAlchemy, and a real follower. `django_cases.py` covers Django."""
+
+import asyncio
+import contextlib
+import contextvars
+import itertools
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import anyio
+import psycopg
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+from support.cached_reads import MAX_LAG_S, ORDERS_SQL, CountedReads, suspended
+from support.followed_database import FollowedDatabase
+
+from pycluster.client import AsyncCluster
+from pycluster.client.patterns import AsyncCache, Cache, Database
+from pycluster.client.patterns.database import psycopg_hooks, relations
+from pycluster.client.patterns.freshness.recording import Recording
+
+BLOCKING_DRIVER = ASYNC_DRIVER = "postgresql+psycopg"
+SCHEMA_SQL = """
+CREATE INDEX ON orders (user_id);
+CREATE TABLE counters (id int PRIMARY KEY, n int); INSERT INTO counters VALUES (1, 0);
+CREATE TABLE audit (id serial PRIMARY KEY);
+CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id);
+CREATE TABLE events_low PARTITION OF events FOR VALUES FROM (0) TO (100);
+CREATE TABLE events_high PARTITION OF events FOR VALUES FROM (100) TO (200);
+CREATE TABLE animals (id int PRIMARY KEY); CREATE TABLE cats (PRIMARY KEY (id)) INHERITS (animals);
+CREATE TABLE notes (id int PRIMARY KEY); INSERT INTO notes VALUES (1), (2);
+CREATE TABLE shares (id int PRIMARY KEY);
+CREATE TABLE private (id int PRIMARY KEY); ALTER TABLE private ENABLE ROW LEVEL SECURITY;
+CREATE POLICY own ON private USING (id = current_setting('app.user')::int);
+CREATE TABLE keyless (id int);
+CREATE SCHEMA tenant; CREATE TABLE tenant.counters (id int PRIMARY KEY, n int);
+INSERT INTO tenant.counters VALUES (1, 0);
+CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM orders;
+CREATE VIEW recent AS SELECT id FROM orders WHERE CURRENT_DATE > '2000-01-01';
+CREATE FUNCTION order_count() RETURNS int8 IMMUTABLE LANGUAGE sql AS 'SELECT count(*) FROM orders';
+CREATE FUNCTION doubled(counters) RETURNS int LANGUAGE sql AS 'SELECT 2 * $1.n';
+CREATE FUNCTION plus_orders(int, int) RETURNS int LANGUAGE sql AS 'SELECT count(*)::int FROM orders';
+CREATE OPERATOR ### (FUNCTION = plus_orders, LEFTARG = int, RIGHTARG = int);
+CREATE AGGREGATE sum_orders(int) (SFUNC = plus_orders, STYPE = int);
+CREATE VIEW counted AS SELECT order_count() FROM counters;
+CREATE VIEW plain AS TABLE counters;
+CREATE EXTENSION citext;
+"""
+COUNTER, INCREMENT = "SELECT n FROM counters", "UPDATE counters SET n = n + 1"
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Order(Base):
+    __tablename__ = "orders"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    user_id: Mapped[int]
+    item: Mapped[str]
+
+
+class Shop:
+    """A followed schema, and a watched connection in autocommit mode."""
+
+    def __init__(self, database):
+        database.execute(ORDERS_SQL + SCHEMA_SQL)
+        self.database, self.numbers = database, itertools.count(1)
+        self.follower = database.follow(args=("--schema=public", "--schema=tenant")).process.pid
+        self.cache = Cache(database.client, prefix=f"{database.name}:")
+        self.db = Database(self.cache, database.name, max_lag=MAX_LAG_S)
+        self.connection = self.connect()
+        self.engine = sa.create_engine(database.dsn.replace("postgresql", BLOCKING_DRIVER))
+
+    def connect(self, autocommit=True, **options):
+        return self.db.watch(psycopg.connect(self.database.dsn, autocommit=autocommit, **options))
+
+    def rows(self, sql, connection=None):
+        return [list(row) for row in (connection or self.connection).execute(sql)]
+
+    def write(self, sql, *params):
+        self.database.execute(sql, *params)
+        self.db.sync()
+
+    def cached(self, loader, **options):
+        """Cache a function without arguments, or a query, under a new key."""
+        reads = CountedReads()
+        options.setdefault("depends", self.db)
+
+        @self.cache.cached(600, key=f"value:{next(self.numbers)}", **options)
+        def value():
+            return reads.loaded(self.rows(loader) if isinstance(loader, str) else loader())
+
+        reads.function = value
+        return reads
+
+    def assert_tracks(self, reads, write, uncached):
+        """Assert that the first call is cached, that it survives an unrelated write, and reflects `write`."""
+        before = reads.function()
+        self.write("INSERT INTO audit DEFAULT VALUES")
+        assert reads.is_hit()
+        self.write(write)
+        assert reads.function() == uncached() != before
+        assert reads.is_hit()
+
+
+@pytest.fixture(scope="module")
+def followed(postgres, cache_cluster, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("follower")
+    with contextlib.closing(FollowedDatabase(postgres, cache_cluster.url, directory)) as database:
+        shop = Shop(database)
+        yield shop
+        shop.connection.close()
+        shop.engine.dispose()
+
+
+@pytest.fixture
+def shop(followed):
+    followed.db.sync()
+    followed.db._tracker._warned_ns.clear()
+    return followed
+
+
+def assert_not_cached(reads, caplog, reason):
+    assert [reads.is_hit() for _ in range(3)] == [False] * 3
+    assert sum(reason in message for message in caplog.messages) == 1, caplog.text
+
+
+@pytest.mark.parametrize(
+    ("query", "write"),
+    [
+        (COUNTER, INCREMENT),
+        ("SELECT (SELECT max(n) FROM counters), count(*) FROM cats", INCREMENT),
+        (
+            "WITH c AS (TABLE public.counters) SELECT to_jsonb(c), replace('a'::citext, 'a', 'b') FROM c",
+            INCREMENT,
+        ),
+        ("SELECT count(*) FROM events WHERE id = 150", "INSERT INTO events_high VALUES (150)"),
+        ("SELECT count(*) FROM events_low", "INSERT INTO events VALUES (1)"),
+        ("SELECT count(*) FROM animals", "INSERT INTO cats VALUES (1)"),
+    ],
+)
+def test_query_depends_on_the_tables_that_it_reads(shop, query, write):
+    shop.assert_tracks(shop.cached(query), write, lambda: shop.rows(query))
+
+
+@pytest.mark.parametrize(
+    ("query", "reason"),
+    [
+        ("SELECT now() IS NULL FROM counters", "calls now(), which is not immutable"),
+        ("SELECT n FROM counters TABLESAMPLE BERNOULLI (50)", "calls bernoulli()"),
+        ("SELECT order_count() FROM counters", "user-defined function order_count()"),
+        ("SELECT c.doubled FROM counters c", "user-defined function doubled()"),
+        ("SELECT n ### 1 FROM counters", "user-defined function plus_orders()"),
+        ("SELECT sum_orders(n) FROM counters", "user-defined function plus_orders()"),
+        ("TABLE counted", "user-defined function order_count()"),
+        ("TABLE plain", "the view public.plain, and the follower does not track"),
+        ("TABLE recent", "depends on the current time"),
+        ("SELECT last_value FROM orders_id_seq, counters", "the sequence public.orders_id_seq"),
+        ("SELECT count FROM totals, counters", "the materialized view public.totals"),
+        ("SELECT count(*) FROM pg_tables, counters", "the system catalog pg_catalog.pg_tables"),
+        ("SELECT count(*) FROM keyless, counters", "public.keyless, which is not followed"),
+        ("TABLE private", "calls current_setting()"),
+        ("SELECT 1", "has read no table"),
+        ("INSERT INTO keyless SELECT n FROM counters RETURNING id", "INSERT, which is not a query"),
+    ],
+)
+def test_query_in_doubt_is_not_cached_and_logs_the_reason_once(shop, caplog, query, reason):
+    assert_not_cached(shop.cached(query), caplog, reason)
+
+
+def test_policy_that_is_added_later_adds_the_tables_of_its_subquery(shop):
+    role = f"{shop.database.name}_reader"
+    shop.write(f"CREATE ROLE {role}; GRANT SELECT ON notes, shares TO {role}")
+    with shop.connect(options=f"-c role={role}") as connection:
+        reads = shop.cached(lambda: shop.rows("TABLE notes", connection))
+        reads.warm()
+        shop.write(
+            "ALTER TABLE notes ENABLE ROW LEVEL SECURITY;"
+            "CREATE POLICY shared ON notes USING (id IN (TABLE shares))"
+        )
+        assert reads.function() == []
+        shop.assert_tracks(reads, "INSERT INTO shares VALUES (2)", lambda: [[2]])
+
+
+def test_names_follow_the_search_path_of_the_connection(shop, caplog):
+    with shop.connect() as connection:
+
+        def read():
+            return shop.rows(COUNTER, connection)
+
+        shop.assert_tracks(shop.cached(read), INCREMENT, read)
+        connection.execute("SELECT set_config('search_path', 'tenant', false)")
+        shop.assert_tracks(shop.cached(read), "UPDATE tenant.counters SET n = n + 1", read)
+        with connection.transaction():
+            connection.execute("SET LOCAL search_path = public")
+            shop.assert_tracks(shop.cached(read), INCREMENT, read)
+        shop.assert_tracks(shop.cached(read), "UPDATE tenant.counters SET n = n + 1", read)
+        connection.execute("CREATE TEMPORARY TABLE counters (n int)")
+        assert_not_cached(shop.cached(read), caplog, "a temporary table")
+
+
+def test_commit_between_two_statements_invalidates_the_value(shop):
+    def load():
+        first = shop.rows(COUNTER)
+        if not reads.loads:
+            shop.write(INCREMENT)
+        return [first, shop.rows(COUNTER)]
+
+    reads = shop.cached(load)
+    assert reads.function()[0] != shop.rows(COUNTER)
+    assert reads.function() == [shop.rows(COUNTER)] * 2
+
+
+def test_transaction_with_a_snapshot_is_not_cached(shop, caplog):
+    def load():
+        with shop.connect(autocommit=False) as connection:
+            connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+            return shop.rows(COUNTER, connection)
+
+    assert_not_cached(shop.cached(load), caplog, "not READ COMMITTED")
+
+
+def test_fallback_for_a_failed_statement_is_not_cached(shop):
+    def load():
+        with contextlib.suppress(psycopg.errors.UndefinedTable):
+            shop.rows("TABLE missing")
+        return shop.rows(COUNTER)
+
+    reads = shop.cached(load)
+    assert not reads.is_hit()
+    assert not reads.is_hit()
+
+
+def test_failed_lookup_does_not_abort_the_transaction(shop, caplog):
+    with shop.connect(autocommit=False) as connection:
+        reads = shop.cached(lambda: shop.rows("SELECT id AS never_seen FROM counters", connection))
+        with mock.patch.object(relations, "_CATALOG_SQL", "SELECT 1 / 0, '%s'"):
+            assert reads.function() == [[1]]
+        assert "could not be looked up" in caplog.text
+        reads.warm()
+
+
+def test_known_shape_costs_one_cache_round_trip_and_no_query(shop):
+    shop.cached(COUNTER).warm()
+    reads, read_versions = (
+        shop.cached(lambda: [shop.rows(COUNTER), shop.rows(COUNTER)]),
+        Recording.read_versions,
+    )
+    with (
+        mock.patch.object(Recording, "read_versions", autospec=True, side_effect=read_versions) as trips,
+        mock.patch.object(psycopg_hooks, "query_value", side_effect=AssertionError),
+    ):
+        reads.function()
+    assert (trips.call_count, reads.is_hit()) == (1, True)
+
+
+def test_other_process_validates_a_value_by_its_stored_dependencies(shop):
+    first, other = shop.cached(COUNTER), Cache(shop.database.client, prefix=shop.cache.prefix)
+    key, value = first.function.key().removeprefix(other.prefix), first.function()
+    assert other.get_or_load(key, list, 600, depends=shop.db) == value
+    assert other.get(key) is None
+    shop.write(INCREMENT)
+    assert Cache(shop.database.client, prefix=other.prefix).get_or_load(key, list, 600, depends=shop.db) == []
+
+
+def test_value_that_was_stored_without_dependencies_is_reloaded(shop):
+    shop.cache.set("plain", "old", 600)
+    assert shop.cache.get_or_load("plain", lambda: "new", 600, depends=shop.db) == "new"
+
+
+def test_tags_and_absent_errors_apply(shop):
+    def load():
+        raise LookupError(reads.loaded(shop.rows(COUNTER))[0][0])
+
+    reads = shop.cached(load, tags=["counter"], absent_errors=LookupError)
+    for change, loads in ((int, 1), (int, 1), (lambda: shop.cache.invalidate("counter"), 2), (int, 2)):
+        change()
+        with pytest.raises(LookupError):
+            reads.function()
+        assert reads.loads == loads
+    shop.write(INCREMENT)
+    with pytest.raises(LookupError, match=f"^{shop.rows(COUNTER)[0][0]}$"):
+        reads.function()
+
+
+def test_refresh_records_new_dependencies_and_never_serves_a_changed_row(shop):
+    queries = iter(["SELECT count(*) FROM cats", COUNTER, COUNTER])
+    reads = shop.cached(lambda: shop.rows(next(queries)), stale=600)
+    reads.function()
+    with mock.patch.object(shop.cache._read_through, "should_refresh", return_value=True):
+        assert reads.function() == shop.rows(COUNTER)
+    shop.assert_tracks(reads, INCREMENT, lambda: shop.rows(COUNTER))
+
+
+@pytest.mark.parametrize("is_inner_cached", [False, True])
+@pytest.mark.parametrize("is_inner_declared", [False, True])
+def test_inner_call_passes_its_dependencies_outwards(shop, is_inner_cached, is_inner_declared):
+    inner = shop.cached(COUNTER, depends=[shop.db.rows("counters")] if is_inner_declared else shop.db)
+    if is_inner_cached:
+        inner.warm()
+    shop.assert_tracks(
+        shop.cached(shop.cached(inner.function).function), INCREMENT, lambda: shop.rows(COUNTER)
+    )
+
+
+@pytest.mark.parametrize("is_inner_declared", [False, True])
+def test_own_commit_is_reflected_while_the_follower_lags(shop, is_inner_declared):
+    (
+        inner := shop.cached(COUNTER, depends=[shop.db.rows("counters")] if is_inner_declared else shop.db)
+    ).warm()
+    (outer := shop.cached(inner.function)).warm()
+    with suspended(shop.follower):
+        shop.connection.execute(INCREMENT)
+        assert outer.function() == shop.rows(COUNTER)
+
+
+def test_inner_hit_that_is_invalidated_during_the_outer_load_is_not_kept(shop):
+    (inner := shop.cached(COUNTER)).warm()
+    outer: CountedReads = shop.cached(lambda: [inner.function(), outer.loads or shop.write(INCREMENT)])
+    assert outer.function()[0] != shop.rows(COUNTER)
+    assert outer.function()[0] == shop.rows(COUNTER)
+
+
+def test_cached_inputs_without_dependencies_are_in_doubt(shop, caplog):
+    plain = shop.cached(lambda: 1, depends=())
+    for read in (
+        plain.function,
+        lambda: shop.cache.get("any"),
+        lambda: len(shop.cache.get_or_load_many([1], dict.fromkeys, 600)),
+    ):
+        reads = shop.cached(lambda read=read: [read(), shop.rows(COUNTER)])
+        assert_not_cached(reads, caplog, "a cached value without `depends`")
+
+
+def test_unwatched_connection_is_in_doubt(shop, caplog):
+    reads = shop.cached(
+        lambda: [shop.rows(COUNTER), shop.database.execute("SELECT count(*) FROM cats")[0][0]]
+    )
+    assert_not_cached(reads, caplog, "db.watch")
+
+
+def test_threads_need_the_context_of_the_loader(shop, caplog):
+    def in_new_thread():
+        (thread := threading.Thread(target=shop.rows, args=["TABLE cats"])).start()
+        thread.join()
+
+    with ThreadPoolExecutor(1) as pool:
+        for read in (in_new_thread, lambda: pool.submit(shop.rows, "TABLE cats").result()):
+            reads = shop.cached(lambda read=read: [shop.rows(COUNTER), read()])
+            assert_not_cached(reads, caplog, "in another thread")
+        reads = shop.cached(lambda: pool.submit(contextvars.copy_context().run, shop.rows, COUNTER).result())
+        shop.assert_tracks(reads, INCREMENT, lambda: shop.rows(COUNTER))
+
+
+def test_callers_of_an_uncacheable_value_do_not_take_turns(shop):
+    waiters, first, together = 3, threading.Lock(), threading.Barrier(3, timeout=30)
+    read_through, joined = shop.cache._read_through, threading.Semaphore(0)
+    join = read_through.flights.join
+
+    def load():
+        if first.acquire(blocking=False):
+            assert all(joined.acquire(timeout=30) for _ in range(waiters + 1))
+        else:
+            together.wait()
+
+    def join_and_count(*args):
+        try:
+            return join(*args)
+        finally:
+            joined.release()
+
+    reads = shop.cached(load)
+    with mock.patch.object(read_through.flights, "join", join_and_count), ThreadPoolExecutor(4) as pool:
+        for call in [pool.submit(reads.function) for _ in range(waiters + 1)]:
+            assert call.result() is None
+
+
+def test_declared_list_that_omits_a_table_is_reported(shop, caplog):
+    query = "SELECT n, now() IS NULL FROM counters LEFT JOIN events_low USING (id)"
+    shop.cached(query, depends=[shop.db.rows("counters"), shop.db.rows("public.events")]).warm()
+    assert "omits" not in caplog.text
+    shop.cached(query, depends=[shop.db.rows("counters")]).warm()
+    assert caplog.text.count("reads public.events_low, which its `depends` omits") == 1
+
+
+def test_equality_of_an_orm_query_narrows_its_table(shop):
+    def items(*conditions):
+        with Session(shop.engine) as session:
+            return [one.item for one in session.scalars(sa.select(Order).where(*conditions))]
+
+    insert = "INSERT INTO orders (user_id, item) VALUES (%s, 'tea')"
+    one, other = (shop.cached(lambda user=user: items(Order.user_id == user)) for user in (1, 2))
+    listed = shop.cached(lambda: items(Order.user_id.in_([1, 3])))
+    textual = shop.cached(lambda: items(sa.text("user_id = 2 OR false"), Order.user_id == 1))
+    assert [reads.function() for reads in (one, other, listed, textual)] == [[]] * 4
+    shop.write(insert, 2)
+    assert (one.is_hit(), listed.is_hit(), other.function(), textual.function()) == (
+        True,
+        True,
+        ["tea"],
+        ["tea"],
+    )
+    shop.write(insert, 3)
+    assert (one.is_hit(), listed.function()) == (True, ["tea"])
+
+
+def test_object_from_the_identity_map_is_in_doubt(shop, caplog):
+    shop.write("INSERT INTO orders VALUES (-1, -1, 'old')")
+    with Session(shop.engine) as session:
+        order = session.get_one(Order, -1)
+        reads = shop.cached(lambda: [session.get_one(Order, order.id).item, shop.rows(COUNTER)])
+        assert_not_cached(reads, caplog, "identity map")
+
+
+@pytest.mark.parametrize("source", ["psycopg", "sqlalchemy", "asyncio thread", "trio thread"])
+def test_async_loader_is_tracked(shop, cache_cluster, source):
+    async def main():
+        engine = create_async_engine(shop.database.dsn.replace("postgresql", ASYNC_DRIVER))
+
+        async def read():
+            if source == "psycopg":
+                async with await psycopg.AsyncConnection.connect(shop.database.dsn) as connection:
+                    return [list(row) async for row in await db.watch(connection).execute(COUNTER)]
+            if source == "sqlalchemy":
+                async with AsyncSession(engine) as session:
+                    return [[await session.scalar(sa.text(COUNTER))]]
+            return await anyio.to_thread.run_sync(shop.rows, COUNTER)
+
+        async with AsyncCluster(*cache_cluster.address) as client:
+            cache, reads = AsyncCache(client, prefix=shop.cache.prefix), CountedReads()
+            db = Database(cache, shop.database.name, max_lag=MAX_LAG_S)
+
+            @cache.cached(600, key=f"value:{next(shop.numbers)}", depends=db)
+            async def value():
+                return reads.loaded(await read())
+
+            reads.function = value
+            for _ in range(2):
+                shop.write(INCREMENT)
+                assert await value() == shop.rows(COUNTER)
+                assert await reads.is_hit_async()
+        if source == "sqlalchemy":
+            await engine.dispose()
+
+    with mock.patch("pycluster.client.patterns.steps.runners.LOOP_TIMEOUT_S", 60):
+        anyio.run(main, backend="trio" if source == "trio thread" else "asyncio")
+
+
+def test_blocking_query_in_the_event_loop_is_in_doubt(shop, cache_cluster, caplog):
+    async def load():
+        return shop.rows(COUNTER)
+
+    async def main():
+        async with AsyncCluster(*cache_cluster.address) as client:
+            cache = AsyncCache(client, prefix=shop.cache.prefix)
+            return await cache.get_or_load("blocking", load, 600, depends=Database(cache, shop.database.name))
+
+    assert asyncio.run(main()) == shop.rows(COUNTER)
+    assert "a blocking query in the event loop" in caplog.text

@@ -1,0 +1,97 @@
+"""The applications of `test_application_servers.py`. Requests hold a connection and a lock."""
+# mypy: allow-subclassing-any, allow-untyped-decorators
+
+import json
+import os
+import sys
+import uuid
+from typing import Any
+
+from pycluster.client import AsyncCluster
+from pycluster.client.patterns import AsyncCache, Database
+
+SITE = json.loads(os.environ["TEST_SITE"])
+POOL_SIZE, POOL_TIMEOUT_S = 2, 15
+urlpatterns: list[object] = []
+
+
+def django_site():
+    from django.conf import settings
+    from django.core.wsgi import get_wsgi_application
+
+    database = {
+        "ENGINE": "django.db.backends.postgresql",
+        "NAME": SITE["name"],
+        "USER": "postgres",
+        "HOST": "127.0.0.1",
+        "PORT": SITE["port"],
+        "ATOMIC_REQUESTS": True,
+        "OPTIONS": {"pool": {"min_size": POOL_SIZE, "timeout": POOL_TIMEOUT_S}},
+    }
+    backend = "pycluster.client.patterns.django.ClusterCache"
+    settings.configure(
+        ALLOWED_HOSTS=["127.0.0.1"],
+        ROOT_URLCONF=sys.modules[__name__],
+        DATABASES={"default": database},
+        CACHES={"default": {"BACKEND": backend, "LOCATION": SITE["url"], "KEY_PREFIX": SITE["name"]}},
+    )
+    application = get_wsgi_application()
+
+    from django.core.cache import cache
+    from django.db import models
+    from django.http import JsonResponse
+    from django.urls import path
+
+    class Order(models.Model):
+        user_id = models.IntegerField()
+        item = models.TextField()
+
+        class Meta:
+            app_label, db_table = "shop", "orders"
+
+    def load(user, caller):
+        return [int(Order.objects.get(user_id=user).item), caller]
+
+    db = Database(cache, SITE["name"], max_lag=SITE["lag"])
+    functions: dict[str, Any] = {
+        "plain": load,
+        "cached": cache.cached(600, key="version:{user}", depends=db)(load),
+    }
+
+    def page(request, mode, user):
+        Order.objects.exists()
+        version, loaded_by = functions[mode](user, caller := uuid.uuid4().hex)
+        return JsonResponse({"version": version, "is_hit": loaded_by != caller})
+
+    urlpatterns.append(path("<mode>/<int:user>", page))
+    return application
+
+
+def fastapi_site():
+    import sqlalchemy as sa
+    from fastapi import FastAPI
+    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+    url = f"postgresql+psycopg://postgres@127.0.0.1:{SITE['port']}/{SITE['name']}"
+    engine = create_async_engine(url, pool_size=POOL_SIZE, max_overflow=0, pool_timeout=POOL_TIMEOUT_S)
+    orders = sa.Table("orders", sa.MetaData(), sa.Column("user_id", sa.Integer), sa.Column("item", sa.Text))
+    cache, application = AsyncCache(AsyncCluster.from_url(SITE["url"]), prefix=SITE["name"]), FastAPI()
+
+    async def load(session, user, caller):
+        return [int(await session.scalar(sa.select(orders.c.item).where(orders.c.user_id == user))), caller]
+
+    db = Database(cache, SITE["name"], max_lag=SITE["lag"])
+    functions: dict[str, Any] = {
+        "plain": load,
+        "cached": cache.cached(600, key="version:{user}", depends=db)(load),
+    }
+
+    @application.get("/{mode}/{user}")
+    async def page(mode: str, user: int):
+        async with AsyncSession(engine) as session:
+            if user > 1:  # the other requests take their connection in the loader
+                await session.execute(sa.select(orders).limit(1))
+            version, loaded_by = await functions[mode](session, user, caller := uuid.uuid4().hex)
+        return {"version": version, "is_hit": loaded_by != caller}
+
+    return application
