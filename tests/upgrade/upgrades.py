@@ -227,6 +227,32 @@ def test_hosts_that_disagree_share_one_description_after_the_upgrade(
     assert second.machine.run(lambda: connect(second.machine.address, 6379).get("job")) == "queued"
 
 
+@pytest.mark.timeout(0)
+def test_compression_of_one_node_reaches_its_replica_before_the_switchover(
+    before: Path, hosts: tuple[Host, ...], tmp_path: Path
+) -> None:
+    (installed := tmp_path / "installed").symlink_to(before / ".venv")
+    first, second = both = [
+        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, installed))
+        for host in hosts[:2]
+    ]
+    first.up("--nodes", "1", "--replicas", "0", "--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
+    second.join(first, "--nodes", "1")
+    wait_for_replicas(first, 1)
+    with first.node() as primary:
+        primary.config_set("value-compression", "yes")
+        for batch in range(40):
+            primary.mset({f"{{a}}{batch}:{index}": f"value {index} " * 500 for index in range(100)})
+
+    install(installed, CHECKOUT / ".venv")
+    for host in both:
+        host.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+    for host in both:
+        with host.node() as node:
+            assert (node.dbsize(), node.info("memory")["value_compression"]) == (4_000, "yes")
+        assert [*host.cli.path.glob("nodes/*/*.value-compression")] == []
+
+
 def install(symlink: Path, environment: Path) -> None:
     """Point the symlink `symlink` at another environment. Running processes keep their version."""
     new = symlink.with_suffix(".new")
