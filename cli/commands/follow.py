@@ -113,7 +113,6 @@ def follow(
     Examples:
       pycluster follow postgresql://db/shop --schema public
       pycluster follow postgresql://db/shop --table orders:id,user_id --check
-      pycluster follow postgresql://db/shop --table orders:id,user_id --table products
       pycluster follow --forget shop
     """
     from pycluster.runtime.lifecycle.process_title import set_process_title
