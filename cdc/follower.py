@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import logging
 import time
 from typing import Any, Final, NoReturn
 
@@ -28,7 +27,7 @@ from pycluster.cdc.publication import (
 )
 from pycluster.cdc.publisher import Publisher
 from pycluster.cdc.server_watch import ServerWatch
-from pycluster.cdc.servers import Servers, connect_to_primary, connect_to_servers
+from pycluster.cdc.servers import connect_to_primary, connect_to_servers
 from pycluster.cdc.session import CACHE_BUDGET, Session
 from pycluster.cdc.status import StatusReporter
 from pycluster.cdc.stream import ReplicationStream, describe_blocker
@@ -37,8 +36,6 @@ from pycluster.client.patterns.freshness.subscription import Subscription
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
-
-log = logging.getLogger(__name__)
 
 RETRY_DELAY_S: Final = 0.05
 RETRY_DELAY_S_MAX: Final = 2.0
@@ -70,7 +67,7 @@ class Follower:
         self._status = StatusReporter(client, options.database.name)
         self._barriers = BarrierListener(client, options.database.barriers)
         self._publisher: Publisher | None = None
-        self._is_superseded = self._had_unlisted_primary = False
+        self._is_superseded = False
 
     def run(self) -> NoReturn:
         """Follow through any outage. Raises ConfigurationError only before the first heartbeat."""
@@ -114,7 +111,7 @@ class Follower:
             servers.history.timeline,
             tuple(plan.tables.values()),
             options.partitions,
-            self._count_replicas(servers),
+            tuple(sorted({replica.identity for replica in servers.replicas})),
             dbname,
         )
         if self._is_superseded:  # a standby needs no slot until the other follower has stopped
@@ -152,17 +149,6 @@ class Follower:
             status=self._status,
         )
         return stack.enter_context(contextlib.closing(session))
-
-    def _count_replicas(self, servers: Servers) -> int:
-        """Return the subscription's number of standbys. With 0, clients store no value from a standby."""
-        self._had_unlisted_primary |= not servers.is_primary_listed
-        if servers.is_primary_listed and self._had_unlisted_primary and servers.replicas:
-            log.warning(
-                "values from standbys are not cached, because loaders may read from the former primary; "
-                "list it with --replica"
-            )
-            return 0
-        return len(servers.replicas)
 
 
 def _refusal(plan: Plan, *, is_starting: bool) -> FollowerError:

@@ -17,9 +17,9 @@ from pycluster.cdc.errors import FollowerError, SchemaChangedError
 from pycluster.cdc.options import Scope
 from pycluster.cdc.plan import Plan
 from pycluster.cdc.publication import has_permitted_changes, prepare_publication
-from pycluster.cdc.server_watch import SERVER_IDENTITY_SQL
 from pycluster.cdc.servers import require_server
 from pycluster.cdc.stream import ReplicationStream, connect_for_replication, describe_blocker
+from pycluster.client.patterns.freshness.subscription import SERVER_IDENTITY_SQL
 
 log = logging.getLogger(__name__)
 

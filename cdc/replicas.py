@@ -5,6 +5,7 @@ from __future__ import annotations
 from pycluster.cdc.connection import Connection
 from pycluster.cdc.errors import ConfigurationError, FollowerError
 from pycluster.cdc.stream import WalHistory, identify_system, parse_lsn
+from pycluster.client.patterns.freshness.subscription import SERVER_IDENTITY_SQL
 
 
 class Replica:
@@ -13,11 +14,14 @@ class Replica:
     Args:
         connection: A replication connection, because only that kind shows any role the current timeline.
         history: The primary's history.
+
+    Attributes:
+        identity: The result of `SERVER_IDENTITY_SQL`, which clients compare with their loaders' servers.
     """
 
     def __init__(self, connection: Connection, history: WalHistory) -> None:
         self.label, self._connection, self._history = connection.dsn.label, connection, history
-        self.replayed_lsn = 0
+        self.identity, self.replayed_lsn = connection.query(SERVER_IDENTITY_SQL)[0][0], 0
         self.poll()
 
     def poll(self) -> None:

@@ -8,12 +8,12 @@ from typing import Final, Self
 
 from pycluster.cdc.connection import Connection, is_shutting_down
 from pycluster.cdc.errors import FollowerError
+from pycluster.client.patterns.freshness.subscription import SERVER_IDENTITY_SQL
 
 log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S: Final = 2
 
-SERVER_IDENTITY_SQL: Final = "SELECT extract(epoch FROM pg_postmaster_start_time())"
 # An open transaction that has written holds the slot back, however promptly the follower confirms.
 _RETAINED_WAL_SQL: Final = """
 SELECT pg_size_pretty(pg_current_wal_lsn() - restart_lsn) FROM pg_replication_slots

@@ -12,8 +12,8 @@ from pycluster.cdc.dsn import Dsn
 from pycluster.cdc.errors import FollowerError, NotPrimaryError
 from pycluster.cdc.options import FollowerOptions
 from pycluster.cdc.replicas import Replica
-from pycluster.cdc.server_watch import SERVER_IDENTITY_SQL
 from pycluster.cdc.stream import WalHistory, connect_for_replication, identify_system
+from pycluster.client.patterns.freshness.subscription import SERVER_IDENTITY_SQL
 
 
 @attrs.frozen(kw_only=True)
@@ -24,13 +24,11 @@ class Servers:
         replication: The connection to the primary.
         history: The primary's history.
         replicas: The listed servers that are standbys now.
-        is_primary_listed: Whether the primary is one of the listed servers.
     """
 
     replication: Connection
     history: WalHistory
     replicas: list[Replica]
-    is_primary_listed: bool
 
 
 def connect_to_primary(options: FollowerOptions) -> tuple[Connection, tuple[Dsn, ...]]:
@@ -65,12 +63,7 @@ def connect_to_servers(stack: contextlib.ExitStack, control: Connection, listed:
             if (connection.query(SERVER_IDENTITY_SQL), identify_system(connection)) != (identity, history):
                 replicas.append(Replica(connection, history))
                 stack.enter_context(opened.pop_all())
-    return Servers(
-        replication=replication,
-        history=history,
-        replicas=replicas,
-        is_primary_listed=len(replicas) < len(listed),
-    )
+    return Servers(replication=replication, history=history, replicas=replicas)
 
 
 def require_server(connection: Connection, identity: list[list[str]]) -> None:

@@ -170,21 +170,36 @@ def test_caching_resumes_after_a_switchover_to_a_listed_replica(cache_cluster, t
                 follower.wait_for("failed", "waiting for the former primary to replay commits")
 
 
-def test_standbys_are_not_trusted_after_a_switchover_from_an_unlisted_primary(database, caplog):
+def test_only_listed_standbys_are_cached_by_a_follower_that_starts_after_a_switchover(database, caplog):
     with (
         PostgresServer(SETTINGS, primary=database.server) as new,
-        PostgresServer(SETTINGS, primary=new) as standby,
+        PostgresServer(SETTINGS, primary=new) as listed,
+        PostgresServer(SETTINGS, primary=new) as unlisted,
     ):
-        dsn = f"postgresql://postgres@127.0.0.1:{new.port},127.0.0.1:{database.server.port}/{database.name}"
-        replicas = ("--replica", new.dsn(), "--replica", standby.dsn())
-        follower = database.follow("orders:user_id", dsn=dsn, args=replicas)
         new.run("pg_ctl", "promote", "-D", str(new.data))
-        wait_until(lambda: follower.log.count(": following") > 1, "the follower to resume")
-        assert "loaders may read from the former primary" in follower.log
+        replicas = ("--replica", new.dsn(), "--replica", listed.dsn())
+        database.follow("orders:user_id", dsn=new.dsn(database.name), args=replicas)
         query = CachedQuery(database, user_id=1)
-        with query.db.watch(psycopg.connect(standby.dsn(database.name), autocommit=True)) as reader:
+        with query.db.watch(psycopg.connect(unlisted.dsn(database.name), autocommit=True)) as reader:
             assert [read_from(query, reader).is_hit() for _ in range(2)] == [False, False]
         assert "list it with `pycluster follow --replica`" in caplog.text
+        with query.db.watch(psycopg.connect(listed.dsn(database.name), autocommit=True)) as reader:
+            read_from(query, reader).warm()
+
+
+def test_value_from_a_pipeline_on_a_standby_is_not_cached(database, caplog):
+    with PostgresServer(SETTINGS, primary=database.server) as standby:
+        database.follow("orders:user_id", args=("--replica", standby.dsn()))
+        query = CachedQuery(database, "public.orders", user_id=1)
+        with query.db.watch(psycopg.connect(standby.dsn(database.name), autocommit=True)) as reader:
+
+            def read_in_pipeline():
+                with reader.pipeline():
+                    return [row for (row,) in reader.execute(query.sql, (1,))]
+
+            query.query = read_in_pipeline
+            assert [query.is_hit() for _ in range(2)] == [False, False]
+        assert "has used a standby in a pipeline" in caplog.text
 
 
 @pytest.mark.parametrize("shutdown", [signal.SIGINT, signal.SIGTERM], ids=["fast", "smart"])

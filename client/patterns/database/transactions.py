@@ -21,6 +21,7 @@ from pycluster.client.patterns.cache import holders
 from pycluster.client.patterns.database import written_tables
 from pycluster.client.patterns.database.statements import Effects
 from pycluster.client.patterns.freshness.loads import Load, running_loads
+from pycluster.client.patterns.freshness.subscription import SERVER_IDENTITY_SQL
 from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker, TransactionState
 
 Report: TypeAlias = Callable[[], TransactionState | None]
@@ -246,7 +247,8 @@ class WatchedConnection(abc.ABC):
         for load in running_loads.get():
             if (effects.reads or _is_query(effects)) and load.unqualified_names:
                 load.search_paths.setdefault((self, self._path_version), False)
-            load.has_read_standby |= self.is_standby()
+            if (effects.reads or effects.writes) and self.is_standby():
+                load.standbys.setdefault(self, "")
             if name := self.database_name():
                 load.databases.add(name)
             if self._started_ns < load.started_ns and (self._wrote or self.uses_snapshot()):
@@ -281,6 +283,9 @@ class WatchedConnection(abc.ABC):
             names = sorted({name for load in loads for name in load.unqualified_names})
             sql = _RESOLVE_SQL.format(oids=", ".join(map(_oid_expression, names)))
             found.append((sql, functools.partial(_learn_schemas, loads, path)))
+        loads = [one for one in running_loads.get() if one.standbys.get(self) == ""]
+        if loads and (effects.reads or _is_query(effects)):
+            found.append((SERVER_IDENTITY_SQL, functools.partial(_learn_standby, loads, self)))
         return found
 
     def should_verify(self, effects: Effects) -> bool:
@@ -373,6 +378,11 @@ def _is_query(effects: Effects) -> bool:
 def _oid_expression(name: str) -> str:
     # Hexadecimal digits are safe with every driver's placeholders and every setting for string literals.
     return f"to_regclass(quote_ident(convert_from(decode('{name.encode().hex()}', 'hex'), 'UTF8')))"
+
+
+def _learn_standby(loads: list[Load], connection: Hashable, identity: str) -> None:
+    for load in loads:
+        load.standbys[connection] = identity
 
 
 def _learn_schemas(loads: list[Load], path: Hashable, result: str | None) -> None:

@@ -31,7 +31,7 @@ class Load:
         started_ns: The start, on the monotonic clock.
         problem: Why the result may differ from the committed state at the start, or "".
         databases: The names of the databases that the loader has used through watched connections.
-        has_read_standby: Whether the loader has used a connection to a standby.
+        standbys: For each connection to a standby that the loader has used, the server's identity or "".
         writing: The transactions that may have had uncommitted writes while the loader used them. They may
             have been rolled back since, which no follower sees.
         fresh_objects: The ORM objects that were read from the database during the load.
@@ -45,7 +45,8 @@ class Load:
         self.name, self.declared = name, declared
         self.tables: dict[str, set[str]] = {name: set() for name in names}
         self.search_paths: dict[Hashable, bool] = {}
-        self.started_ns, self.problem, self.has_read_standby = time.monotonic_ns(), "", False
+        self.started_ns, self.problem = time.monotonic_ns(), ""
+        self.standbys: dict[Hashable, str] = {}
         self.databases: set[str] = set()
         self.writing: set[Hashable] = set()
         self.fresh_objects: set[Hashable] = set()
@@ -82,7 +83,9 @@ class Load:
         """Set :attr:`problem` if the loader has read from a server or a database that is not followed."""
         # A connection pooler can give a database another name.
         followed = {name for one in subscriptions for name in (one.dbname, one.database.name)}
-        if self.has_read_standby and not all(one.replicas for one in subscriptions):
+        if subscriptions and "" in self.standbys.values():
+            self.problem = "its loader has used a standby in a pipeline, or has not completed a query there"
+        elif any(server not in one.replicas for one in subscriptions for server in self.standbys.values()):
             self.problem = "its loader has read from a standby; list it with `pycluster follow --replica`"
         if subscriptions and self.databases and followed.isdisjoint(self.databases):
             self.problem = (

@@ -42,6 +42,9 @@ It states that the tags of all changes committed before that time have been dele
 the generation began.
 """
 
+SERVER_IDENTITY_SQL: Final = "SELECT extract(epoch FROM pg_catalog.pg_postmaster_start_time())::text"
+"""Identifies a running PostgreSQL server, whichever address or role a connection uses."""
+
 _MATCH_NAME: Final = re.compile(r"[^{}:/\s\x00-\x1f]{1,63}").fullmatch
 
 
@@ -125,7 +128,7 @@ class Subscription:
         timeline: The PostgreSQL timeline, which a failover or a point-in-time recovery changes.
         tables: The followed tables.
         partitions: The number of partitions.
-        replicas: The number of standbys that must replay a commit before its tags are deleted.
+        replicas: The identities of the standbys that must replay a commit before its tags are deleted.
         dbname: The database's name in PostgreSQL.
     """
 
@@ -134,7 +137,7 @@ class Subscription:
     timeline: int
     tables: tuple[FollowedTable, ...]
     partitions: int = PARTITIONS_DEFAULT
-    replicas: int = 0
+    replicas: tuple[str, ...] = ()
     dbname: str = ""
 
     @classmethod
@@ -151,7 +154,7 @@ class Subscription:
                 FollowedTable(name, {column: Kind(kind) for column, kind in columns.items()}, tuple(aliases))
                 for name, columns, aliases in fields["tables"]
             )
-            options = fields["partitions"], fields["replicas"], fields["dbname"]
+            options = fields["partitions"], tuple(fields["replicas"]), fields["dbname"]
             found = cls(database, fields["source"], fields["timeline"], tables, *options)
             if found.encoded != raw or not 0 < found.partitions <= PARTITIONS_MAX:
                 raise ValueError("its digest is wrong")
