@@ -21,6 +21,10 @@ from pycluster.cdc.plan import Plan
 from pycluster.cdc.publication import read_plan
 from pycluster.runtime import clock
 
+# A relation with the same name in any other schema may hide a table in a loader's search path. The digest of
+# all relations with one name has this prefix.
+_NAMESAKES: Final = "/"
+
 # `xmin` is a row's version, so a change is seen even if it has been undone. VACUUM and ANALYZE update their
 # statistics in place, which keeps it. Sorting by an OID without a cast could scan that OID's whole index.
 _HEARTBEAT_SQL: Final = f"""{TREE_SQL}, versions AS (
@@ -32,7 +36,6 @@ _HEARTBEAT_SQL: Final = f"""{TREE_SQL}, versions AS (
     FROM members
     UNION ALL
     SELECT name, concat_ws(' ', pg_table_is_visible(oid),
-        (SELECT xmin FROM pg_namespace WHERE oid = (SELECT relnamespace FROM pg_class WHERE oid = roots.oid)),
         ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = roots.oid ORDER BY oid::int8),
         (SELECT concat_ws(' ', array_agg(xmin ORDER BY attnum), CASE WHEN max(atttypid) >= 16384 THEN (
                     SELECT sum(xmin::text::int8) FROM pg_enum) END,
@@ -41,6 +44,12 @@ _HEARTBEAT_SQL: Final = f"""{TREE_SQL}, versions AS (
                     ON field.attrelid = typrelid WHERE pg_type.oid = a.atttypid) END))
          FROM pg_attribute a WHERE attrelid = roots.oid AND attnum > 0))
     FROM roots
+    UNION ALL
+    SELECT '{_NAMESAKES}' || relname,
+        concat_ws(' ', oid, relnamespace, (SELECT xmin FROM pg_namespace WHERE oid = relnamespace))
+    FROM pg_class
+    WHERE relname = ANY (ARRAY(SELECT (SELECT relname FROM pg_class WHERE oid = tree.oid) FROM tree))
+      AND relpersistence <> 't'
     UNION ALL
     SELECT '', concat_ws(' ', (SELECT version FROM publication), current_setting('synchronous_standby_names'))
 )
@@ -111,7 +120,8 @@ class HeartbeatSender:
             self._is_plan_checked, self._altered = True, set()
             altered |= self.uncovered
             for name, table in self.stream_plan.tables.items():
-                if previous is not None and current.get(name) != previous.get(name):
+                keys = [name, *(_NAMESAKES + one.name for one in self.stream_plan.catalog.trees[name])]
+                if previous is not None and any(current.get(key) != previous.get(key) for key in keys):
                     altered.add(table.name)
         return Heartbeat(
             content=content.encode(), xid=int(xid), altered_tables=altered, has_catalog_changed=has_changed

@@ -3,6 +3,7 @@
 import signal
 
 import psycopg
+import pytest
 from support.cached_queries import ORDERS, CachedQuery
 from support.waiting import wait_until
 
@@ -133,3 +134,28 @@ def test_new_child_without_an_identity_stays_writable_and_stops_the_caching_of_i
     assert not query.is_hit()
     database.execute("ALTER TABLE new REPLICA IDENTITY FULL")
     follower.wait_for("following")
+
+
+@pytest.mark.parametrize(
+    ("setup", "hiding"),
+    [
+        ("CREATE SCHEMA tenant", "CREATE TABLE tenant.orders (LIKE orders)"),
+        ("CREATE SCHEMA tenant", "CREATE VIEW tenant.orders AS SELECT 1 AS user_id"),
+        ("CREATE SCHEMA tenant CREATE TABLE new (user_id int)", "ALTER TABLE tenant.new RENAME TO orders"),
+        ("CREATE SCHEMA new CREATE TABLE orders (user_id int)", "ALTER SCHEMA new RENAME TO tenant"),
+        (
+            "CREATE SCHEMA tenant; CREATE SCHEMA new CREATE TABLE orders (user_id int)",
+            "ALTER TABLE new.orders SET SCHEMA tenant",
+        ),
+    ],
+    ids=["table", "view", "renamed table", "renamed schema", "moved table"],
+)
+def test_relation_that_hides_a_table_in_the_search_path_of_a_loader_invalidates_it(database, setup, hiding):
+    database.execute(f"{ORDERS} CREATE TABLE other (id int PRIMARY KEY); {setup}")
+    database.follow("orders:user_id", "other")
+    database.execute("SET search_path = tenant, public")
+    query, other = CachedQuery(database, user_id=1).warm(), CachedQuery(database, "other").warm()
+    database.execute("CREATE TEMPORARY TABLE other ()")
+    other.db.sync()
+    database.execute(f"DROP TABLE pg_temp.other; {hiding}")
+    assert (query.is_hit(), other.is_hit()) == (False, True)
