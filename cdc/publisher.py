@@ -70,8 +70,9 @@ return now
 )
 
 # KEYS: the lease, the cursor, and the tags to delete. ARGV: the expected cursor (empty when joining), the new
-# cursor, and with a heartbeat also the stamp, a new generation, and three reference times: the one that the
-# lease must exceed to be extended, the heartbeat's, and now. While it does not, the reply is its time.
+# cursor, and with a heartbeat also the stamp, a new generation, three reference times, and another stamp
+# whose generation may continue. The times are the one that the lease must exceed to be extended, the
+# heartbeat's, and now. While the lease does not exceed the first, the reply is its time.
 _WRITE_SCRIPT: Final = Script(
     f"""
 local cursor = redis.call('GET', KEYS[2])
@@ -81,11 +82,13 @@ redis.call('SET', KEYS[2], ARGV[2], 'PX', {LEASE_TTL_MS})
 if #ARGV == 2 then return 'deleted' end
 local stamp, since, as_of, now = ARGV[3], tonumber(ARGV[5]), tonumber(ARGV[6]), tonumber(ARGV[7])
 local lease = redis.call('GET', KEYS[1])
-local previous = lease and lease:sub(1, #stamp) == stamp and tonumber(lease:sub({LEASE_TIME_OFFSET + 1}))
+local found = lease and lease:sub(1, #stamp)
+local previous = (found == stamp or found == ARGV[8]) and tonumber(lease:sub({LEASE_TIME_OFFSET + 1}))
 if previous and previous <= now + {TAKEOVER_DELAY_MS} then
     if previous > since then
-        if as_of > previous then
-            redis.call('SET', KEYS[1], lease:sub(1, {LEASE_TIME_OFFSET}) .. ARGV[6], 'PX', {LEASE_TTL_MS})
+        if as_of > previous or found ~= stamp then
+            local generation = lease:sub(#stamp + 1, {LEASE_TIME_OFFSET})
+            redis.call('SET', KEYS[1], stamp .. generation .. ARGV[6], 'PX', {LEASE_TTL_MS})
         end
         return '{_RENEWED.decode()}'
     end
@@ -110,6 +113,7 @@ class _Partition:
             can then make the lease exceed it, even if the reference time has jumped.
         has_cursor: Whether the partition should hold this follower's cursor.
         as_of_ms: The time of the last heartbeat that the lease has reached.
+        earlier_stamp: The stamp of the last renewal, if tables have only been added since.
     """
 
     sequence: int = 0
@@ -117,6 +121,7 @@ class _Partition:
     has_seen_lease: bool = False
     has_cursor: bool = False
     as_of_ms: int = 0
+    earlier_stamp: bytes = b""
 
 
 class Publisher:
@@ -147,10 +152,12 @@ class Publisher:
         return min(one.as_of_ms for one in self._partitions)
 
     def change_tables(self, tables: Iterable[FollowedTable]) -> None:
-        """Follow these tables from now on. If they differ, all partitions start a new generation."""
-        subscription = attrs.evolve(self.subscription, tables=tuple(tables))
-        if subscription.encoded != self.subscription.encoded:
-            self.subscription = subscription
+        """Follow these tables from now on. Any change except an addition starts new generations."""
+        earlier, self.subscription = self.subscription, attrs.evolve(self.subscription, tables=tuple(tables))
+        if _extends(self.subscription, earlier):
+            for partition in self._partitions:
+                partition.earlier_stamp = partition.earlier_stamp or earlier.stamp
+        else:
             self._partitions = [_Partition(one.sequence) for one in self._partitions]
 
     def begin_heartbeat(self) -> Steps[int]:
@@ -230,7 +237,7 @@ class Publisher:
                     partition.since_ms, partition.has_seen_lease = max(since_ms, reply), True
             elif as_of_ms is not None:
                 partition.since_ms, partition.as_of_ms = as_of_ms - 1, as_of_ms
-                partition.has_seen_lease = True
+                partition.has_seen_lease, partition.earlier_stamp = True, b""
                 self.generations += reply == _NEW_GENERATION
         if lost := replies.count(_GAP):
             log.warning("%d of %d partitions have lost recent invalidations", lost, len(prefixes))
@@ -246,8 +253,21 @@ class Publisher:
         if as_of_ms is not None and partition.since_ms != _NOT_COVERED:
             since_ms = partition.since_ms if partition.has_seen_lease else _NOT_COVERED
             args += subscription.stamp, clock.new_token(), since_ms, as_of_ms, self._now_ms
+            has_gap = partition.since_ms != partition.as_of_ms - 1
+            args.append(subscription.stamp if has_gap else partition.earlier_stamp or subscription.stamp)
         cursor_key = subscription.prefixes[index] + self._cursor_name
         return _WRITE_SCRIPT.request([subscription.lease_key(index), cursor_key, *tag_keys], *args)
+
+
+def _extends(new: Subscription, old: Subscription) -> bool:
+    """Return whether `new` has all tags of `old`, and its table names have kept their meaning."""
+    tables = new.tables_by_name
+    return (new.ambiguous_names - old.ambiguous_names).isdisjoint(old.tables_by_name) and all(
+        name in tables
+        and tables[name].name == one.name
+        and one.columns.items() <= tables[name].columns.items()
+        for name, one in old.tables_by_name.items()
+    )
 
 
 def _cursor(sequence: int) -> bytes:

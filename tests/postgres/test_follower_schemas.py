@@ -65,6 +65,22 @@ def test_empty_schema_gains_and_loses_tables(database):
     wait_until(lambda: not database.followed(), "the table's removal")
 
 
+def test_new_table_and_new_column_keep_the_values_of_other_tables(database):
+    database.execute(f"{ORDERS} CREATE TABLE keyed (id int PRIMARY KEY)")
+    database.follow(args=PUBLIC)
+    kept, changed = (CachedQuery(database, id=number).warm() for number in (1, 2))
+    keyed = CachedQuery(database, "keyed", id=1).warm()
+    database.execute("CREATE TABLE late (id int PRIMARY KEY); UPDATE orders SET note = 'c' WHERE id = 2")
+    late = CachedQuery(database, "late", id=1)
+    wait_until(late.is_hit, "the new table")
+    assert (kept.is_hit(), changed.is_hit()) == (True, False)
+    database.execute("INSERT INTO late VALUES (1); UPDATE orders SET note = 'd'")
+    assert (late.is_hit(), kept.is_hit()) == (False, False)
+    database.execute("CREATE INDEX ON orders (user_id)")
+    wait_until(CachedQuery(database, user_id=1).is_hit, "the new column")
+    assert keyed.is_hit()
+
+
 def test_role_publishes_its_own_tables_and_reports_the_sql_for_the_rest(database):
     role = database.name
     database.execute(f"""CREATE ROLE {role} LOGIN REPLICATION; GRANT CREATE ON DATABASE {role} TO {role};

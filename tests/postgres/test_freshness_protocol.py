@@ -21,6 +21,7 @@ from pycluster.client.patterns.freshness.subscription import DatabaseKeys, Follo
 from pycluster.client.patterns.freshness.tracker import TransactionState
 
 ORDERS = FollowedTable("public.orders", {"id": Kind.INTEGER, "user_id": Kind.INTEGER}, ("orders",))
+USERS = FollowedTable("public.users", {}, ("users",))
 MAX_LAG_S = 60
 
 
@@ -183,6 +184,37 @@ def test_newest_subscription_replaces_another_but_not_that_of_another_database(s
     assert not shop.is_hit(1)
     with pytest.raises(SupersededError, match="same arguments"):
         shop.beat()
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_kept"),
+    [
+        ([[ORDERS, USERS]], True),
+        ([[ORDERS, USERS], [ORDERS, USERS, FollowedTable("tenant.stock", {})]], True),
+        ([[USERS], [ORDERS, USERS]], False),
+        ([[FollowedTable(ORDERS.name, {"id": Kind.INTEGER}, ORDERS.aliases)], [ORDERS]], False),
+        ([[ORDERS, FollowedTable("tenant.orders", {})], [ORDERS, USERS]], False),
+    ],
+    ids=["added", "added twice", "removed table", "removed column", "ambiguous name"],
+)
+def test_generation_continues_only_if_tables_are_added(shop, steps, is_kept):
+    shop.orders(1)
+    for tables in steps:
+        shop.follower.change_tables(tables)
+        shop.beat()
+    shop.db._tracker.subscription = shop.follower.subscription
+    assert (shop.is_hit(1), shop.is_hit(1)) == (is_kept, True)
+
+
+def test_added_table_does_not_hide_lost_invalidations(shop):
+    shop.orders(1)
+    snapshot = shop.snapshot()
+    shop.change(1, "b")
+    shop.roll_back(snapshot)
+    shop.follower.change_tables([ORDERS, USERS])
+    wait_until(lambda: shop.beat() == shop.follower.as_of_ms, "the new generation")
+    shop.db._tracker.subscription = shop.follower.subscription
+    assert (shop.is_hit(1), shop.is_hit(1)) == (False, True)
 
 
 def test_follower_of_a_deposed_primary_is_superseded_even_if_it_started_later(shop):
