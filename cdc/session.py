@@ -32,6 +32,9 @@ R = TypeVar("R")
 HEARTBEAT_INTERVAL_S: Final = 0.2
 BARRIER_INTERVAL_S: Final = 0.005
 """The minimum time between a heartbeat and the next one for a barrier, which bounds the cost of a flood."""
+BARRIER_INTERVAL_S_PER_RELATION: Final = 0.000_1
+"""With many tables that time grows, because each heartbeat reads their catalog rows."""
+BARRIER_INTERVAL_S_MAX: Final = 0.1
 READ_INTERVAL_S: Final = 0.002
 """The minimum time between two reads of a busy stream, so that its commits share round trips."""
 VISIBILITY_INTERVAL_S_MAX: Final = 0.05
@@ -124,8 +127,10 @@ class Session:
         due_s = self._heartbeat_s + HEARTBEAT_INTERVAL_S if self.stream.is_drained else now_s
         if self._queue:
             due_s = min(due_s, self._release_due_s)
-        if now_s < self._heartbeat_s + BARRIER_INTERVAL_S:
-            due_s = min(due_s, self._heartbeat_s + BARRIER_INTERVAL_S)
+        scaled_s = len(self.maintainer.plan.catalog.relations) * BARRIER_INTERVAL_S_PER_RELATION
+        barrier_due_s = self._heartbeat_s + min(max(BARRIER_INTERVAL_S, scaled_s), BARRIER_INTERVAL_S_MAX)
+        if now_s < barrier_due_s:
+            due_s = min(due_s, barrier_due_s)
         elif not self._in_flight:  # otherwise the request waits until the stream has caught up
             poller.register(self.barriers.descriptor, select.POLLIN)
         events = poller.poll(max(0, due_s - now_s) * 1_000)

@@ -1,5 +1,7 @@
 """`--schema`, which follows every table that is safe to publish."""
 
+import time
+
 from support.cached_queries import ORDERS, CachedQuery
 from support.waiting import wait_until
 
@@ -79,6 +81,21 @@ def test_new_table_and_new_column_keep_the_values_of_other_tables(database):
     database.execute("CREATE INDEX ON orders (user_id)")
     wait_until(CachedQuery(database, user_id=1).is_hit, "the new column")
     assert keyed.is_hit()
+
+
+def test_barriers_cause_at_most_twenty_heartbeats_a_second_with_500_tables(database):
+    names = [f"table_{number}" for number in range(500)]
+    database.execute(
+        "".join(f"CREATE TABLE {one} (); ALTER TABLE {one} REPLICA IDENTITY FULL;" for one in names)
+    )
+    database.execute(f"CREATE PUBLICATION pycluster FOR TABLE {', '.join(names)}")
+    database.follow(args=PUBLIC)
+    db = CachedQuery(database, names[0]).db
+    db.sync()
+    started_s = time.monotonic()
+    for _ in range(21):  # each needs a heartbeat that starts after it
+        db.sync()
+    assert time.monotonic() - started_s >= 1
 
 
 def test_role_publishes_its_own_tables_and_reports_the_sql_for_the_rest(database):
