@@ -203,6 +203,26 @@ def test_names_follow_the_search_path_of_the_connection(shop, caplog):
         assert_not_cached(shop.cached(read), caplog, "a temporary table")
 
 
+def test_table_of_a_new_schema_hides_a_name_on_an_open_connection(shop):
+    with shop.connect(options="-c search_path=later,public") as connection:
+        reads, other = shop.cached(lambda: shop.rows(COUNTER, connection)), shop.cached(COUNTER)
+        reads.warm()
+        shop.write("CREATE SCHEMA later CREATE TABLE counters (n int)")
+        other.warm()  # the same query, on a connection that had the same schemas
+        assert reads.function() == []
+        shop.write("INSERT INTO later.counters VALUES (7)")
+        assert reads.function() == [[7]]
+
+
+def test_new_table_keeps_the_values_of_other_tables(shop):
+    (reads := shop.cached(COUNTER)).warm()
+    shop.write("CREATE TABLE added (id int PRIMARY KEY)")
+    shop.cached("TABLE added").warm()
+    shop.db.sync()
+    assert reads.is_hit()
+    shop.assert_tracks(reads, INCREMENT, lambda: shop.rows(COUNTER))
+
+
 def test_commit_between_two_statements_invalidates_the_value(shop):
     def load():
         first = shop.rows(COUNTER)

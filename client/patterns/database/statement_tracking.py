@@ -44,7 +44,11 @@ R = TypeVar("R")
 
 SHAPES_MAX: Final = 1_024
 UNCONFIRMED_SHAPE_TTL_NS: Final = 60_000_000_000
-_PATH_SQL: Final = "SELECT pg_catalog.to_json(pg_catalog.current_schemas(true))::text"
+# Connections with the same role and setting gain the same schemas, so one can confirm a shape for all.
+_PATH_SQL: Final = """
+SELECT pg_catalog.to_json(pg_catalog.concat(current_user, ' ', pg_catalog.current_setting('search_path'))
+    || pg_catalog.current_schemas(true)::text[])::text
+"""
 _TEMPORARY_SQL: Final = (
     "SELECT to_json(ARRAY(SELECT relname FROM pg_class WHERE relnamespace = pg_my_temp_schema()))::text"
 )
@@ -182,22 +186,24 @@ class _Statement:
         _add(running, keys, versions)
         yield None
         # A query that has succeeded names only relations that exist, so this lookup cannot miss one.
-        if (yield from self._look_up()) != shape.reads:
+        current_key = yield from self._shape_key(subscription.stamp, rereads_path=True)
+        if current_key != key or (yield from self._look_up()) != shape.reads:
             _shapes.pop(key, None)
             discard_recordings()
         elif all(one in versions for one in _with_leases(last, ddl_tags)):
             shape.ddl_versions = {one: versions[one] for one in _with_leases(last, ddl_tags)}
 
-    def _shape_key(self, stamp: bytes) -> Actions[Hashable]:
+    def _shape_key(self, stamp: bytes, rereads_path: bool = False) -> Actions[Hashable]:
         watched = self._watched
-        if (path := watched.search_path) is None:
+        if (path := watched.search_path) is None or rereads_path:
             path = watched.search_path = tuple(json.loads((yield from self._run(_one(_PATH_SQL)))))
+        setting, path = path[0], path[1:]
         self._path = tuple(schema for schema in path if not schema.startswith("pg_temp_"))
         if self._path != path:
             names = json.loads((yield from self._run(_one(_TEMPORARY_SQL))))
             if not self._references.words.isdisjoint(names):
                 raise UncacheableError("its query may read a temporary table")
-        return stamp, watched.database_name(), watched.is_standby(), self._path, self._references
+        return stamp, watched.database_name(), watched.is_standby(), setting, self._path, self._references
 
     def _shape(self, key: Hashable) -> Actions[_Shape]:
         shape = _shapes.get(key)

@@ -228,7 +228,7 @@ class WatchedConnection(abc.ABC):
 
     @property
     def search_path(self) -> tuple[str, ...] | None:
-        """The schemas that the session searches, or None if they may have changed since this was set."""
+        """The session's role and setting, then its schemas, or None if a statement may have changed them."""
         version, path = self._search_path
         return path if version == self._path_version else None
 

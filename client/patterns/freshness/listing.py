@@ -1,7 +1,7 @@
 """The listing: the tags of a value with automatic dependencies, as stored with the value.
 
-It starts with the digest of the subscription that named the tags. Each tag follows after a NUL byte, with the
-number of its partition. A reader needs nothing else to check the value.
+Each tag follows a NUL byte and the number of its partition. A reader needs nothing else to check the value,
+because a subscription that no longer has one of the tags also has new generations.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from pycluster.client.patterns.freshness.subscription import Subscription
-from pycluster.client.patterns.values.envelope import PROTECTED_PREFIX
 
 EMPTY_LISTING: Final = b"\0"
 """The listing of a call whose dependencies are not known yet. No stored value has it."""
@@ -23,15 +22,13 @@ def encode_listing(subscription: Subscription, keys: Mapping[int, Iterable[bytes
         for index, partition_keys in keys.items()
         for key in partition_keys
     )
-    return b"\0".join([_header(subscription), *items])
+    return b"\0" + b"\0".join(items)
 
 
 def decode_listing(subscription: Subscription, listing: bytes) -> dict[int, list[bytes]]:
-    """Return the tag keys of each partition, or none if the listing is not of this subscription."""
-    header, keys = _header(subscription) + b"\0", dict[int, list[bytes]]()
-    if not listing.startswith(header):
-        return {}
-    for item in listing[len(header) :].split(b"\0"):
+    """Return the tag keys of each partition, or none if the listing does not fit this subscription."""
+    keys: dict[int, list[bytes]] = {}
+    for item in listing.split(b"\0")[1:]:
         number, _, tag = item.partition(b" ")
         if not number.isdigit() or len(number) > 3 or (index := int(number)) >= subscription.partitions:
             return {}
@@ -43,7 +40,3 @@ def listing_in(encoded_tags: bytes) -> bytes:
     """Return the listing in a stored value's tag list, or b"" if it has none."""
     line = encoded_tags[encoded_tags.rfind(b"\n", 0, -1) + 1 : -1]
     return line[line.find(b"\0") :] if b"\0" in line else b""
-
-
-def _header(subscription: Subscription) -> bytes:
-    return b"\0" + subscription.stamp[len(PROTECTED_PREFIX) :]
