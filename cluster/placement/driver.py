@@ -228,7 +228,9 @@ class PlacementDriver:
                     self._waits_for = f"{node.name}, which {backfill}"
                     if backfill.is_stalled:
                         self._obstacle = f"{node.name} {backfill}"
-                elif obstacle := promotion_obstacle(readiness_of(report), readiness_of(primary)):
+                elif not node.is_synced and (
+                    obstacle := promotion_obstacle(readiness_of(report), readiness_of(primary))
+                ):
                     self._waits_for = f"{node.name}, because {obstacle.value}"
 
     def _replan(self, layout: Layout, previous: Goals, refused: Collection[StepKey]) -> None:

@@ -25,7 +25,7 @@ class Node:
     Attributes:
         capacity_bytes: The memory that it has for data.
         is_leaving: Its host is draining or has been declared lost.
-        is_synced: It is a running primary or an up-to-date replica that is ready to be promoted.
+        is_synced: It is a running primary or an up-to-date replica with the primary's indexes and settings.
         is_promotable: Its settings allow an automatic promotion.
         has_limit: The cluster map records its `maxmemory`, so a primary would enforce that limit.
     """

@@ -3,8 +3,10 @@
 from collections import Counter
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.controller.readiness import promotion_obstacle, readiness_of
+from pycluster.cluster.controller.readiness import awaited_backfill, promotion_obstacle, readiness_of
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, MemberRecord, ShardRecord
+from pycluster.cluster.messages.incarnations import IncarnationReport
+from pycluster.cluster.messages.readiness import Obstacle
 from pycluster.cluster.placement.layout import Layout, Node, Shard
 from pycluster.cluster.view import NodeId, ShardId
 
@@ -57,11 +59,11 @@ def _shard(
     nodes_per_host: Counter[HostId],
 ) -> Shard:
     members = cluster_map.members_by_shard[shard.shard_id]
-    primary = readiness_of(incarnations.get(shard.primary_id))
+    primary = incarnations.get(shard.primary_id)
     synced = {
         report.incarnation.node_id
         for report in incarnations.up_to_date_replicas(shard, members)
-        if promotion_obstacle(report.data, primary) is None
+        if not _is_catching_up(report, primary)
     }
     if shard.primary is not None and incarnations.live_report(shard.primary) is not None:
         synced.add(shard.primary_id)
@@ -93,6 +95,16 @@ def _shard(
         data_bytes=primary_memory.data_bytes if primary_memory is not None and shard.holds_data else 0,
         evicts_any_key=primary_memory is not None and primary_memory.evicts_any_key,
     )
+
+
+def _is_catching_up(replica: IncarnationReport, primary: IncarnationReport | None) -> bool:
+    """Whether the plan must wait for a replica. One that only refuses writes must not hold up other steps,
+    so its promotion is attempted, and fails.
+    """
+    obstacle = promotion_obstacle(replica.data, readiness_of(primary))
+    if obstacle is Obstacle.REFUSES_WRITES:
+        return awaited_backfill(replica, primary) is not None
+    return obstacle is not None
 
 
 def _is_up(node_id: NodeId, incarnations: IncarnationTable) -> bool:

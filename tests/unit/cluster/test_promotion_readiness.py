@@ -81,7 +81,8 @@ def test_switchover_placement_and_status_agree_on_readiness(primary, replica, ou
     switchover = world.switch_over()
     world.advance(CANDIDATE_WAIT_MS)
     assert (switchover.outcome, world.is_pausing) == (outcome, outcome is None)
-    assert (shard.nodes[1].is_synced, unready) == (outcome is None, [outcome.value] if outcome else [])
+    assert unready == ([outcome.value] if outcome else [])
+    assert shard.nodes[1].is_synced == (outcome is not SwitchoverOutcome.OUTDATED_SETTINGS)
 
 
 def test_forced_switchover_does_not_wait_for_settings():
