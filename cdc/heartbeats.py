@@ -19,6 +19,7 @@ from pycluster.cdc.options import Scope
 from pycluster.cdc.pgoutput import HEARTBEAT_PREFIX
 from pycluster.cdc.plan import Plan
 from pycluster.cdc.publication import read_plan
+from pycluster.client.patterns.freshness.subscription import DEFINITIONS
 from pycluster.runtime import clock
 
 # A relation with the same name in any other schema may hide a table in a loader's search path. The digest of
@@ -56,6 +57,11 @@ _HEARTBEAT_SQL: Final = f"""{TREE_SQL}, versions AS (
 SELECT
     (SELECT json_object_agg(name, digest) FROM (
         SELECT name, sum(hashtextextended(version, 0)) AS digest FROM versions GROUP BY name) AS digests),
+    (SELECT sum(hashtextextended(concat_ws(' ', c.oid, nspname, relname, CASE WHEN relkind = 'v' THEN
+        concat(c.xmin, ARRAY(SELECT xmin FROM pg_rewrite WHERE ev_class = c.oid)) END), 0))
+     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+     WHERE json_array_length($1::json -> 'schemas') > 0
+       AND c.oid >= 16384 AND relkind IN ('r', 'p', 'v', 'm', 'f') AND relpersistence <> 't'),
     pg_current_xact_id(),
     pg_logical_emit_message(true, '{HEARTBEAT_PREFIX}', $2::text)
 """
@@ -103,14 +109,17 @@ class HeartbeatSender:
         self.stream_plan, self.uncovered = plan, set[str]()
         self._control, self._scope, self._names = control, scope, encode_scope(scope)
         self._fingerprints: dict[str, int] | None = None
-        self._is_plan_checked = False
+        self._is_plan_checked, self._definitions = False, ""
         self._parents, self._altered = _ParentWatch(control, plan), set[str]()
         control.prepare("heartbeat", adapt_to_server(_HEARTBEAT_SQL, control))
 
     def send(self) -> Heartbeat:
         """Commit a heartbeat. Raises SchemaChangedError if no table can be followed safely any more."""
         content, altered = clock.new_token(), self._altered | self._parents.altered() | self.uncovered
-        text, xid, _lsn = self._control.execute("heartbeat", self._names, content)[0]
+        text, definitions, xid, _lsn = self._control.execute("heartbeat", self._names, content)[0]
+        if self._fingerprints is not None and definitions != self._definitions:
+            altered.add(DEFINITIONS)
+        self._definitions = definitions
         previous, self._fingerprints = self._fingerprints, (current := json.loads(text))
         if has_changed := current != previous or not self._is_plan_checked:
             plan = read_plan(self._control, self._scope)

@@ -133,6 +133,7 @@ def assert_not_cached(reads, caplog, reason):
     ("query", "write"),
     [
         (COUNTER, INCREMENT),
+        ("TABLE plain", INCREMENT),
         ("SELECT (SELECT max(n) FROM counters), count(*) FROM cats", INCREMENT),
         (
             "WITH c AS (TABLE public.counters) SELECT to_jsonb(c), replace('a'::citext, 'a', 'b') FROM c",
@@ -157,7 +158,6 @@ def test_query_depends_on_the_tables_that_it_reads(shop, query, write):
         ("SELECT n ### 1 FROM counters", "user-defined function plus_orders()"),
         ("SELECT sum_orders(n) FROM counters", "user-defined function plus_orders()"),
         ("TABLE counted", "user-defined function order_count()"),
-        ("TABLE plain", "the view public.plain, and the follower does not track"),
         ("TABLE recent", "depends on the current time"),
         ("SELECT last_value FROM orders_id_seq, counters", "the sequence public.orders_id_seq"),
         ("SELECT count FROM totals, counters", "the materialized view public.totals"),
@@ -184,6 +184,36 @@ def test_policy_that_is_added_later_adds_the_tables_of_its_subquery(shop):
         )
         assert reads.function() == []
         shop.assert_tracks(reads, "INSERT INTO shares VALUES (2)", lambda: [[2]])
+
+
+def test_redefined_view_invalidates_its_values_and_changes_their_tables(shop):
+    shop.write("CREATE VIEW inner_view AS SELECT n FROM counters; CREATE VIEW outer_view AS TABLE inner_view")
+    reads, unrelated = shop.cached("TABLE outer_view"), shop.cached(COUNTER)
+    unrelated.warm()
+    for write in (
+        "CREATE OR REPLACE VIEW inner_view AS SELECT -1 - n AS n FROM tenant.counters",
+        "UPDATE tenant.counters SET n = n + 1",
+    ):
+        shop.assert_tracks(reads, write, lambda: shop.rows("TABLE outer_view"))
+    assert unrelated.is_hit()
+
+
+def test_new_table_that_hides_a_name_invalidates_its_values(shop, caplog):
+    shop.write("CREATE SCHEMA overrides")
+    with shop.connect(options="-c search_path=overrides,public") as connection:
+        (reads := shop.cached(lambda: shop.rows(COUNTER, connection))).warm()
+        shop.write("CREATE TABLE overrides.counters (n int)")
+        assert reads.function() == []
+        assert_not_cached(reads, caplog, "overrides.counters, which is not followed")
+
+
+def test_view_is_in_doubt_unless_a_schema_is_followed(database, caplog):
+    database.execute(ORDERS_SQL + "CREATE VIEW items AS SELECT item FROM orders")
+    database.follow("orders")
+    db = Database(cache := Cache(database.client, prefix=database.name), database.name, max_lag=MAX_LAG_S)
+    with db.watch(psycopg.connect(database.dsn, autocommit=True)) as connection:
+        cache.get_or_load("items", lambda: connection.execute("TABLE items").fetchall(), 600, depends=db)
+    assert "the view public.items, which requires `pycluster follow --schema`" in caplog.text
 
 
 def test_names_follow_the_search_path_of_the_connection(shop, caplog):

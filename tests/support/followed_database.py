@@ -14,7 +14,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.client import Cluster
-from pycluster.client.patterns.freshness.subscription import DatabaseKeys, Subscription
+from pycluster.client.patterns.freshness.subscription import DEFINITIONS, DatabaseKeys, Subscription
 
 
 class RunningFollower:
@@ -78,7 +78,8 @@ class FollowedDatabase:
         """Return the columns of each table in the subscription, as clients read it."""
         keys = DatabaseKeys(self.name)
         raw = self.client.get(keys.subscription)
-        return {one.name: sorted(one.columns) for one in Subscription.decode(keys, raw).tables} if raw else {}
+        tables = Subscription.decode(keys, raw).tables if raw else ()
+        return {one.name: sorted(one.columns) for one in tables if one.name != DEFINITIONS}
 
     def follow(self, *tables: str, **options: Any) -> RunningFollower:
         """Like `start_follower`, and wait until the follower renews the leases."""

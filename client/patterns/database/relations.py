@@ -222,7 +222,7 @@ class _Walk:
                 continue
             self._direct.setdefault(relation.oid, []).append((qualifier, name))
             if not qualifier and relation.schema != first_schema and relation.kind in _TABLE_KINDS:
-                self._indirections.add(f"{relation.full_name}, which a table in {first_schema} could hide")
+                self._indirections.add(f"{relation.full_name} from a later schema of its search path")
 
     def _visit(self, relation: _Relation) -> set[int]:
         """Check a relation that the query reads. Return the new relations that its definition reads."""

@@ -34,7 +34,7 @@ def followed_tables(reads: Reads, subscription: Subscription) -> Followed:
     if reads.indirection:
         if DEFINITIONS not in tables:
             raise UncacheableError(
-                f"its query reads {reads.indirection}, and the follower does not track such definitions"
+                f"its query reads {reads.indirection}, which requires `pycluster follow --schema`"
             )
         found.append((tables[DEFINITIONS], None))
     return found
