@@ -187,7 +187,7 @@ def test_only_listed_standbys_are_cached_by_a_follower_that_starts_after_a_switc
             read_from(query, reader).warm()
 
 
-def test_value_from_a_pipeline_on_a_standby_is_not_cached(database, caplog):
+def test_value_from_a_pipeline_on_a_standby_is_not_cached(database, caplog, monkeypatch):
     with PostgresServer(SETTINGS, primary=database.server) as standby:
         database.follow("orders:user_id", args=("--replica", standby.dsn()))
         query = CachedQuery(database, "public.orders", user_id=1)
@@ -197,7 +197,7 @@ def test_value_from_a_pipeline_on_a_standby_is_not_cached(database, caplog):
                 with reader.pipeline():
                     return [row for (row,) in reader.execute(query.sql, (1,))]
 
-            query.query = read_in_pipeline
+            monkeypatch.setattr(query, "query", read_in_pipeline)
             assert [query.is_hit() for _ in range(2)] == [False, False]
         assert "has used a standby in a pipeline" in caplog.text
 
