@@ -32,7 +32,7 @@ from pycluster.cdc.session import CACHE_BUDGET, Session
 from pycluster.cdc.status import StatusReporter
 from pycluster.cdc.stream import ReplicationStream, describe_blocker
 from pycluster.client import Cluster, ClusterError
-from pycluster.client.patterns.freshness.subscription import DEFINITIONS, FollowedTable, Subscription
+from pycluster.client.patterns.freshness.subscription import Subscription
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
@@ -109,7 +109,7 @@ class Follower:
             options.database,
             f"{servers.history.system}/{database_oid}",
             servers.history.timeline,
-            (*plan.tables.values(), *([FollowedTable(DEFINITIONS, {})] if options.scope.schemas else [])),
+            plan.subscribed_tables,
             options.partitions,
             tuple(sorted({replica.identity for replica in servers.replicas})),
             dbname,

@@ -12,7 +12,7 @@ from pycluster.cdc.catalog import PUBLICATION, Catalog, Column, Relation
 from pycluster.cdc.connection import APPLICATION_NAME
 from pycluster.cdc.options import Scope
 from pycluster.client.patterns.freshness.column_values import Kind
-from pycluster.client.patterns.freshness.subscription import FollowedTable
+from pycluster.client.patterns.freshness.subscription import DEFINITIONS, FollowedTable
 
 _KINDS: Final = {
     **dict.fromkeys(("int2", "int4", "int8"), Kind.INTEGER),
@@ -70,6 +70,7 @@ class Plan:
     """
 
     catalog: Catalog
+    scope: Scope
     tables: dict[str, FollowedTable] = attrs.Factory(dict)
     sources: dict[int, list[FollowedTable]] = attrs.Factory(dict)
     parents: dict[str, list[int]] = attrs.Factory(dict)
@@ -97,6 +98,11 @@ class Plan:
         """The full names of `tables`."""
         return set(self.coverage)
 
+    @property
+    def subscribed_tables(self) -> tuple[FollowedTable, ...]:
+        """The tables that clients may depend on. They include `DEFINITIONS` if a schema is followed."""
+        return (*self.tables.values(), *([FollowedTable(DEFINITIONS, {})] if self.scope.schemas else []))
+
     def covered_by(self, earlier: Plan) -> set[str]:
         """Return the names of the tables whose changes a stream with the `earlier` plan delivers in full.
 
@@ -113,7 +119,7 @@ class Plan:
 
 def make_plan(catalog: Catalog, scope: Scope) -> Plan:
     """Check the server and each table in `scope`."""
-    plan = Plan(catalog=catalog, server_problems=list(_server_problems(catalog)))
+    plan = Plan(catalog=catalog, scope=scope, server_problems=list(_server_problems(catalog)))
     publication = catalog.publication
     for relation in catalog.relations:
         is_implicit = relation.oid in catalog.published_implicitly

@@ -117,7 +117,7 @@ class Session:
         self.decoder = ChangeDecoder(plan.sources)
         self._unsettled |= plan.names - plan.covered_by(self.heartbeats.stream_plan)
         self.heartbeats.switch(plan)
-        self.publisher.change_tables(plan.tables.values())
+        self.publisher.change_tables(plan.subscribed_tables)
         self._first_xid, self._heartbeat_s, self._started_s = 0, 0, time.monotonic()
 
     def _wait(self) -> bool:

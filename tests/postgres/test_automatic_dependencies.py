@@ -251,6 +251,7 @@ def test_new_table_keeps_the_values_of_other_tables(shop):
     shop.db.sync()
     assert reads.is_hit()
     shop.assert_tracks(reads, INCREMENT, lambda: shop.rows(COUNTER))
+    shop.assert_tracks(shop.cached("TABLE plain"), INCREMENT, lambda: shop.rows("TABLE plain"))
 
 
 def test_commit_between_two_statements_invalidates_the_value(shop):
