@@ -18,6 +18,8 @@ _PUBLISHED_SCHEMAS_SQL: Final = """
     SELECT pnnspid FROM pg_publication_namespace WHERE pnpubid = (SELECT oid FROM publication)"""
 _PUBLISHED_SCHEMAS_VERSION: Final = 15
 
+# A recursive UNION without ALL would allocate a hash table for its estimate of a thousand rows per table,
+# which costs more than the rest of a heartbeat. A relation can therefore occur more than once.
 TREE_SQL: Final = f"""
 WITH RECURSIVE roots AS MATERIALIZED (
     SELECT name, coalesce(
@@ -38,7 +40,7 @@ WITH RECURSIVE roots AS MATERIALIZED (
     SELECT p.oid, p.xmin AS version, p AS fields FROM pg_publication p WHERE pubname = '{PUBLICATION}'
 ), tree AS (
     SELECT name, oid FROM roots WHERE oid IS NOT NULL
-    UNION
+    UNION ALL
     SELECT name, unnest(ARRAY(SELECT inhrelid FROM pg_inherits WHERE inhparent = tree.oid)) FROM tree
 ), published_schemas (oid) AS ({_PUBLISHED_SCHEMAS_SQL}
 ), published (oid, is_implicit) AS (
@@ -48,7 +50,7 @@ WITH RECURSIVE roots AS MATERIALIZED (
     WHERE ((SELECT (fields).puballtables FROM publication) OR EXISTS (SELECT FROM published_schemas))
       AND ((SELECT (fields).puballtables FROM publication) OR relnamespace IN (TABLE published_schemas))
       AND relkind IN ('r', 'p') AND relpersistence = 'p' AND oid >= 16384
-    UNION
+    UNION ALL
     SELECT unnest(ARRAY(
         SELECT inhrelid FROM pg_inherits WHERE inhparent = published.oid
           AND (SELECT relispartition AND relpersistence = 'p' FROM pg_class WHERE oid = inhrelid))), true
@@ -263,7 +265,10 @@ def read_catalog(connection: Connection, scope: Scope) -> Catalog:
         publication=fields["publication"] and Publication(**fields["publication"]),
         has_other_publications=fields["has_other_publications"],
         missing_schemas=fields["missing_schemas"],
-        trees={name: [relations[oid] for oid in oids] for name, oids in (fields["trees"] or {}).items()},
+        trees={
+            name: [relations[oid] for oid in dict.fromkeys(oids)]
+            for name, oids in (fields["trees"] or {}).items()
+        },
         columns={
             name: {one["name"]: Column(**one) for one in columns}
             for name, columns in (fields["columns"] or {}).items()

@@ -159,3 +159,14 @@ def test_relation_that_hides_a_table_in_the_search_path_of_a_loader_invalidates_
     other.db.sync()
     database.execute(f"DROP TABLE pg_temp.other; {hiding}")
     assert (query.is_hit(), other.is_hit()) == (False, True)
+
+
+def test_child_of_two_children_is_followed(database):
+    database.execute("""CREATE TABLE base (id int PRIMARY KEY);
+        CREATE TABLE one (PRIMARY KEY (id)) INHERITS (base);
+        CREATE TABLE two (PRIMARY KEY (id)) INHERITS (base);
+        CREATE TABLE joined (PRIMARY KEY (id)) INHERITS (one, two)""")
+    database.follow("base:id")
+    query = CachedQuery(database, "base", id=1).warm()
+    database.execute("INSERT INTO joined VALUES (1)")
+    assert not query.is_hit()
