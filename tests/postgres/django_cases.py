@@ -393,6 +393,24 @@ def test_automatic_dependency_is_on_the_filtered_rows(kind):
         assert (counted.is_hit(), call()) == expected
 
 
+@pytest.mark.parametrize("kind", ["extra", "RawSQL", "template"])
+def test_raw_sql_that_escapes_the_conjunction_prevents_narrowing(kind):
+    counted, user, other = CountedReads(), next(users), next(users)
+    orders, escape = Order.objects.filter(user_id=user), f"true) or (user_id = {other}"
+    flag = models.BooleanField()
+    orders = {
+        "extra": orders.extra(where=[escape]),
+        "RawSQL": orders.filter(models.expressions.RawSQL(escape, [], flag)),
+        "template": orders.filter(models.Func(template=f"true OR user_id = {other}", output_field=flag)),
+    }[kind]
+    cached = cache.cached(600, key=f"raw:{user}", depends=db)
+    counted.function = cached(lambda: counted.loaded([order.item for order in orders.all()]))
+    counted.warm()
+    execute_elsewhere(f"INSERT INTO orders (user_id, item) VALUES ({other}, 'tea')")
+    db.sync()
+    assert counted.function() == ["tea"]
+
+
 @pytest.mark.parametrize(
     ("read", "reason"),
     [

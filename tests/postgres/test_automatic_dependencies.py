@@ -12,6 +12,8 @@ import anyio
 import psycopg
 import pytest
 import sqlalchemy as sa
+from psycopg.types.multirange import Multirange
+from psycopg.types.range import Range
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 from support.cached_reads import MAX_LAG_S, ORDERS_SQL, CountedReads, suspended
@@ -20,6 +22,7 @@ from support.followed_database import FollowedDatabase
 from pycluster.client import AsyncCluster
 from pycluster.client.patterns import AsyncCache, Cache, Database
 from pycluster.client.patterns.database import psycopg_hooks, relations
+from pycluster.client.patterns.freshness import loads
 from pycluster.client.patterns.freshness.recording import Recording
 
 BLOCKING_DRIVER = ASYNC_DRIVER = "postgresql+psycopg"
@@ -35,6 +38,9 @@ CREATE TABLE notes (id int PRIMARY KEY); INSERT INTO notes VALUES (1), (2);
 CREATE TABLE shares (id int PRIMARY KEY);
 CREATE TABLE private (id int PRIMARY KEY); ALTER TABLE private ENABLE ROW LEVEL SECURITY;
 CREATE POLICY own ON private USING (id = current_setting('app.user')::int);
+CREATE TABLE events_secured PARTITION OF events FOR VALUES FROM (200) TO (300);
+ALTER TABLE events_secured ENABLE ROW LEVEL SECURITY;
+CREATE VIEW late AS SELECT 'now'::text::date > '2000-01-01' FROM counters;
 CREATE TABLE keyless (id int);
 CREATE SCHEMA tenant; CREATE TABLE tenant.counters (id int PRIMARY KEY, n int);
 INSERT INTO tenant.counters VALUES (1, 0);
@@ -159,6 +165,11 @@ def test_query_depends_on_the_tables_that_it_reads(shop, query, write):
         ("SELECT sum_orders(n) FROM counters", "user-defined function plus_orders()"),
         ("TABLE counted", "user-defined function order_count()"),
         ("TABLE recent", "depends on the current time"),
+        ("TABLE late", "depends on the current time"),
+        ("SELECT isempty(tstzrange '[2020-01-01,now)') FROM counters", "relative time 'now'"),
+        ("SELECT '{now}'::timestamptz[] IS NULL FROM counters", "relative time 'now'"),
+        ("SELECT timestamptz '10:00 Today UTC' IS NULL FROM counters", "relative time 'Today'"),
+        ("TABLE events_secured", "public.events_secured, a partition or child table with its own row"),
         ("SELECT last_value FROM orders_id_seq, counters", "the sequence public.orders_id_seq"),
         ("SELECT count FROM totals, counters", "the materialized view public.totals"),
         ("SELECT count(*) FROM pg_tables, counters", "the system catalog pg_catalog.pg_tables"),
@@ -170,6 +181,21 @@ def test_query_depends_on_the_tables_that_it_reads(shop, query, write):
 )
 def test_query_in_doubt_is_not_cached_and_logs_the_reason_once(shop, caplog, query, reason):
     assert_not_cached(shop.cached(query), caplog, reason)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        ("tstzrange", "[2020-01-01,now)"),
+        ("timestamptz[]", "{now}"),
+        ("tstzrange", Range("2020-01-01", "now")),
+        ("tstzmultirange", Multirange([Range("2020-01-01", "now")])),
+    ],
+)
+def test_relative_time_inside_a_parameter_is_in_doubt(shop, caplog, kind, value):
+    query = f"SELECT %s::{kind} IS NULL FROM counters"
+    reads = shop.cached(lambda: shop.connection.execute(query, [value]).fetchone()[0])
+    assert_not_cached(reads, caplog, "relative time")
 
 
 def test_policy_that_is_added_later_adds_the_tables_of_its_subquery(shop):
@@ -328,11 +354,11 @@ def test_tags_and_absent_errors_apply(shop):
         raise LookupError(reads.loaded(shop.rows(COUNTER))[0][0])
 
     reads = shop.cached(load, tags=["counter"], absent_errors=LookupError)
-    for change, loads in ((int, 1), (int, 1), (lambda: shop.cache.invalidate("counter"), 2), (int, 2)):
+    for change, count in ((int, 1), (int, 1), (lambda: shop.cache.invalidate("counter"), 2), (int, 2)):
         change()
         with pytest.raises(LookupError):
             reads.function()
-        assert reads.loads == loads
+        assert reads.loads == count
     shop.write(INCREMENT)
     with pytest.raises(LookupError, match=f"^{shop.rows(COUNTER)[0][0]}$"):
         reads.function()
@@ -407,6 +433,48 @@ def test_threads_need_the_context_of_the_loader(shop, caplog):
         shop.assert_tracks(reads, INCREMENT, lambda: shop.rows(COUNTER))
 
 
+def in_pool(function):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(function).result()
+
+
+@pytest.mark.parametrize("inner", ["hit", "miss", "declared", "plain", "get", "nested", "executor"])
+def test_cached_call_in_a_thread_without_the_context_is_in_doubt(shop, caplog, inner):
+    depends = {"declared": [shop.db.rows("counters")], "plain": ()}.get(inner, shop.db)
+    (counter := shop.cached(COUNTER, depends=depends)).warm()
+
+    async def in_executor():
+        return await asyncio.get_running_loop().run_in_executor(None, counter.function)
+
+    read = {
+        "miss": lambda: in_pool(shop.cached(COUNTER).function),
+        "get": lambda: in_pool(lambda: shop.cache.get("any")),
+        "nested": lambda: in_pool(lambda: in_pool(counter.function)),
+        "executor": lambda: asyncio.run(in_executor()),
+    }.get(inner, lambda: in_pool(counter.function))
+    assert_not_cached(shop.cached(lambda: [shop.rows("TABLE cats"), read()]), caplog, "in another thread")
+
+
+def test_cached_call_in_a_thread_with_the_context_passes_its_dependencies_outwards(shop):
+    (inner := shop.cached(COUNTER)).warm()
+    outer = shop.cached(lambda: asyncio.run(asyncio.to_thread(inner.function)))
+    shop.assert_tracks(outer, INCREMENT, lambda: shop.rows(COUNTER))
+
+
+def test_declared_list_is_checked_in_a_thread_without_the_context(shop, caplog, monkeypatch):
+    def outer(read):
+        return shop.cached(lambda: [shop.rows(COUNTER), in_pool(read)], depends=[shop.db.rows("counters")])
+
+    monkeypatch.setattr(loads, "_has_warned", False)
+    plain, inner = shop.cached(lambda: 1, depends=()), shop.cached(COUNTER)
+    plain.warm()
+    outer(plain.function).warm()
+    assert "give it `depends` too" in caplog.text
+    outer(lambda: shop.rows("TABLE notes")).warm()
+    assert "reads public.notes, which its `depends` omits" in caplog.text
+    assert_not_cached(outer(inner.function), caplog, "in another thread")
+
+
 def test_callers_of_an_uncacheable_value_do_not_take_turns(shop):
     waiters, first, together = 3, threading.Lock(), threading.Barrier(3, timeout=30)
     read_through, joined = shop.cache._read_through, threading.Semaphore(0)
@@ -457,6 +525,23 @@ def test_equality_of_an_orm_query_narrows_its_table(shop):
     )
     shop.write(insert, 3)
     assert (one.is_hit(), listed.function()) == (True, ["tea"])
+
+
+@pytest.mark.parametrize(
+    "fragment",
+    [
+        sa.text("true OR user_id = 12"),
+        sa.text("true) OR (user_id = 12"),
+        sa.literal_column("true OR user_id") == 12,
+    ],
+)
+def test_raw_sql_that_escapes_the_conjunction_prevents_narrowing(shop, fragment):
+    def count():
+        with Session(shop.engine) as session:
+            condition = sa.Grouping(sa.and_(Order.user_id == 11, fragment))
+            return len(session.scalars(sa.select(Order.id).where(condition)).all())
+
+    shop.assert_tracks(shop.cached(count), "INSERT INTO orders (user_id, item) VALUES (12, 'tea')", count)
 
 
 def test_object_from_the_identity_map_is_in_doubt(shop, caplog):

@@ -28,7 +28,7 @@ from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limit
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.switch import is_switched_off
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_inner_call
 from pycluster.client.patterns.freshness.rows import DependencySource, Rows, literal_dependencies
 from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
@@ -71,7 +71,7 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
             key, variant = self._identify(call_args, kwargs)
             if (local_value := lookup(key, variant)) is not MISSING:
                 self._cache.counts.hits += 1
-                if running_loads.get():
+                if process_loads:
                     check_inner_call(())
                 return local_value  # type: ignore[no-any-return]
         loader = functools.partial(self._cached.function, *call_args, **kwargs)
@@ -295,7 +295,7 @@ class AsyncCache:
             return await self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
         if (local_value := near.lookup(wanted.key, wanted.tags.variant)) is not MISSING:
             self.counts.hits += 1
-            if running_loads.get():
+            if process_loads:
                 check_inner_call(())
             return local_value
         value = await self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)

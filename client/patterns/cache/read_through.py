@@ -42,7 +42,11 @@ from pycluster.client.patterns.cache.single_flight import (
 )
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import are_current, is_in_transaction
-from pycluster.client.patterns.freshness.loads import running_loads, warn_about_unfollowed_input
+from pycluster.client.patterns.freshness.loads import (
+    enclosing_loads,
+    process_loads,
+    warn_about_unfollowed_input,
+)
 from pycluster.client.patterns.freshness.recording import check_inner_call, discard_recordings
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
@@ -129,7 +133,7 @@ class ReadThrough(LoadAndStore):
             Exception: any exception that the loader raises.
         """
         started_at, guard = self.flights.tick(), request.guard
-        if loads := running_loads.get():
+        if process_loads:
             check_inner_call(request.databases)
         if request.databases:
             if is_in_transaction(request.databases, _SNAPSHOT):
@@ -155,7 +159,7 @@ class ReadThrough(LoadAndStore):
             hit = self.decode_result(seen.entry, request)
             if hit is not None:
                 counts.hits += 1
-                if loads and not request.databases and any(one.declared for one in loads):
+                if process_loads and not request.databases and any(one.declared for one in enclosing_loads()):
                     warn_about_unfollowed_input(request.key)
                 if self.should_refresh(seen.entry, request):
                     hit = (yield from self._refresh(request, seen)) or hit

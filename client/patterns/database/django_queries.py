@@ -12,6 +12,7 @@ from django.db.models.sql.datastructures import BaseTable, Join
 from django.db.models.sql.where import AND, WhereNode
 
 from pycluster.client.patterns.database.django_models import unquote
+from pycluster.client.patterns.database.references import is_self_contained
 from pycluster.client.patterns.freshness.rows import Condition, Selection
 
 
@@ -21,14 +22,23 @@ def selections(compiler: Any) -> list[Selection]:
     # The compiler moves the conditions on aggregates and window functions out of `where`.
     if query.combinator or compiler.qualify or compiler.where is None:
         return found
-    for lookup in _conjuncts(compiler.where):
+    conjuncts = list(_conjuncts(compiler.where))
+    for lookup in conjuncts:
         if not isinstance(lookup, (Exact, In)) or type(lookup.lhs) is not Col:
             continue
         source = query.alias_map.get(lookup.lhs.alias)
         if isinstance(source, (BaseTable, Join)) and (values := _values(compiler, lookup)):
             condition = Condition(unquote(lookup.lhs.target.column), values)
             found.append(Selection(unquote(source.table_name).rpartition(".")[2], (condition,)))
-    return found
+    # `extra`, `RawSQL` and custom expressions insert arbitrary text, which can escape the AND.
+    return found if found and all(is_self_contained(_sql(compiler, one)) for one in conjuncts) else []
+
+
+def _sql(compiler: Any, node: Any) -> str:
+    try:
+        return str(compiler.compile(node)[0])
+    except (EmptyResultSet, FullResultSet):
+        return ""
 
 
 def _conjuncts(node: Any) -> Iterator[Any]:

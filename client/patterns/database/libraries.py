@@ -20,8 +20,9 @@ _ORMS: Final = ("django", "sqlalchemy")
 
 
 def install_orm_hooks() -> None:
-    """Install the hooks of each ORM that the application has imported."""
+    """Install the hooks for threads, and those of each ORM that the application has imported."""
     importlib.import_module(f"{__package__}.worker_threads")
+    thread_hooks.install()
     for orm in _ORMS:
         _module(orm, "hooks")
 
@@ -29,7 +30,6 @@ def install_orm_hooks() -> None:
 def install_recording_hooks() -> None:
     """Install the ORMs' hooks, and those that notice the statements which a load cannot track."""
     install_orm_hooks()
-    thread_hooks.install()
     _module("psycopg", "hooks")
 
 

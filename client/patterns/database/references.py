@@ -16,8 +16,8 @@ from pycluster.client.patterns.database.lookups import stored_name
 
 MEMOIZED_LENGTH_MAX: Final = 16_384
 MEMOIZED_STATEMENTS_MAX: Final = 1_024
-RELATIVE_TIMES: Final = re.compile(r"\s*(now|today|tomorrow|yesterday)[\s\d:.+-]*", re.IGNORECASE).fullmatch
-"""Matches the strings that PostgreSQL converts to a time relative to the current one."""
+RELATIVE_TIMES: Final = re.compile(r"(?<![a-z])(now|today|tomorrow|yesterday)(?![a-z])", re.IGNORECASE).search
+"""Finds a word that PostgreSQL converts to a relative time, also in a range or an array."""
 
 Name: TypeAlias = tuple[str, str]
 """A qualifier, which may be empty, and a name."""
@@ -104,6 +104,22 @@ def find_references(sql: object) -> References | None:
     return _find_memoized(sql) if len(sql) <= MEMOIZED_LENGTH_MAX else _find(sql)
 
 
+def is_self_contained(condition: str) -> bool:
+    """Return whether the text of a condition cannot change the meaning of an AND before or after it."""
+    depth = 0
+    for match in _FIND_TOKENS(condition):
+        text = match[0].lower()
+        depth += (text == "(") - (text == ")")
+        if (
+            depth < 0
+            or match.lastgroup == "unreadable"
+            or text.startswith("--")
+            or (text, depth) == ("or", 0)
+        ):
+            return False
+    return not depth
+
+
 def _find(sql: str) -> References | None:
     tokens = [_token(match) for match in _FIND_TOKENS(sql) if match.lastgroup]
     pairs = zip([_SEMICOLON, *tokens], tokens, strict=False)
@@ -140,8 +156,8 @@ def _find_in_query(tokens: list[_Token]) -> References:
         depth += (token == _OPEN) - (token == _CLOSE)
         if token.kind == "operator":
             operators.update(_operator_names(token.text))
-        elif token.kind == "string" and RELATIVE_TIMES(token.text.lstrip("eE").strip("'$")):
-            doubt = f"its query has the relative time {token.text}"
+        elif token.kind == "string" and (found := RELATIVE_TIMES(token.text)):
+            doubt = f"its query may have the relative time '{found[0]}'"
         if token.kind not in _NAMES or after == _DOT:
             continue
         name = (second.text if before == _DOT else "", token.text)

@@ -14,7 +14,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import attrs
 
-from pycluster.client.patterns.database.references import Name, References
+from pycluster.client.patterns.database.references import RELATIVE_TIMES, Name, References
 
 R = TypeVar("R")
 Queries: TypeAlias = Generator[str, Any, R]
@@ -90,6 +90,7 @@ _SETTING_DEPENDENT: Final = frozenset(_SETTING_DEPENDENT_NAMES.split())
 _FIND_RELATIONS: Final = re.compile(r":relid (\d+)").findall
 _FIND_FUNCTIONS: Final = re.compile(r":(?:funcid|aggfnoid|winfnoid|tsmhandler) (\d+)").findall
 _FIND_OPERATOR_FUNCTIONS: Final = re.compile(r":opfuncid (\d+)").findall
+_FIND_CONSTANTS: Final = re.compile(r":constvalue \d+ \[ ([-\d ]+)\]").findall
 _UNTRACKED_KINDS: Final = {"m": "materialized view", "f": "foreign table", "S": "sequence"}
 _TABLE_KINDS: Final = ("r", "p")
 
@@ -102,10 +103,12 @@ class Table:
         names: Its full name, followed by those of the ancestors whose followers see all of its changes.
         reference: Its name without the schema, if the query reads it once and has no other relation of
             that name. Otherwise None.
+        is_secured_child: Whether ``names`` omits its ancestors, because it has its own row security.
     """
 
     names: tuple[str, ...]
     reference: str | None
+    is_secured_child: bool = False
 
 
 @attrs.frozen
@@ -156,6 +159,13 @@ def find_reads(references: References, path: Sequence[str]) -> Queries[Reads]:
         if not (wanted := walk.take_wanted()):
             return walk.result()
     return Reads(doubt=f"its query has more than {LEVELS_MAX} levels of views or partitions")
+
+
+def _casts_relative_time(definition: str) -> bool:
+    """Return whether a parse tree may convert a text such as 'now' each time that it runs."""
+    # A constant is a list of signed bytes, of which the first four are a text's length.
+    texts = (bytes(int(byte) % 256 for byte in one.split()[4:]) for one in _FIND_CONSTANTS(definition))
+    return "{COERCEVIAIO" in definition and any(RELATIVE_TIMES(one.decode("latin-1")) for one in texts)
 
 
 class _Walk:
@@ -210,7 +220,8 @@ class _Walk:
                 # The follower of an ancestor does not notice changes to this table's policies.
                 lineage = [relation] if relation.has_row_security else self._lineage(relation)
                 names = tuple(one.full_name for one in lineage)
-                tables.append(Table(names, relation.name if is_single else None))
+                is_secured_child = relation.has_row_security and bool(relation.parents)
+                tables.append(Table(names, relation.name if is_single else None, is_secured_child))
         return Reads(tuple(tables), min(self._indirections, default=""), min(self._doubts, default=""))
 
     def _resolve_names(self) -> None:
@@ -238,7 +249,7 @@ class _Walk:
             self._indirections.add(f"the view {name}")
         if relation.has_role_policy:
             self._doubts.add(f"a row security policy of {name} depends on the role")
-        if "{SQLVALUEFUNCTION" in definition:
+        if "{SQLVALUEFUNCTION" in definition or _casts_relative_time(definition):
             self._doubts.add(f"a view or policy of {name} depends on the current time or user")
         self._functions.update(map(int, _FIND_FUNCTIONS(definition)))
         self._functions.update(

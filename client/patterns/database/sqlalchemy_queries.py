@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 from sqlalchemy import (
     Alias,
@@ -11,16 +12,20 @@ from sqlalchemy import (
     BindParameter,
     BooleanClauseList,
     Column,
+    ColumnClause,
     Float,
     Grouping,
     Numeric,
     Select,
     Table,
+    TextClause,
 )
-from sqlalchemy.sql import operators
+from sqlalchemy.sql import operators, visitors
 
 from pycluster.client.patterns.database.sqlalchemy_models import stored
 from pycluster.client.patterns.freshness.rows import VALUES_MAX, Condition, Selection
+
+_IS_ONE_TOKEN: Final = re.compile(r"\w+|(?!.*(--|/\*))[-+*/<>=~!@#%^&|`?]+").fullmatch
 
 
 def selections(context: Any) -> list[Selection]:
@@ -41,7 +46,17 @@ def selections(context: Any) -> list[Selection]:
         table = column.table.element if isinstance(column.table, Alias) else column.table
         if isinstance(table, Table) and (values := _values(context, parameter)):
             found.append(Selection(stored(table.name), (Condition(stored(column.name), values),)))
-    return found
+    parts = (one for criterion in statement._where_criteria for one in visitors.iterate(criterion))
+    return [] if not found or any(map(_is_raw_sql, parts)) else found
+
+
+def _is_raw_sql(element: Any) -> bool:
+    """Return whether an element inserts arbitrary text, which can escape the AND."""
+    if isinstance(element, ColumnClause):
+        return element.is_literal and not _IS_ONE_TOKEN(element.name)
+    if isinstance(element, BinaryExpression) and isinstance(element.operator, operators.custom_op):
+        return element.operator.opstring.lower() == "or" or not _IS_ONE_TOKEN(element.operator.opstring)
+    return isinstance(element, TextClause)
 
 
 def _conjuncts(clause: Any) -> Iterator[Any]:

@@ -9,7 +9,7 @@ from typing import Any
 
 from pycluster.client.patterns.database import thread_hooks
 from pycluster.client.patterns.database.statement_tracking import Actions, CacheCall
-from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.loads import process_loads, running_loads
 from pycluster.client.patterns.freshness.recording import reject_recordings
 
 
@@ -17,10 +17,7 @@ def is_tracked() -> bool:
     """Return whether the caller's next statement belongs to a load."""
     if thread_hooks.is_connecting.get():
         return False
-    if running_loads.get():
-        return True
-    thread_hooks.check_thread()
-    return False
+    return bool(running_loads.get() or (process_loads and thread_hooks.check_thread()))
 
 
 def note_unwatched(connection: str) -> None:

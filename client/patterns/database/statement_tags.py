@@ -27,6 +27,11 @@ def followed_tables(reads: Reads, subscription: Subscription) -> Followed:
     for table in reads.tables:
         matches = (tables[name] for name in table.names if name in tables and tables[name].name == name)
         if (followed := next(matches, None)) is None:
+            if table.is_secured_child:
+                raise UncacheableError(
+                    f"its query reads {table.names[0]}, a partition or child table with its own row "
+                    "security, whose policies are not followed; query its parent table instead"
+                )
             raise UncacheableError(
                 f"its query reads {table.names[0]}, which is not followed; see `pycluster follow --check`"
             )

@@ -25,7 +25,7 @@ from pycluster.client.patterns.database.statement_tags import (
     followed_tables,
 )
 from pycluster.client.patterns.database.transactions import WatchedConnection
-from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.loads import enclosing_loads
 from pycluster.client.patterns.freshness.recording import (
     ROW_TAGS_MAX,
     Keys,
@@ -122,12 +122,15 @@ def _check(watched: WatchedConnection, running: Sequence[Recording], doubt: str)
 
 
 def _parameter_doubt(parameters: object) -> str:
-    values = list(parameters.values()) if isinstance(parameters, Mapping) else [parameters]
+    values: list[Any] = list(parameters.values()) if isinstance(parameters, Mapping) else [parameters]
     for value in values:
-        if isinstance(value, (list, tuple)):
+        if isinstance(value, (list, tuple)) or type(value).__name__.endswith("Multirange"):
             values += value
-        elif isinstance(value, str) and RELATIVE_TIMES(value):
-            return "a parameter of its query may be a relative time, such as 'now' or 'today'"
+        elif isinstance(value, str):
+            if RELATIVE_TIMES(value):
+                return "a parameter of its query may be a relative time, such as 'now' or 'today'"
+        elif hasattr(type(value), "lower_inc"):  # each driver has its own class for ranges
+            values += value.lower, value.upper
         elif type(value).__name__ == "AsIs":
             return "a parameter of its query is SQL"
     return ""
@@ -142,7 +145,7 @@ class _Statement:
 
     def check_declared(self) -> Actions[None]:
         """Warn about each table that the query reads, and that a load's list of dependencies omits."""
-        loads = [load for load in running_loads.get() if load.declared and not load.problem]
+        loads = [load for load in enclosing_loads() if load.declared and not load.problem]
         if not loads or not self._references.relations:
             return
         shape = yield from self._shape((yield from self._shape_key(b"")))

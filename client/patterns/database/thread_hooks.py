@@ -1,17 +1,17 @@
-"""Detects threads that work for a loader without its context. Their statements would be missed."""
+"""Detects threads that work for a loader without its context. Their reads would be missed."""
 
 from __future__ import annotations
 
 import functools
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 from typing import Any, Final
 
-from pycluster.client.patterns.freshness.recording import Recording, recordings
+from pycluster.client.patterns.freshness.loads import THREAD_ATTRIBUTE, Load, detached_loads, enclosing_loads
+from pycluster.client.patterns.freshness.recording import Recording
 
-_ATTRIBUTE: Final = "_pycluster_recordings"
 _PROBLEM: Final = (
     "its loader has run a statement in another thread; call it with `contextvars.copy_context().run`"
 )
@@ -21,10 +21,16 @@ is_connecting: ContextVar[bool] = ContextVar("is_connecting", default=False)
 """Whether an ORM is opening a connection. Its queries and its pool's threads do not work for the loader."""
 
 
-def check_thread() -> None:
-    """Reject the loads that have started the calling thread or job. Call it outside of any load."""
-    for recording in getattr(threading.current_thread(), _ATTRIBUTE, ()):
-        recording.reject(_PROBLEM)
+def check_thread() -> bool:
+    """Reject the recordings that have started the calling thread or job. Call it outside of any load.
+
+    Return whether a load with declared dependencies has started it.
+    """
+    loads = detached_loads()
+    for load in loads:
+        if isinstance(load, Recording):
+            load.reject(_PROBLEM)
+    return any(load.declared for load in loads)
 
 
 @functools.cache
@@ -35,14 +41,14 @@ def install() -> None:
 
     @functools.wraps(start)
     def start_marked(self: threading.Thread) -> None:
-        if (running := recordings()) and not is_connecting.get():
-            setattr(self, _ATTRIBUTE, running)
+        if (running := enclosing_loads()) and not is_connecting.get():
+            setattr(self, THREAD_ATTRIBUTE, running)
         start(self)
 
     @functools.wraps(submit)
     def submit_marked(self: Any, function: Any, /, *args: Any, **kwargs: Any) -> Any:
         # A subclass may send the job to another interpreter.
-        if (running := recordings()) and type(self).__name__ != "InterpreterPoolExecutor":
+        if (running := enclosing_loads()) and type(self).__name__ != "InterpreterPoolExecutor":
             function = functools.partial(_run_marked, running, function)
         return submit(self, function, *args, **kwargs)
 
@@ -50,9 +56,9 @@ def install() -> None:
     ThreadPoolExecutor.submit = submit_marked  # type: ignore[method-assign]
 
 
-def _run_marked(running: list[Recording], function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    setattr(thread := threading.current_thread(), _ATTRIBUTE, running)
+def _run_marked(running: Sequence[Load], function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    setattr(thread := threading.current_thread(), THREAD_ATTRIBUTE, running)
     try:
         return function(*args, **kwargs)
     finally:
-        setattr(thread, _ATTRIBUTE, ())
+        setattr(thread, THREAD_ATTRIBUTE, ())

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import logging
+import threading
 import time
 from collections.abc import Hashable, Iterable, Sequence
 from contextvars import ContextVar
-from typing import Self
+from typing import Final, Self
 
 from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.subscription import Subscription
@@ -17,6 +18,11 @@ _has_warned = False
 
 running_loads: ContextVar[tuple[Load, ...]] = ContextVar("running_loads", default=())
 """The caller's loads, outermost first. Tasks that a loader starts inherit them."""
+process_loads: Final[set[Load]] = set()
+"""The running loads of all threads and tasks. While there are none, a hit skips its checks for them."""
+
+THREAD_ATTRIBUTE: Final = "_pycluster_loads"
+"""The attribute of a thread that holds the loads which have started it, or its current job."""
 
 
 class Load:
@@ -54,10 +60,12 @@ class Load:
     def __enter__(self) -> Self:
         self._outer = running_loads.get()
         running_loads.set((*self._outer, self))
+        process_loads.add(self)
         return self
 
     def __exit__(self, *exc_info: object) -> None:
         running_loads.set(self._outer)
+        process_loads.discard(self)
         if self.writing:
             self.problem = "its loader has used a transaction that may have written, or left a cursor open"
         elif not all(self.search_paths.values()):
@@ -92,6 +100,19 @@ class Load:
                 f"its loader has read from the database {min(self.databases)}, which is not the followed "
                 "one; if that is a pooler's alias, use it in `Database` and `pycluster follow --name`"
             )
+
+
+def detached_loads() -> list[Load]:
+    """Return the running loads that the calling thread works for without their context."""
+    if not process_loads or running_loads.get():
+        return []
+    loads = getattr(threading.current_thread(), THREAD_ATTRIBUTE, ())
+    return [load for load in loads if load in process_loads]
+
+
+def enclosing_loads() -> Sequence[Load]:
+    """Return the loads that the caller works for, with or without their context."""
+    return running_loads.get() or detached_loads()
 
 
 def warn_about_unfollowed_input(key: str) -> None:

@@ -13,7 +13,7 @@ import attrs
 
 from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies, plan_key_checks
 from pycluster.client.patterns.freshness.listing import decode_listing, encode_listing, listing_in
-from pycluster.client.patterns.freshness.loads import Load, running_loads
+from pycluster.client.patterns.freshness.loads import Load, detached_loads, running_loads
 from pycluster.client.patterns.freshness.subscription import (
     LEASE_GENERATION_OFFSET,
     LEASE_TIME_OFFSET,
@@ -200,7 +200,14 @@ def pass_outwards(checks: Sequence[PartitionCheck], is_automatic: bool, encoded_
 
 
 def check_inner_call(databases: Collection[FreshnessTracker]) -> None:
-    """Reject the caller's recordings that cannot inherit the dependencies of a call with these databases."""
+    """Reject the caller's loads that cannot use the result of a cached call with these databases."""
+    for load in detached_loads():
+        # Without the context, the call also accepts a value from before the start of the outer load.
+        if isinstance(load, Recording) or (databases and load.declared):
+            load.problem = load.problem or (
+                "its loader has used the cache in another thread; "
+                "call it with `contextvars.copy_context().run`"
+            )
     for recording in recordings():
         if not databases:
             recording.reject("its loader has used a cached value without `depends`")
