@@ -17,7 +17,8 @@ def stated_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfig
     requests, proxied = (options.redis_ports, options.cache_ports), options.proxy_ports.ports
     ports = [
         *(port for each in requests for port in (*each.opened, *each.closed)),
-        *(each.port for each in (*proxied, *(options.memcached_ports or ()))),
+        *(each.port for each in proxied),
+        *(each.port for each in options.memcached_ports or ()),
         *options.plain_ports,
         *options.proxy_ports.closed,
         *(port_of(name) for name in old if name not in new and name == f"port {port_of(name)}"),

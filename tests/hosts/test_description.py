@@ -37,7 +37,7 @@ def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts:
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
     third.cli.succeed("down")
-    wait_until(lambda: first.cluster_map.fenced_hosts and second.cluster_map.fenced_hosts, "the fencing")
+    wait_until(lambda: all(host.cluster_map.fenced_hosts for host in (first, second)), "the fencing")
 
     changes = ("--redis-port", "6379,maxmemory=50mb", "--cache-port", "6380,timeout=9", "--proxy-port", "0")
     notes = up(second, *changes, "--backup-every", "2h", "--backup-keep", "5")

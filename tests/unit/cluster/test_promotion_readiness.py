@@ -75,7 +75,9 @@ def test_switchover_placement_and_status_agree_on_readiness(primary, replica, ou
     world = Shard(None)
     world.report_state(0, **primary)
     world.report_replica(1, None, **replica)
-    cluster_map, incarnations = world.host.cluster_map, world.host._duties.controller.incarnations
+    controller = world.host._duties.controller
+    assert controller is not None
+    cluster_map, incarnations = world.host.cluster_map, controller.incarnations
     [shard] = observe_layout(cluster_map, incarnations, ack_replicas=0).shards
     unready = [each.obstacle for each in unready_replicas(cluster_map, world.host.node_states)]
     switchover = world.switch_over()
