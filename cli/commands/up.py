@@ -10,7 +10,7 @@ import attrs
 import click
 
 from pycluster.cli.options.common import YES_NO, host_options, tls_options
-from pycluster.cli.options.follow import FOLLOW_OPTIONS, follow_options
+from pycluster.cli.options.follow import FOLLOW_OPTIONS, FollowerChange, follow_options
 from pycluster.cli.options.parser import parse_options
 from pycluster.cli.options.process import ProcessOptions
 from pycluster.cli.options.settings_command import USED_CONFIG_FILE_KEY, SettingsCommand
@@ -304,10 +304,10 @@ def up(
         settings=settings, ports=up_options.opened_ports, backup_dir=backups.folder, pid_file=process.pid_file
     )
     print_notes(switch_to_owner(directory, needs))
-    is_applied = backups.any_given and backups.apply_to_running(directory)
-    if up_options == UpOptions() and (is_applied or (follow.any_given and is_supervised(directory))):
-        if follower:
-            follower.apply_to_running(directory)
+    if backups.any_given:
+        backups.check(directory, is_joining=bool(up_options.hosts.join))
+    if up_options == UpOptions() and (backups.any_given or follower) and is_supervised(directory):
+        _change_duties(directory, backups, follower)
         return
     claimed = claim_directory(
         directory,
@@ -349,8 +349,7 @@ def up(
             wait_for_discovery(directory)
         if config is not None and config.bus_port and (outage := find_outage(directory)):
             print_notes([f"warning: {outage.reason}"])
-        if follower:
-            follower.apply_to_running(directory)
+        _change_duties(directory, backups, follower)
         return
     start = (
         backups.store_for_start(directory, claimed.start_facts) if backups.any_given else claimed.start_facts
@@ -361,6 +360,16 @@ def up(
     supervise(
         claimed, path, started_ms=started_ms, detach=detach, lifeline=lifeline, own_pid_file=process.pid_file
     )
+
+
+def _change_duties(
+    directory: ClusterDirectory, backups: BackupOptions, follower: FollowerChange | None
+) -> None:
+    """Change the backup schedule and the follower of a running host."""
+    if backups.any_given:
+        backups.apply_to_running(directory)
+    if follower:
+        follower.apply_to_running(directory)
 
 
 def _change_placement(
@@ -406,7 +415,7 @@ def _validate(directory: ClusterDirectory, up_options: UpOptions, backups: Backu
     else:
         up_options.new_config()
     if backups.any_given and not is_denied:
-        backups.applied_to(directory)
+        backups.applied_to(directory, is_joining=bool(up_options.hosts.join))
 
 
 def _is_stdout_redirected_to(log_file: Path) -> bool:

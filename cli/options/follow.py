@@ -12,7 +12,12 @@ from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.description.duties import describe_scope, follower_with, scope_of
 from pycluster.supervisor.description.last_start import StartFacts, outdated_warning
-from pycluster.supervisor.description.saved_duties import dismissed_duties, review_duties, saved_duties
+from pycluster.supervisor.description.saved_duties import (
+    dismissed_duties,
+    review_duties,
+    review_own_duty,
+    saved_duties,
+)
 from pycluster.supervisor.directory.duties import FOLLOWER
 from pycluster.supervisor.directory.facts import Facts
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -206,8 +211,15 @@ class FollowerChange:
 
     def store_for_start(self, directory: ClusterDirectory, start: StartFacts) -> StartFacts:
         """Store the options that are not outdated, and return `start` with their facts."""
-        start, outdated = review_duties(directory, start, self.facts, self.current)
         before, settings = _stored_settings(directory), self.settings
+        if self.is_local:
+            stated = settings.name if settings else ""
+            current = before.name if before else None if directory.follower_settings_file.exists() else ""
+            start, is_outdated = review_own_duty(directory, start, FOLLOWER, stated=stated, current=current)
+            if is_outdated:
+                print_notes([outdated_warning("the follower's options")])
+                return start
+        start, outdated = review_duties(directory, start, self.facts, self.current)
         if outdated:
             print_notes([outdated_warning("the followed tables and schemas")])
             settings = settings and follower_with(

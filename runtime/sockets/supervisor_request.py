@@ -12,6 +12,7 @@ SUPERVISOR_SOCKET = "supervisor.sock"
 CONTROL_VERSION = 2
 HEARTBEAT_TIMEOUT_S = 10
 """The heartbeat timeout. A busy supervisor sends a heartbeat every second."""
+NO_SUPERVISOR_ERROR = "no supervisor is running for this node: run `pycluster up` on its host"
 
 
 class RefusedError(Exception):
@@ -46,7 +47,7 @@ async def request_supervisor(
     except (OSError, trio.BrokenResourceError, FrameError):
         reply = None
     if reply is None:
-        raise RefusedError("no supervisor is running for this node: run `pycluster up` on its host")
+        raise RefusedError(NO_SUPERVISOR_ERROR)
     if reply.get("t") == "Refused":
         raise RefusedError(str(reply.get("reason", "")), is_input_error=bool(reply.get("input")))
     return reply

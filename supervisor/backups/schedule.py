@@ -92,7 +92,7 @@ class Schedule:
     ) -> Self:
         """Return the schedule with `up` options applied; None leaves a value unchanged.
 
-        `runs_elsewhere` means that another host has a folder. Raises `InputError`.
+        `runs_elsewhere` means that other hosts may have a folder. Raises `InputError`.
         """
         chosen = self.folder if folder is None else folder
         if not (chosen or runs_elsewhere) and (every is not None or keep is not None):

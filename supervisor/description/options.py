@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 import attrs
 
-from pycluster.supervisor.description.ports import SHARED_BUDGET, describe_ports, port_of, setting_fact
+from pycluster.supervisor.description.ports import describe_ports, port_of, setting_fact
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.facts import CACHE_POLICY, Facts, differences
 from pycluster.supervisor.provisioning.up_options import UpOptions
@@ -31,7 +31,7 @@ def stated_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfig
             setting_fact(port, name)
             for port, settings in options.port_settings.items()
             for name in settings
-            if name != "maxmemory"
+            if name != "maxmemory" or setting_fact(port, name) in new
         ),
     ]
     return {name: new.get(name, "") for name in names}
@@ -50,13 +50,17 @@ def changed_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfi
         and after.cache != before.cache
     ):
         facts[CACHE_POLICY] = new[CACHE_POLICY]
-    for port in {*after.plain_ports} - {*before.plain_ports}:
-        facts[f"port {port} replica"] = after.port_settings.get(port, {}).get("maxmemory", SHARED_BUDGET)
+    for port in {*after.plain_ports} - after.closing_ports:
+        old_limit, limit = (each.port_settings.get(port, {}).get("maxmemory", "") for each in (before, after))
+        if limit != old_limit:
+            facts[setting_fact(port, "maxmemory")] = limit
+        if port not in before.plain_ports:
+            facts[f"port {port} replica"] = "yes"
     return facts
 
 
 def without_port_options(options: UpOptions, ports: Collection[int]) -> UpOptions:
-    """Return `options` without those for `ports`, except for their memory limits."""
+    """Return `options` without those for `ports`, except for their settings."""
     if not ports:
         return options
 
@@ -80,8 +84,4 @@ def without_port_options(options: UpOptions, ports: Collection[int]) -> UpOption
             closed=remaining(proxy.closed),
             closes_all=False,
         ),
-        port_settings={
-            port: {name: value for name, value in given.items() if port not in ports or name == "maxmemory"}
-            for port, given in options.port_settings.items()
-        },
     )

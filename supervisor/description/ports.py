@@ -4,10 +4,11 @@
 |---|---|
 | `port N` | `redis`, `cache`, `plain`, `proxy TARGET TRANSACTIONS` or `memcached TARGET DATABASE` |
 | `port N timeout` | The proxy's timeout in milliseconds |
-| `port N setting NAME` | A per-port setting other than `maxmemory`, which is part of a host's memory budget |
-| `port N replica` | The `maxmemory` of the replica that each host starts for a new port, or `shared` |
+| `port N setting NAME` | A per-port setting |
+| `port N replica` | `yes` if each host starts a replica when it opens the port |
 
-A TARGET of 0 stands for all shards with slots.
+A TARGET of 0 stands for all shards with slots. A port's `maxmemory` is a fact only once a command on a
+running host has set it, because start commands may derive it from each host's memory.
 """
 
 from collections.abc import Collection
@@ -16,11 +17,9 @@ import attrs
 
 from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT, ProxyPort
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.facts import CACHE_POLICY, Facts, is_redis_shard
+from pycluster.supervisor.directory.facts import CACHE_POLICY, Facts, is_redis_shard, received_facts
 from pycluster.supervisor.settings.memcached_ports import MemcachedPort
 from pycluster.supervisor.settings.memory import CACHE_POLICY_DEFAULT, NOEVICTION, POLICY_SETTING
-
-SHARED_BUDGET = "shared"
 
 
 def describe_ports(config: ClusterConfig) -> dict[str, str]:
@@ -38,7 +37,10 @@ def describe_ports(config: ClusterConfig) -> dict[str, str]:
         # A policy that is implicit here must also hold on a host without `--cache`.
         never_evicts = is_redis_shard(config, port) or (config.cache and port in config.open_plain_ports)
         settings = {POLICY_SETTING: NOEVICTION if never_evicts else "", **config.port_settings.get(port, {})}
-        facts |= {setting_fact(port, name): value for name, value in settings.items() if name != "maxmemory"}
+        limit = settings.pop("maxmemory", "")
+        if setting_fact(port, "maxmemory") in received_facts(config):
+            settings["maxmemory"] = limit
+        facts |= {setting_fact(port, name): value for name, value in settings.items()}
     return facts
 
 
@@ -92,6 +94,7 @@ def with_port_facts(config: ClusterConfig, facts: Facts) -> ClusterConfig:
             config = _with_definition(config, port, facts)
             own = describe_ports(config)
         prefix = setting_fact(port, "")
+        own[f"{prefix}maxmemory"] = config.port_settings.get(port, {}).get("maxmemory", "")
         settings = {
             name.removeprefix(prefix): value
             for name, value in facts.items()
@@ -143,6 +146,4 @@ def _with_definition(config: ClusterConfig, port: int, facts: Facts) -> ClusterC
     config = attrs.evolve(config, proxy_ports=(*proxied.values(),), memcached_ports=(*memcached.values(),))
     if shard_port(facts, port) != port or port in config.plain_ports:
         return config
-    limit = facts.get(f"port {port} replica", SHARED_BUDGET)
-    config = config.with_port_settings({port: {"maxmemory": "" if limit == SHARED_BUDGET else limit}})
     return attrs.evolve(config, relayed_ports=(*config.relayed_ports, port))

@@ -10,7 +10,13 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.data_loss import predict_impact
 from pycluster.supervisor.provisioning.eviction_policies import replica_ports_needing_noeviction
 from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
-from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
+from pycluster.supervisor.provisioning.settings_validation import (
+    check_maxmemory_shares,
+    check_nodes,
+    lowers_maxmemory,
+)
+
+LIMIT_REFUSAL = "cannot apply the port's maxmemory"
 
 
 def ports_needing_replicas(before: ClusterConfig, after: ClusterConfig, facts: Facts) -> list[int]:
@@ -23,8 +29,18 @@ def ports_needing_replicas(before: ClusterConfig, after: ClusterConfig, facts: F
 
 
 def predict_replica_losses(directory: ClusterDirectory, config: ClusterConfig, facts: Facts) -> list[str]:
-    """Describe the keys that this host evicts to make room for the replicas of new ports. Blocks."""
+    """Describe the keys that this host evicts for the ports' new limits and replicas. Blocks.
+
+    Raises:
+        InputError: a new limit leaves a node too little memory.
+    """
     after = with_port_facts(config, facts)
+    if lowered := [plan for plan in after.active_nodes if lowers_maxmemory(config, after, plan)]:
+        try:
+            check_maxmemory_share(after)
+            check_nodes(directory, after, ["maxmemory"], only=lowered)
+        except InputError as exc:
+            raise InputError(f"{LIMIT_REFUSAL}: {exc}") from exc
     for port in ports_needing_replicas(config, after, facts):
         after = after.with_plain_port(port, [port])
     return [*predict_impact(directory, config, after).losses]

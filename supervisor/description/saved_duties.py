@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.supervisor.description.last_start import StartFacts
-from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
+from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map, own_host_id
 from pycluster.supervisor.directory.duties import Duty, duties_in, ended_duties
 from pycluster.supervisor.directory.facts import Facts, committed_facts
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -34,13 +34,22 @@ def review_duties(
     directory: ClusterDirectory, start: StartFacts, stated: Facts, current: Facts
 ) -> tuple[StartFacts, list[str]]:
     """Like `StartFacts.review`, except that the options of the cluster's only host are never outdated."""
-    if start.is_joining:
-        cluster = committed_facts(load_cluster_map(directory).settings)
-        outdated = [name for name, value in stated.items() if cluster.get(name, value) != value]
-        return attrs.evolve(start, stated={**start.stated, **stated}), outdated
     if has_other_hosts(directory):
-        return start.review(stated, current)
+        return start.review(stated, current, committed_facts(load_cluster_map(directory).settings))
     return attrs.evolve(start, stated={**start.stated, **stated}, changed={**start.changed, **stated}), []
+
+
+def review_own_duty(
+    directory: ClusterDirectory, start: StartFacts, kind: str, *, stated: str, current: str | None
+) -> tuple[StartFacts, bool]:
+    """Review a start's backup folder or database name. Also return whether it is outdated.
+
+    `current` is the host's stored value, or None if that is unknown.
+    """
+    name = Duty(own_host_id(directory), kind, stated).fact
+    reviewed, outdated = review_duties(directory, start, {name: stated}, {name: current or ""})
+    # The supervisor commits a host's duties in any case.
+    return attrs.evolve(reviewed, changed=start.changed), bool(outdated) and current is not None
 
 
 def _saved_map(directory: ClusterDirectory) -> "ClusterMap | None":

@@ -60,6 +60,9 @@ def check_processes(host: HostState, format_cmd: CommandFormatter) -> list[Findi
                     kind="rejected-setting", where=node.name, problem=node.settings_problem, remedy=remedy
                 )
             )
+    if problem := report.description_problem:
+        remedy = Remedy("fix the cause; the supervisor then catches up")
+        findings.append(Finding(kind="description", where="this host", problem=problem, remedy=remedy))
     if report.password_problem:
         action = (
             "once the cluster is healthy, put the intended password into the start command's file and run "

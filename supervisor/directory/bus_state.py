@@ -193,6 +193,11 @@ def has_auto_placement(directory: ClusterDirectory) -> bool:
     return (placement := saved_placement(directory)) is not None and placement.is_auto
 
 
+def places_replicas(directory: ClusterDirectory) -> bool:
+    """True if automatic placement has other hosts on which it starts the replicas of a new port."""
+    return (state := multi_host_state(directory)) is not None and state.committed_map.placement.is_auto
+
+
 def saved_placement(directory: ClusterDirectory) -> "Placement | None":
     """Return the placement in the state file, or None if the file cannot be read."""
     try:

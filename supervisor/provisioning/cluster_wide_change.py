@@ -23,6 +23,7 @@ from pycluster.cluster.messages.settings import (
     SettingsRequest,
     ValidateSettings,
 )
+from pycluster.runtime.sockets.supervisor_request import NO_SUPERVISOR_ERROR
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -71,11 +72,12 @@ def change_cluster_settings(
 
 
 def commit_cluster_settings(
-    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings]
+    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings], *, validates: bool
 ) -> int | None:
     """Like `change_cluster_settings`, but do not wait for the hosts to apply the change.
 
-    Returns the settings version before the change, or None if the change is empty.
+    Without `validates`, no host is queried. Returns the settings
+    version before the change, or None if the change is empty.
     """
 
     async def commit(
@@ -83,7 +85,9 @@ def commit_cluster_settings(
     ) -> int | None:
         if not (change.given or change.taken_back):
             return None
-        await _commit(directory, cluster_map, change)
+        if validates:
+            await _validate(directory, cluster_map, change)
+        await _commit(directory, change)
         return change.since
 
     return _with_retries(directory, build_change, commit)
@@ -160,7 +164,9 @@ async def wait_for_hosts(
             [host for host in hosts if not host.is_fenced],
             lambda host: AwaitSettings(host_id=host.host_id, base_version=since),
         )
-        is_settled = all(each.is_failure or not each.problem for each in replies.values())
+        is_settled = all(
+            each.is_failure or each.problem in ("", NO_SUPERVISOR_ERROR) for each in replies.values()
+        )
         if is_settled or trio.current_time() >= deadline_s:
             problems = (f"warning: {line}" for line in _problem_lines(cluster_map, replies))
             return [*problems, *_fenced_notes(cluster_map)]
@@ -190,8 +196,7 @@ async def _validate(
     return validations
 
 
-async def _commit(directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings) -> None:
-    await _validate(directory, cluster_map, change)
+async def _commit(directory: ClusterDirectory, change: ChangeSettings) -> None:
     request = ChangeSettingsRequest(request_id=0, change=change)
     try:
         reply = await query_bus(directory.bus_socket, request, RequestDone, timeout_s=REPLY_TIMEOUT_S)
@@ -216,7 +221,8 @@ async def _commit(directory: ClusterDirectory, cluster_map: ClusterMap, change: 
 async def _commit_and_wait(
     directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
 ) -> list[str]:
-    await _commit(directory, cluster_map, change)
+    await _validate(directory, cluster_map, change)
+    await _commit(directory, change)
     hosts = [host for host in cluster_map.hosts if not host.is_fenced]
     applied = await _query_hosts(
         directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=change.since)

@@ -190,7 +190,7 @@ def check_maxmemory_shares(directory: ClusterDirectory, before: ClusterConfig, a
     if not (before.cache or after.cache):
         return
     plans = [
-        plan for plan in after.active_nodes if plan in before.nodes and _lowers_maxmemory(before, after, plan)
+        plan for plan in after.active_nodes if plan in before.nodes and lowers_maxmemory(before, after, plan)
     ]
     try:
         check_nodes(directory, after, ["maxmemory"], only=plans)
@@ -198,7 +198,8 @@ def check_maxmemory_shares(directory: ClusterDirectory, before: ClusterConfig, a
         raise InputError(f"{exc}{NOTHING_CHANGED}") from exc
 
 
-def _lowers_maxmemory(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:
+def lowers_maxmemory(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:
+    """Return whether a node gets a lower memory limit."""
     old, new = (maxmemory_bytes(each, plan.plain_port) for each in (before, after))
     return new > 0 and not 0 < old <= new
 

@@ -10,7 +10,7 @@ from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime.bind import main_host
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.zones import zone_of
-from pycluster.supervisor.directory.bus_state import load_cluster_map, saved_placement
+from pycluster.supervisor.directory.bus_state import load_cluster_map, places_replicas, saved_placement
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan, settings_by_port
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
@@ -266,7 +266,9 @@ class UpOptions:
         changed = attrs.evolve(changed, log_format=self.log_format or config.log_format)
         if self.bind is not None:
             changed = attrs.evolve(changed, bind=self.bind, host=main_host(self.bind))
-        changed = self.hosts.applied_to(self.with_ports(changed, remote_primaries))
+        changed = self.hosts.applied_to(
+            self.with_ports(changed, remote_primaries, is_placed=places_replicas(directory))
+        )
         if self.cache or self.port_settings or self.opened_shard_ports or self.memcached_ports:
             check_maxmemory_share(changed)
         return with_http_ports(changed, self.metrics_port, self.console)
@@ -299,11 +301,18 @@ class UpOptions:
         return [f"--replicas {self.replicas} has no effect: {mismatch}"] if mismatch else []
 
     def with_ports(
-        self, config: ClusterConfig, remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES
+        self,
+        config: ClusterConfig,
+        remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES,
+        *,
+        is_placed: bool = False,
     ) -> ClusterConfig:
         """Return `config` with these client ports. `remote_primaries` maps ports to primaries on other
-        hosts.
+        hosts. With `is_placed`, a new shard gets only its primary.
         """
+        if is_placed:
+            changed = self.with_ports(attrs.evolve(config, replicas=0), remote_primaries)
+            return attrs.evolve(changed, replicas=config.replicas)
         # Proxy ports come first, so that new nodes do not take their numbers.
         config = with_plain_ports(self._with_proxy(config), self.plain_ports, remote_primaries)
         config = with_redis_shards(config, remote_primaries)

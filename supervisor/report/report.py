@@ -266,7 +266,7 @@ class ClusterReport:
         is `degraded`.
         """
         has_faults = bool(self.hosts_away or self.waits or self.replication_stalls or self.index_faults)
-        has_faults |= any(each.has_failed for each in self.host_settings)
+        has_faults |= any(each.has_failed for each in self.host_settings) or bool(self.description_problem)
         has_faults |= self.proxy is not None and self.proxy.state != SERVING
         if self.outage or (not self.nodes and self.bus.state != SERVING):
             return "down"

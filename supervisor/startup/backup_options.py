@@ -17,10 +17,16 @@ from pycluster.supervisor.description.duties import (
     schedule_with,
 )
 from pycluster.supervisor.description.last_start import StartFacts, outdated_warning
-from pycluster.supervisor.description.saved_duties import dismissed_duties, review_duties, saved_duties
+from pycluster.supervisor.description.saved_duties import (
+    dismissed_duties,
+    review_duties,
+    review_own_duty,
+    saved_duties,
+)
+from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.duties import BACKUPS
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
+from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import join_truncated
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -44,30 +50,25 @@ class BackupOptions:
         """True if at least one backup option was given."""
         return self != BackupOptions(None, None, None)
 
-    def apply_to_running(self, directory: ClusterDirectory) -> bool:
-        """Send the options to the running supervisor and print the new schedule. Return False if no
-        supervisor is running.
-
-        Raises:
-            InputError, SupervisorError: the options are invalid or cannot be applied.
-        """
-        schedule = self.applied_to(directory)
+    def check(self, directory: ClusterDirectory, *, is_joining: bool) -> None:
+        """Raise `InputError` or `SupervisorError` if the options are invalid, or the folder is unusable."""
+        self.applied_to(directory, is_joining=is_joining)
         if self.folder:
             _check_backup_dir(Path(self.folder))
+
+    def apply_to_running(self, directory: ClusterDirectory) -> None:
+        """Send the options to the running supervisor and print the new schedule. Raises `SupervisorError`."""
+        schedule = self.applied_to(directory)
         request = {"t": "ScheduleBackups", **attrs.asdict(self), "facts": self.stated_facts(directory)}
-        try:
-            reply = control.request(directory.control_socket, request)
-        except NotRunningError:
-            return False
+        reply = control.request(directory.control_socket, request)
         folders = dict.fromkeys(each.subject for each in saved_duties(directory, BACKUPS)[0])
         if not schedule.folder and folders:
             elsewhere = f"{join_truncated([*folders])} on other hosts"
             schedule = attrs.evolve(schedule, folder=elsewhere)
         for line in (schedule, *reply.get("problems", ())):
             click.echo(line, err=True)
-        return True
 
-    def applied_to(self, directory: ClusterDirectory) -> Schedule:
+    def applied_to(self, directory: ClusterDirectory, *, is_joining: bool = False) -> Schedule:
         """Return the stored schedule with these options applied. Raises `InputError`."""
         try:
             before = Schedule.load(directory.path)
@@ -75,10 +76,9 @@ class BackupOptions:
             if not self.folder:
                 raise
             before = Schedule()
-        duties, facts = saved_duties(directory, BACKUPS)
-        runs_elsewhere = bool(duties) and not before.folder
+        runs_elsewhere = not before.folder and (is_joining or has_other_hosts(directory))
         if not before.folder:
-            before = schedule_with(before, facts)
+            before = schedule_with(before, saved_duties(directory, BACKUPS)[1])
         return before.with_options(
             folder=self.folder, every=self.every, keep=self.keep, runs_elsewhere=runs_elsewhere
         )
@@ -92,6 +92,14 @@ class BackupOptions:
 
     def store_for_start(self, directory: ClusterDirectory, start: StartFacts) -> StartFacts:
         """Store the options that are not outdated, and return `start` with their facts."""
+        if self.folder is not None:
+            stored = _stored_folder(directory)
+            start, is_outdated = review_own_duty(
+                directory, start, BACKUPS, stated=self.folder, current=stored
+            )
+            if is_outdated:
+                click.echo(outdated_warning("the backup options"), err=True)
+                return start
         current = BackupOptions(self.folder, None, None).applied_to(directory)
         start, outdated = review_duties(
             directory, start, self.stated_facts(directory), describe_schedule(current)
@@ -103,6 +111,13 @@ class BackupOptions:
         remaining = BackupOptions(self.folder, None if every else self.every, None if keep else self.keep)
         remaining.applied_to(directory).store(directory.path)
         return start
+
+
+def _stored_folder(directory: ClusterDirectory) -> str | None:
+    try:
+        return Schedule.load(directory.path).folder
+    except InputError:
+        return None  # The new options replace a corrupt file.
 
 
 def _check_backup_dir(folder: Path) -> None:

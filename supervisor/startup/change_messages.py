@@ -103,16 +103,12 @@ def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after:
         (spec_fields_from_settings(each.settings), cluster_databases_count(each.settings))
         for each in (before, after)
     )
-    limits = [
-        f"the maxmemory of port {port}"
-        for port in before.plain_ports
-        if len({each.port_settings.get(port, {}).get("maxmemory") for each in (before, after)}) > 1
-    ]
-    advice = [
-        f"{budget} applies only to this host; set it on the other hosts too, because a shard has the limit "
-        "of its smallest node"
-        for budget in (*(["--cache"] if before.cache != after.cache and after.cache else []), *limits)
-    ]
+    advice = []
+    if after.cache not in ("", before.cache):
+        advice.append(
+            "--cache applies only to this host; set it on the other hosts too, because a shard has the limit "
+            "of its smallest node"
+        )
     if old != new:
         advice.append(
             "apply the same settings on all hosts: a primary uses its own host's settings, and a failover "

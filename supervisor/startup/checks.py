@@ -105,7 +105,8 @@ def validated_config(
     if leaving and has_other_hosts(directory):
         ports = join_with_and(sorted(map(str, leaving)))
         raise InputError(
-            f"cannot close port {ports}: other hosts hold replicas of its data and still serve it"
+            f"cannot close port {ports}: other hosts hold replicas of its data and still serve it; to free "
+            "its memory, send it FLUSHALL and lower its maxmemory"
         )
     if {*config.redis_ports} - {*before.redis_ports} or {*config.cache_ports} - {*before.cache_ports}:
         check_port_purposes_supported(directory, before)

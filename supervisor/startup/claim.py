@@ -10,7 +10,7 @@ import attrs
 
 from pycluster.supervisor.connections import control
 from pycluster.supervisor.connections.supervisor_wait import wait_for_supervisor
-from pycluster.supervisor.description.last_start import StartFacts
+from pycluster.supervisor.description.last_start import LastStart, StartFacts
 from pycluster.supervisor.description.options import stated_facts
 from pycluster.supervisor.diagnostics.versions import check_process_versions, check_running_processes
 from pycluster.supervisor.directory import adoption
@@ -246,7 +246,7 @@ def _claim_empty(directory: ClusterDirectory, up_options: UpOptions, *, assume_y
     if joiner is not None:
         confirm_join(directory, config, joiner.cluster.cluster_map, assume_yes=assume_yes)
     history = UserHistory(declared=declarations(up_options.settings, config.settings))
-    start = StartFacts(previous={}, stated=stated, is_joining=joiner is not None)
+    start = StartFacts(last=LastStart(stated={}), stated=stated, is_joining=joiner is not None)
     lock = _lock_directory(directory, config, is_new=True)
     if lock is None:
         raise InputError(already_running_message(directory))

@@ -4,9 +4,15 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.supervisor.description.last_start import StartFacts, outdated_warning
+from pycluster.supervisor.description.last_start import LastStart, StartFacts, outdated_warning
 from pycluster.supervisor.description.options import changed_facts, stated_facts, without_port_options
-from pycluster.supervisor.description.ports import describe_ports, port_of, shard_port, with_port_facts
+from pycluster.supervisor.description.ports import (
+    describe_ports,
+    port_of,
+    setting_fact,
+    shard_port,
+    with_port_facts,
+)
 from pycluster.supervisor.directory.bus_state import has_auto_placement, multi_host_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.facts import (
@@ -17,7 +23,7 @@ from pycluster.supervisor.directory.facts import (
     received_facts,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
 from pycluster.supervisor.provisioning.eviction_policies import describe_policies
 from pycluster.supervisor.provisioning.up_options import UpOptions
 from pycluster.supervisor.startup.change_messages import describe_config_changes, print_notes
@@ -30,7 +36,7 @@ def review_start(
     directory: ClusterDirectory, before: ClusterConfig, options: UpOptions
 ) -> tuple[UpOptions, StartFacts]:
     """Remove the port options that a starting host must not apply, with a warning. Raises `InputError`."""
-    start, current = StartFacts.load(directory), describe_ports(before)
+    start, current = StartFacts(last=LastStart.load(directory)), describe_ports(before)
     if options == UpOptions():
         return options, start
     after = options.applied_to(directory, before)
@@ -40,14 +46,16 @@ def review_start(
     # Only a running host can create a shard. If another host has created it meanwhile, this host catches up.
     new_shards, wanted = {*after.plain_ports} - {*before.plain_ports}, describe_ports(after)
     deferred = {port for port in after.held_ports if shard_port(wanted, port) in new_shards}
-    if start.previous is not None:
+    if (previous := start.last.stated) is not None:
         # A command that omits a closed port is no longer outdated if it names the port again.
-        kept = {name: value for name, value in start.previous.items() if name in (*stated, *current)}
-        duties = {name: value for name, value in start.previous.items() if not port_of(name)}
-        start = attrs.evolve(start, previous=kept | duties)
-    start, outdated = start.review(
-        {name: value for name, value in stated.items() if port_of(name) not in deferred}, current
-    )
+        kept = {
+            name: value
+            for name, value in previous.items()
+            if name in (*stated, *current) or not port_of(name)
+        }
+        start = attrs.evolve(start, last=attrs.evolve(start.last, stated=kept))
+    applicable = {name: value for name, value in stated.items() if port_of(name) not in deferred}
+    start, outdated = start.review(applicable, current, received_facts(before))
     ignored = {*map(port_of, outdated)}
     print_notes([outdated_warning(f"the options of port {port}") for port in sorted(ignored)])
     print_notes(
@@ -59,7 +67,15 @@ def review_start(
     )
     changed = {name: value for name, value in start.changed.items() if port_of(name) not in ignored}
     options = without_port_options(options, ignored | deferred)
-    settings = {port: each for port, each in options.port_settings.items() if port not in deferred}
+    settings = {
+        port: {
+            name: value
+            for name, value in given.items()
+            if port not in ignored or setting_fact(port, name) not in stated
+        }
+        for port, given in options.port_settings.items()
+        if port not in deferred
+    }
     return attrs.evolve(options, port_settings=settings), attrs.evolve(start, changed=changed)
 
 
@@ -89,17 +105,25 @@ def facts_for_other_hosts(before: ClusterConfig, after: ClusterConfig, options: 
 
 
 def losses_on_other_hosts(directory: ClusterDirectory, facts: Facts) -> list[str]:
-    """Describe the keys that other hosts evict to make room for the replicas of new ports. Blocks."""
-    state = multi_host_state(directory) if any(name.endswith(" replica") for name in facts) else None
-    if state is None or has_auto_placement(directory):
+    """Describe the keys that other hosts evict for a port's new limit or replicas. Blocks.
+
+    Raises:
+        InputError: a host cannot apply a limit.
+    """
+    state = multi_host_state(directory)
+    if state is None or not any(name.endswith((" replica", " maxmemory")) for name in facts):
         return []
+    if has_auto_placement(directory):
+        facts = {name: value for name, value in facts.items() if not name.endswith(" replica")}
     from pycluster.cluster.map.setting_changes import ChangeSettings
+    from pycluster.supervisor.description.replicas import LIMIT_REFUSAL
     from pycluster.supervisor.provisioning.cluster_wide_change import validate_cluster_settings
 
     change = ChangeSettings(since=state.committed_map.settings.version, given=as_entries(facts))
     try:
         return validate_cluster_settings(directory, state.committed_map, change, except_host=state.host_id)
     except SupervisorError as exc:
-        return [
-            f"cannot check whether the other hosts evict keys to make room for the port's replicas: {exc}"
-        ]
+        if isinstance(exc, InputError) and LIMIT_REFUSAL in str(exc):
+            raise
+        reason = str(exc).partition(NOTHING_CHANGED)[0]
+        return [f"cannot check whether the other hosts evict keys to make room for the port: {reason}"]

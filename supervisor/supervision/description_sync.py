@@ -3,10 +3,10 @@
 import logging
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
 from math import inf
 from typing import Any
 
+import attrs
 import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap
@@ -17,7 +17,13 @@ from pycluster.supervisor.description.migration import resolve_disagreements
 from pycluster.supervisor.description.ports import describe_ports
 from pycluster.supervisor.description.reconciliation import facts_to_commit
 from pycluster.supervisor.directory.bus_state import load_persistent_state
-from pycluster.supervisor.directory.facts import Facts, as_entries, differences, received_facts
+from pycluster.supervisor.directory.facts import (
+    Facts,
+    as_entries,
+    committed_facts,
+    differences,
+    received_facts,
+)
 from pycluster.supervisor.errors import NOTHING_CHANGED, SupervisorError
 from pycluster.supervisor.provisioning.cluster_wide_change import (
     commit_cluster_settings,
@@ -52,21 +58,24 @@ class DescriptionSync:
         self._settings = settings
         self._host = host
         self._start: StartFacts | None = start
-        self._uncommitted = dict(start.changed)
+        """The start of this supervisor, until its changes are committed."""
+        self._stored = start.last
+        self._record = start.last.with_changes(start.changed, received_facts(tree.config))
         self._committed_version = 0
         """The settings version that includes this host's last commit."""
         self._lock = trio.Lock()
         self._idle = trio.CancelScope()
         self._commit_error = ""
+        self._conflicts: list[str] = []
+        """The pending facts that the last commit has dropped, because another host had changed them."""
         self._apply_error = ""
         self._is_applying = False
 
     @property
     def problem(self) -> str:
         """Describes how this host differs from the description, if it cannot catch up; otherwise empty."""
-        cluster = received_facts(self._tree.config)
         if self._commit_error and any(
-            cluster.get(name, new) != new for name, new in self._uncommitted.items()
+            each.base not in (None, each.value) for each in self._record.pending.values()
         ):
             return f"a change of this host's options has not reached the other hosts: {self._commit_error}"
         return self._apply_error
@@ -100,16 +109,18 @@ class DescriptionSync:
                 # The command line of an earlier release sends no facts.
                 facts = request.get("facts", differences(before, describe_ports(self._tree.config)))
                 if not reply.get("is_reverted"):
-                    self._uncommitted |= facts
+                    self._record = self._record.with_changes(facts, received_facts(self._tree.config))
                 # A change that the description does not cover must not wait for a missing quorum.
                 since = await self._commit() if facts or request["t"] != "Configure" else None
             finally:
                 self._idle.cancel()
-        notes = []
+        notes = [f"warning: {_describe_conflict(name)}" for name in self._conflicts if name in facts]
         if since is not None:
-            notes = await wait_for_hosts(self._tree.directory, since, timeout_s=OTHER_HOSTS_TIMEOUT_S)
+            notes += await wait_for_hosts(self._tree.directory, since, timeout_s=OTHER_HOSTS_TIMEOUT_S)
         elif facts and self._commit_error:
-            notes = [f"warning: the other hosts do not have this change yet: {self._commit_error}"]
+            notes = [
+                f"warning: only this host has the change, and keeps trying to commit it: {self._commit_error}"
+            ]
         return {**reply, "problems": [*reply.get("problems", ()), *notes]}
 
     async def wait_applied(self, since: int) -> str:
@@ -126,13 +137,14 @@ class DescriptionSync:
         return ""
 
     def _wanted(self) -> Facts:
-        return received_facts(self._tree.config) | self._uncommitted
+        pending = {name: each.value for name, each in self._record.pending.items()}
+        return received_facts(self._tree.config) | pending
 
     async def _commit(self) -> int | None:
         """Commit this host's changes. Return the settings version before the commit, if there was one."""
-        config, since = self._tree.config, None
+        config = self._tree.config
         if not (config.bus_port or received_facts(config)):
-            self._uncommitted = {}
+            self._record = attrs.evolve(self._record, pending={})
             return None
         try:
             since = await trio.to_thread.run_sync(self._commit_blocking, abandon_on_cancel=True)
@@ -142,36 +154,53 @@ class DescriptionSync:
                 log.warning("cannot commit this host's ports and duties to the cluster map yet: %s", error)
             self._commit_error = error
             return None
-        self._commit_error, self._uncommitted, self._start = "", {}, None
+        self._commit_error = ""
+        for name in self._conflicts:
+            log.warning("%s", _describe_conflict(name))
         if since is not None:
             self._committed_version = since + 1
         return since
 
     def _commit_blocking(self) -> int | None:
         directory = self._tree.directory
+        self._store_record()
         state = load_persistent_state(directory)
-        own = self._host.describe(state.host_id)
-        build_change = partial(self._build_change, own, state.committed_map, state.host_id)
-        since = commit_cluster_settings(directory, build_change)
-        if self._start is not None:
-            self._start.store(directory, own)
+        own, result = self._host.describe(state.host_id), {}
+
+        def build_change(settings: ClusterSettings) -> ChangeSettings:
+            nonlocal result
+            cluster = committed_facts(settings)
+            facts = self._changes(own, cluster, state.committed_map, state.host_id)
+            result = cluster | facts
+            return ChangeSettings(since=settings.version, given=as_entries(facts))
+
+        # Only hosts of an earlier release reject facts. Once those are gone, a quorum suffices.
+        is_enabled = bool(committed_facts(state.committed_map.settings))
+        since = commit_cluster_settings(directory, build_change, validates=not is_enabled)
+        record = self._record if self._start is None else self._start.completed(own, result)
+        self._record, self._start = attrs.evolve(record, pending={}), None
+        self._store_record()
         return since
 
-    def _build_change(
-        self, own: Facts, cluster_map: ClusterMap, host_id: str, settings: ClusterSettings
-    ) -> ChangeSettings:
-        cluster = received_facts(self._tree.config.with_cluster_wide_settings(settings))
-        facts = facts_to_commit(own, cluster, cluster_map, host_id)
-        if self._start is not None and self._start.previous is None and len(cluster_map.hosts) > 1:
+    def _store_record(self) -> None:
+        if self._record != self._stored:
+            self._record.store(self._tree.directory)
+            self._stored = self._record
+
+    def _changes(self, own: Facts, cluster: Facts, cluster_map: ClusterMap, host_id: str) -> dict[str, str]:
+        facts, has_peers = facts_to_commit(own, cluster, cluster_map, host_id), len(cluster_map.hosts) > 1
+        if self._record.stated is None and has_peers:
             facts |= resolve_disagreements(own, cluster)
-        facts |= self._uncommitted
-        changed = {name: value for name, value in facts.items() if cluster.get(name) != value}
-        return ChangeSettings(since=settings.version, given=as_entries(changed))
+        pending = self._record.pending
+        self._conflicts = [
+            name for name, each in pending.items() if has_peers and cluster.get(name) not in each
+        ]
+        facts |= {name: each.value for name, each in pending.items() if name not in self._conflicts}
+        return {name: value for name, value in facts.items() if cluster.get(name) != value}
 
     async def _apply(self) -> None:
         # A host that has not compared its facts with the cluster's may have the ones that must prevail.
-        is_migrating = self._start is not None and self._start.previous is None
-        if self._settings.version < self._committed_version or is_migrating:
+        if self._settings.version < self._committed_version or self._record.stated is None:
             return
         facts, error = self._wanted(), ""
         if not self._host.has(facts):
@@ -185,3 +214,7 @@ class DescriptionSync:
         if error not in ("", self._apply_error):
             log.warning("cannot apply the cluster's description: %s", error)
         self._apply_error = error
+
+
+def _describe_conflict(name: str) -> str:
+    return f"another host has changed the {name} at the same time or later, and its value prevails"

@@ -46,7 +46,8 @@ class Reconfiguration:
             primaries = {
                 shard.plain_port: shard.primary_id for shard in cluster_map.shards if shard.plain_port
             }
-            wanted = given.with_ports(after, primaries)
+            is_placed = cluster_map.placement.is_auto and len(cluster_map.hosts) > 1
+            wanted = given.with_ports(after, primaries, is_placed=is_placed)
             after = attrs.evolve(
                 after,
                 memcached_ports=ports_with_existing_shards(wanted.memcached_ports, after),

@@ -3,7 +3,7 @@
 import socket
 from contextlib import closing
 
-from hosts.machines import Host, connect, wait_for_replicas, wait_for_voters
+from hosts.machines import Host, connect, wait_for_placement, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.supervisor.backups.schedule import Schedule
@@ -33,7 +33,7 @@ def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts:
     backups = ("--backup-dir", str(first.folder / "backups"), "--backup-keep", "3")
     first.up(*NODE, *script, *backups)
     for host in (second, third):
-        host.join(first, *script)
+        host.join(first, *script, "--backup-keep", "3")
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
     third.cli.succeed("down")
@@ -60,6 +60,17 @@ def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts:
         assert f"ignoring {ignored}" in warnings
     assert (timeouts(first), schedule_of(first)) == (wanted, (7_200, 5))
 
+    # A refused command changes nothing, and a restart does not undo the move of the backups.
+    refused = third.cli.run("up", "--redis-port", "6379=0", "--backup-keep", "1")
+    assert (refused.returncode, schedule_of(first)) == (2, (7_200, 5))
+    up(third, "--redis-port", "6379,maxmemory=60mb", "--backup-dir", str(third.folder / "moved"))
+    assert [host.cli.config.port_settings for host in hosts] == [{6379: {"maxmemory": "60mb"}}] * 3
+    assert schedule_of(third) == (7_200, 5)
+    up(first, "--backup-dir", "")
+    first.cli.succeed("down")
+    assert "ignoring the backup options" in up(first, "--detach", *script, *backups)
+    assert not Schedule.load(first.cli.path).folder
+
     # A changed script applies to all hosts, also if it returns to an earlier value.
     for timeout_s in (8, 7):
         first.cli.succeed("down")
@@ -77,7 +88,27 @@ def test_host_that_cannot_open_a_port_is_reported_and_catches_up(hosts: tuple[Ho
         notes = up(first, "--cache-port", "6380", "--cache", "200mb")
         assert "cannot listen on port 6380" in notes
         assert "--cache applies only to this host" in notes
-        assert "cannot listen on port 6380" in second.cli.run("status").stdout
+        status = second.cli.run("status")
+        assert "cannot listen on port 6380" in status.stdout
+        assert status.returncode == 1
         assert eviction_policy(second.cli.config, 0) == "allkeys-s3fifo"
         assert second.node().config_get("maxmemory-policy") == {"maxmemory-policy": "allkeys-s3fifo"}
     wait_until(lambda: timeouts(second) == {6380: 5_000}, "the retry")
+
+    # Without a quorum, a change stays on its host, and is committed even after a restart.
+    first.cli.succeed("down")
+    assert "only this host has the change" in up(second, "--cache-port", "6380,timeout=9")
+    second.cli.succeed("down")
+    for host in (first, second):
+        up(host, "--detach")
+    wait_until(lambda: timeouts(first) == timeouts(second) == {6380: 9_000}, "the late commit")
+
+
+def test_automatic_placement_gives_a_new_port_its_replica_on_another_host(hosts: tuple[Host, ...]) -> None:
+    first, second, _ = hosts
+    first.up("--nodes", "2", "--replicas", "1", "--placement", "auto")
+    second.join(first, "--nodes", "2")
+    wait_for_placement(first, second)
+    up(first, "--redis-port", "6379")
+    wait_for_replicas(first, 1)
+    assert [len(host.cli.config.nodes_of_port("6379")) for host in (first, second)] == [1, 1]

@@ -16,7 +16,7 @@ from pycluster.supervisor.description.duties import (
     describe_duties,
     describe_scope,
 )
-from pycluster.supervisor.description.last_start import StartFacts
+from pycluster.supervisor.description.last_start import LastStart, StartFacts
 from pycluster.supervisor.description.migration import resolve_disagreements
 from pycluster.supervisor.description.ports import conflicting_ports, describe_ports, with_port_facts
 from pycluster.supervisor.description.reconciliation import facts_to_commit
@@ -118,12 +118,19 @@ def test_hosts_that_disagree_keep_the_safer_value_in_either_order() -> None:
 
 def test_start_changes_only_what_its_command_has_changed(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
-    StartFacts(previous={}, stated={"a": "1", "b": "1"}).store(directory, {})
-    start, outdated = StartFacts.load(directory).review({"a": "1", "b": "3"}, current={"a": "2", "b": "2"})
-    assert (outdated, start.changed) == (["a"], {"b": "3"})
+    old = {"a": "1", "b": "1", "c": "1"}
+    record = (
+        StartFacts(last=LastStart(stated={}), stated=old).completed(old, old).with_changes({"d": "1"}, old)
+    )
+    record.store(directory)
+    assert LastStart.load(directory) == record
+    # The cluster has changed a, the command b, and both c.
+    current = {"a": "2", "b": "1", "c": "2"}
+    start, outdated = StartFacts(last=record).review({"a": "1", "b": "3", "c": "3"}, current, current)
+    assert (outdated, start.changed) == (["a", "c"], {"b": "3"})
     directory.last_start_file.write_text("[]")
     with pytest.raises(InputError, match="is corrupt"):
-        StartFacts.load(directory)
+        LastStart.load(directory)
 
 
 def test_host_with_the_only_backup_folder_or_follower_is_not_removed() -> None:

@@ -10,7 +10,7 @@ from pycluster.cli.options.follow import FollowOptions
 from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.description import saved_duties
 from pycluster.supervisor.description.duties import describe_duties, describe_scope
-from pycluster.supervisor.description.last_start import StartFacts
+from pycluster.supervisor.description.last_start import LastStart, StartFacts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.following.settings import FollowerSettings
@@ -23,6 +23,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirecto
     cluster_map = map_with(describe_duties(LOST, Schedule(), follower("shop")))
     monkeypatch.setattr(saved_duties, "load_cluster_map", lambda _directory: cluster_map)
     monkeypatch.setattr(saved_duties, "has_other_hosts", lambda _directory: True)
+    monkeypatch.setattr(saved_duties, "own_host_id", lambda _directory: "f" * 40)
     return ClusterDirectory(tmp_path)
 
 
@@ -45,7 +46,7 @@ def test_host_without_a_follower_changes_the_tables_of_the_others(directory: Clu
 def test_outdated_start_keeps_the_tables_of_the_cluster(
     directory: ClusterDirectory, is_joining: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    start = StartFacts(previous=describe_scope("shop", tables=["old"]), is_joining=is_joining)
+    start = StartFacts(last=LastStart(stated=describe_scope("shop", tables=["old"])), is_joining=is_joining)
     start = FollowOptions(DSN, tables=("old",)).applied_to(directory).store_for_start(directory, start)
     stored = FollowerSettings.load(directory)
     assert stored is not None
