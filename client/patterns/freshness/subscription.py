@@ -25,6 +25,7 @@ from pycluster.client.slots import SLOT_COUNT, hash_tag_for_slot
 FORMAT: Final = 1
 PARTITIONS_DEFAULT: Final = 16
 PARTITIONS_MAX: Final = 256
+_UNNAMED_REPLICAS_MAX: Final = 1_024
 
 DEFINITIONS: Final = "pg_catalog.pg_class"
 """A follower that lists this table invalidates it whenever a view or the name of any relation changes."""
@@ -129,6 +130,7 @@ class Subscription:
         tables: The followed tables.
         partitions: The number of partitions.
         replicas: The identities of the standbys that must replay a commit before its tags are deleted.
+            A follower of version 0.5.0 stores only their number, so each of its identities is "".
         dbname: The database's name in PostgreSQL.
     """
 
@@ -154,7 +156,9 @@ class Subscription:
                 FollowedTable(name, {column: Kind(kind) for column, kind in columns.items()}, tuple(aliases))
                 for name, columns, aliases in fields["tables"]
             )
-            options = fields["partitions"], tuple(fields["replicas"]), fields["dbname"]
+            if isinstance(replicas := fields["replicas"], int):
+                replicas = [""] * min(replicas, _UNNAMED_REPLICAS_MAX)
+            options = fields["partitions"], tuple(replicas), fields["dbname"]
             found = cls(database, fields["source"], fields["timeline"], tables, *options)
             if found.encoded != raw or not 0 < found.partitions <= PARTITIONS_MAX:
                 raise ValueError("its digest is wrong")
@@ -171,7 +175,8 @@ class Subscription:
             "source": self.source,
             "timeline": self.timeline,
             "partitions": self.partitions,
-            "replicas": self.replicas,
+            # Version 0.5.0 rejects additional fields, but only checks this one for being empty or zero.
+            "replicas": self.replicas if any(self.replicas) else len(self.replicas),
             "dbname": self.dbname,
             "tables": sorted(tables, key=lambda table: str(table[0])),
         }
