@@ -412,6 +412,30 @@ def test_raw_sql_that_escapes_the_conjunction_prevents_narrowing(kind):
 
 
 @pytest.mark.parametrize(
+    ("condition", "is_cached", "warns"),
+    [
+        (models.Q(item="Today") | models.Q(item__icontains="buy now"), True, False),
+        (
+            models.Q(
+                models.expressions.RawSQL("%s::date > '2000-01-01'", ["Today"], models.BooleanField()),
+                item="Today",
+            ),
+            False,
+            True,
+        ),
+        (models.Q(id__in=[]), False, False),
+    ],
+)
+def test_time_word_in_a_text_filter_and_empty_filter_log_no_warning(caplog, condition, is_cached, warns):
+    counted = CountedReads()
+    cached = cache.cached(600, key=f"word:{next(users)}", depends=db)
+    counted.function = cached(lambda: counted.loaded(Order.objects.filter(condition).count()))
+    db.sync()
+    counted.function()
+    assert (counted.is_hit(), "not caching" in caplog.text) == (is_cached, warns)
+
+
+@pytest.mark.parametrize(
     ("read", "reason"),
     [
         (lambda: execute("SELECT 1", alias="sqlite"), "a sqlite database"),

@@ -544,12 +544,45 @@ def test_raw_sql_that_escapes_the_conjunction_prevents_narrowing(shop, fragment)
     shop.assert_tracks(shop.cached(count), "INSERT INTO orders (user_id, item) VALUES (12, 'tea')", count)
 
 
+def test_time_word_is_in_doubt_unless_it_is_compared_with_a_text_column(shop, caplog):
+    def items(*conditions):
+        with Session(shop.engine) as session:
+            return list(session.scalars(sa.select(Order.item).where(Order.item == "Today", *conditions)))
+
+    shop.assert_tracks(shop.cached(items), "INSERT INTO orders (user_id, item) VALUES (20, 'Today')", items)
+    as_date = sa.cast(sa.literal("Today"), sa.Date).is_not(None)
+    assert_not_cached(shop.cached(lambda: items(as_date)), caplog, "relative time")
+
+
+@pytest.mark.parametrize("is_declared", [False, True])
+def test_argument_that_connects_to_another_database_bypasses_the_cache(shop, caplog, is_declared):
+    reads, depends = CountedReads(), [shop.db.rows("counters")] if is_declared else shop.db
+
+    @shop.cache.cached(600, key=f"value:{next(shop.numbers)}", depends=depends)
+    def value(source):
+        return reads.loaded(shop.rows(COUNTER))
+
+    url = shop.engine.url.set(database="postgres")
+    reads.function = lambda: value(Session(shop.engine))
+    reads.warm()
+    with psycopg.connect(shop.database.dsn, dbname="postgres") as other:
+        sessions = Session(sa.create_engine(url)), AsyncSession(create_async_engine(url))
+        for source in (*sessions, sa.create_engine("sqlite://"), other):
+            before = reads.loads
+            value(source=source)
+            assert reads.loads == before + 1
+    assert "an argument connects to the database postgres" in caplog.text
+    assert reads.is_hit()
+
+
 def test_object_from_the_identity_map_is_in_doubt(shop, caplog):
     shop.write("INSERT INTO orders VALUES (-1, -1, 'old')")
     with Session(shop.engine) as session:
         order = session.get_one(Order, -1)
         reads = shop.cached(lambda: [session.get_one(Order, order.id).item, shop.rows(COUNTER)])
-        assert_not_cached(reads, caplog, "identity map")
+        assert_not_cached(
+            reads, caplog, "cached.<locals>.value, because its loader got a Order from the identity"
+        )
 
 
 @pytest.mark.parametrize("source", ["psycopg", "sqlalchemy", "asyncio thread", "trio thread"])

@@ -15,6 +15,7 @@ from pycluster.client.patterns.cache.guard_filter import GuardCheck, is_guard_id
 from pycluster.client.patterns.cache.holders import watch_pools
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
+from pycluster.client.patterns.cache.passed_connections import database_names
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.freshness.rows import Dependency, DependencySource, Rows, selections_of
@@ -146,22 +147,29 @@ class CachedFunction:
         ``key``, if given, replaces the key that the arguments produce.
         """
         memo_key = self._keys.memo_key(args, kwargs)
+        passed: tuple[str, ...] = ()
+        if self.has_dependencies and (kwargs or memo_key is not args):
+            passed = database_names((*args, *kwargs.values()))
         if memo_key is None:
-            return self._build_request(args, kwargs, key)
+            return self._build_request(args, kwargs, key, passed)
+        if passed:
+            memo_key = (memo_key, passed)
         if self._shape is None and args:
             memo_key = (memo_key, receiver_class(args[0]))
         if key:
             memo_key = (memo_key, key)
         request = self._requests.get(memo_key)
         if request is None:
-            request = self._build_request(args, kwargs, key)
+            request = self._build_request(args, kwargs, key, passed)
             if sum([len(one) for one in (*args, *kwargs.values()) if type(one) is str]) <= ARGS_LENGTH_MAX:
                 if len(self._requests) >= MEMOIZED_REQUESTS_MAX:
                     self._requests.clear()
                 self._requests[memo_key] = request
         return request
 
-    def _build_request(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], key: str) -> CacheRequest:
+    def _build_request(
+        self, args: tuple[Any, ...], kwargs: Mapping[str, Any], key: str, passed: tuple[str, ...]
+    ) -> CacheRequest:
         own_key, variant = self.identify(args, kwargs)
         tags = self._untagged
         if tags is None or variant:
@@ -173,7 +181,7 @@ class CachedFunction:
         get_shape = self._shape or functools.partial(
             self._shape_for, receiver_class(args[0]) if args else None
         )
-        request = CacheRequest(key or own_key, tags, self._policy, get_shape, guard)
+        request = CacheRequest(key or own_key, tags, self._policy, get_shape, guard, passed_databases=passed)
         if self._source is not None:
             request.depend_on(self._source, self.function)
         elif self.selections:

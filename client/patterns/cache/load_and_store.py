@@ -168,7 +168,8 @@ class LoadAndStore(Lookup):
             if not load.problem:
                 flight.is_private = is_in_transaction(request.databases, TransactionState.WRITING)
             elif renewal is not None:
-                next(iter(request.databases)).warn_once(f"not caching a value, because {load.problem}")
+                tracker = next(iter(request.databases))
+                tracker.warn_once(f"not caching the result of {load.name}, because {load.problem}")
 
     def _verify_tables(
         self, request: CacheRequest, dependencies: Sequence[Dependency], load: Load, flight: InFlightLoad

@@ -86,6 +86,7 @@ class CacheRequest:
         resolution: The tables that the checks are for, if a name in the dependencies is ambiguous.
         source: The database, if the dependencies are automatic.
         loader_name: The name of the loader, for warnings about dependencies.
+        passed_databases: The databases that the call's arguments connect to, if it has dependencies.
         is_superseded: Whether the value has had other automatic dependencies than those in ``tags``.
         command: The GET command for the key, once a read has built it.
     """
@@ -103,6 +104,7 @@ class CacheRequest:
     source: DependencySource | None = None
     loader_name: str = ""
     is_superseded: bool = False
+    passed_databases: tuple[str, ...] = ()
 
     @property
     def failure_variant(self) -> bytes:

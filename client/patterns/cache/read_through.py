@@ -30,6 +30,7 @@ from pycluster.client.patterns.cache.load_locks import (
     wakeup_key,
 )
 from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, ReadResult, Result
+from pycluster.client.patterns.cache.passed_connections import are_unfollowed
 from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.shared_reads import SharedReads
@@ -139,11 +140,14 @@ class ReadThrough(LoadAndStore):
             if is_in_transaction(request.databases, _SNAPSHOT):
                 self.counts.without += 1
                 return (yield from self._load_alone(request))
-            checked = request.checked
+            checked, passed = request.checked, request.passed_databases
             if checked is not None and not checked.is_superseded and are_current(checked.tags.checks):
                 request = checked
             else:
                 request = yield from self._with_checks(request)
+            if passed and are_unfollowed(passed, request.databases):
+                self.counts.without += 1
+                return (yield from self._load_alone(request))
         # Request a lock only if there is no in-progress load to join, and no guard may rule out the load.
         locking, reads = guard is None and request.key not in self.flights, self._shared_reads.uncounted
         if len(reads) < shared_reads.UNSHARED_READS_MAX:

@@ -11,6 +11,7 @@ import sys
 import weakref
 from typing import Any, Final
 
+from django.core.exceptions import EmptyResultSet
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models.sql.compiler import SQLCompiler
 from django.utils.connection import ConnectionProxy
@@ -81,14 +82,23 @@ def _detect_tests(wrapper: Any) -> None:
         transactions.test_databases[wrapper.alias] = str(wrapper.settings_dict["NAME"])
 
 
+def _find_conditions(compiler: Any) -> equalities.Conditions:
+    return equalities.Conditions(django_queries.selections(compiler), django_queries.texts(compiler))
+
+
 def _wrap_compiler() -> None:
     as_sql = SQLCompiler.as_sql
 
     @functools.wraps(as_sql)
     def compile_and_announce(self: Any, *args: Any, **kwargs: Any) -> Any:
-        sql, parameters = compiled = as_sql(self, *args, **kwargs)
+        try:
+            sql, parameters = compiled = as_sql(self, *args, **kwargs)
+        except EmptyResultSet:
+            for recording in recordings():
+                recording.has_skipped_query = True
+            raise
         if recordings():
-            equalities.announce(sql, parameters, functools.partial(django_queries.selections, self))
+            equalities.announce(sql, parameters, functools.partial(_find_conditions, self))
         return compiled
 
     SQLCompiler.as_sql = compile_and_announce

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
 from typing import Any
 
 from django.core.exceptions import EmptyResultSet, FullResultSet
 from django.db.models.expressions import Col
-from django.db.models.lookups import Exact, In
+from django.db.models.lookups import Exact, In, Lookup
 from django.db.models.sql.datastructures import BaseTable, Join
 from django.db.models.sql.where import AND, WhereNode
 
@@ -32,6 +33,30 @@ def selections(compiler: Any) -> list[Selection]:
             found.append(Selection(unquote(source.table_name).rpartition(".")[2], (condition,)))
     # `extra`, `RawSQL` and custom expressions insert arbitrary text, which can escape the AND.
     return found if found and all(is_self_contained(_sql(compiler, one)) for one in conjuncts) else []
+
+
+def texts(compiler: Any) -> list[Any]:
+    """Return the parameters that Django's own lookups compare with text columns."""
+    found: list[Any] = []
+    nodes = [] if compiler.query.combinator else [compiler.where]
+    for node in nodes:
+        if type(node) is WhereNode:
+            nodes += node.children
+        elif (
+            isinstance(node, Lookup)
+            and type(node).__module__ == Lookup.__module__
+            and type(node.lhs) is Col
+            and str(node.lhs.target.db_type(compiler.connection)).startswith(("varchar", "text"))
+            and node.rhs_is_direct_value()
+            and _is_plain(node.rhs)
+        ):
+            with contextlib.suppress(EmptyResultSet, FullResultSet):
+                found += compiler.compile(node)[1]
+    return found
+
+
+def _is_plain(value: object) -> bool:
+    return all(isinstance(one, str) for one in (value if isinstance(value, (list, tuple)) else [value]))
 
 
 def _sql(compiler: Any, node: Any) -> str:

@@ -5,14 +5,26 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from pycluster.client.patterns.freshness.rows import Selection
 
 log = logging.getLogger(__name__)
 
-Find: TypeAlias = Callable[[], Sequence[Selection]]
-"""Returns equalities that a statement's outermost WHERE clause joins with AND. Tables have no schemas."""
+
+class Conditions(NamedTuple):
+    """What an ORM knows about a statement's outermost WHERE clause.
+
+    Attributes:
+        selections: The equalities that it joins with AND. Tables have no schemas.
+        texts: The parameters that it compares with text columns, which therefore are not times.
+    """
+
+    selections: Sequence[Selection] = ()
+    texts: Sequence[object] = ()
+
+
+Find: TypeAlias = Callable[[], Conditions]
 
 _announced: ContextVar[tuple[str, object, Find] | None] = ContextVar("_announced", default=None)
 
@@ -22,13 +34,13 @@ def announce(sql: str, parameters: object, find: Find) -> None:
     _announced.set((sql, parameters, find))
 
 
-def take(sql: object, parameters: object) -> Sequence[Selection]:
-    """Return the equalities that were announced for exactly this statement, if any."""
+def take(sql: object, parameters: object) -> Conditions:
+    """Return the conditions that were announced for exactly this statement, if any."""
     if (announced := _announced.get()) is None or announced[1] is not parameters or announced[0] != sql:
-        return ()
+        return Conditions()
     _announced.set(None)
     try:
         return announced[2]()
     except Exception:  # custom fields and other versions of an ORM must not make the query fail
         log.warning("depending on whole tables, because a query's conditions are unreadable", exc_info=True)
-        return ()
+        return Conditions()

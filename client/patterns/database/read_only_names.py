@@ -22,6 +22,7 @@ _FUNCTIONS: Final = """
     age clock_timestamp current_timestamp date date_bin date_part date_trunc extract make_date make_interval
     make_timestamp now statement_timestamp timezone to_char to_date to_number to_timestamp
     transaction_timestamp daterange int4range int8range numrange tsrange tstzrange isempty
+    abbrev broadcast family host hostmask masklen netmask network set_masklen
     array_append array_cat array_length array_position array_remove array_to_string cardinality
     generate_series generate_subscripts unnest
     array_to_json json_agg json_array json_array_elements json_array_length json_build_array json_build_object

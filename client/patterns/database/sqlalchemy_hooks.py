@@ -132,13 +132,17 @@ def _on_execute(connection: Any, _cursor: Any, sql: str, parameters: Any, contex
     if connection.dialect.name != "postgresql":
         statement_hooks.note_unwatched(f"a {connection.dialect.name} database")
     elif recordings():
-        equalities.announce(sql, parameters, functools.partial(sqlalchemy_queries.selections, context))
+        equalities.announce(sql, parameters, functools.partial(_find_conditions, context))
     for load in running_loads.get():
         schemas = getattr(context, "execution_options", {}).get("schema_translate_map") or {}
         for name in load.tables:
             schema, _, table = name.rpartition(".")
             if translated := schemas.get(schema or None):
                 load.add_table(name, f"{translated}.{table}")
+
+
+def _find_conditions(context: Any) -> equalities.Conditions:
+    return equalities.Conditions(sqlalchemy_queries.selections(context), sqlalchemy_queries.texts(context))
 
 
 def _join_session(session: Session, _cause: object = None) -> None:

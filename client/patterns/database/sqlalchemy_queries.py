@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import collections
 import re
 from collections.abc import Iterator
 from typing import Any, Final
@@ -17,6 +18,7 @@ from sqlalchemy import (
     Grouping,
     Numeric,
     Select,
+    String,
     Table,
     TextClause,
 )
@@ -48,6 +50,27 @@ def selections(context: Any) -> list[Selection]:
             found.append(Selection(stored(table.name), (Condition(stored(column.name), values),)))
     parts = (one for criterion in statement._where_criteria for one in visitors.iterate(criterion))
     return [] if not found or any(map(_is_raw_sql, parts)) else found
+
+
+def texts(context: Any) -> list[Any]:
+    """Return the parameters that are compared with text columns."""
+    statement = getattr(getattr(context.compiled, "compile_state", None), "statement", None)
+    if not isinstance(statement, Select) or len(context.compiled_parameters) != 1:
+        return []
+    clauses = (one for criterion in statement._where_criteria for one in _conjuncts(criterion))
+    # A parameter that occurs twice is sent once, and its other use may be a time.
+    uses = collections.Counter(
+        one.key for one in visitors.iterate(statement) if isinstance(one, BindParameter)
+    )
+    return [
+        value
+        for one in clauses
+        if isinstance(one, BinaryExpression) and isinstance(one.left, Column)
+        if isinstance(one.left.type, String)
+        and isinstance(one.right, BindParameter)
+        and uses[one.right.key] == 1
+        for value in _values(context, one.right)
+    ]
 
 
 def _is_raw_sql(element: Any) -> bool:

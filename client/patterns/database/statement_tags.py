@@ -33,7 +33,7 @@ def followed_tables(reads: Reads, subscription: Subscription) -> Followed:
                     "security, whose policies are not followed; query its parent table instead"
                 )
             raise UncacheableError(
-                f"its query reads {table.names[0]}, which is not followed; see `pycluster follow --check`"
+                f"its query reads {table.names[0]}, which is not followed; see `pycluster status`"
             )
         found.append((followed, table.reference))
     if reads.indirection:

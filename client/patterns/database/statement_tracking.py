@@ -6,6 +6,7 @@ deletes have the versions that they had before the lookup. Those tags are read t
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import json
 import time
@@ -99,8 +100,9 @@ def track(watched: WatchedConnection, sql: object, parameters: object, can_query
             )
         yield from statement.check_declared()
         if running:
-            _check(watched, running, references.doubt or _parameter_doubt(parameters))
-            yield from statement.record(running, equalities.take(sql, parameters))
+            conditions = equalities.take(sql, parameters)
+            _check(watched, running, references.doubt or _parameter_doubt(parameters, conditions.texts))
+            yield from statement.record(running, conditions.selections)
     except (UncacheableError, LoopUnavailableError) as exc:
         reject_recordings(str(exc))
     except ClusterError as exc:
@@ -121,13 +123,15 @@ def _check(watched: WatchedConnection, running: Sequence[Recording], doubt: str)
         raise UncacheableError(doubt)
 
 
-def _parameter_doubt(parameters: object) -> str:
+def _parameter_doubt(parameters: object, texts: Sequence[object]) -> str:
+    exempt = collections.Counter(one for one in texts if isinstance(one, str))
     values: list[Any] = list(parameters.values()) if isinstance(parameters, Mapping) else [parameters]
     for value in values:
         if isinstance(value, (list, tuple)) or type(value).__name__.endswith("Multirange"):
             values += value
         elif isinstance(value, str):
-            if RELATIVE_TIMES(value):
+            exempt[value] -= 1
+            if exempt[value] < 0 and RELATIVE_TIMES(value):
                 return "a parameter of its query may be a relative time, such as 'now' or 'today'"
         elif hasattr(type(value), "lower_inc"):  # each driver has its own class for ranges
             values += value.lower, value.upper

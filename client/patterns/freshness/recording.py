@@ -62,6 +62,7 @@ class Recording(Load):
     Attributes:
         versions: The earliest reading of each tag and lease.
         is_outdated: Whether a dependency is known to have changed during the load.
+        has_skipped_query: Whether an ORM has answered a query itself, because no row can match.
     """
 
     def __init__(
@@ -70,7 +71,7 @@ class Recording(Load):
         super().__init__(name=name)
         self.tracker, self.subscription, self.ttl_ms, self.runner = tracker, subscription, ttl_ms, runner
         self.versions: Versions = {}
-        self.is_outdated = self._has_ended = False
+        self.is_outdated = self.has_skipped_query = self._has_ended = False
         self._keys: dict[bytes, int] = {}
         self._inputs: list[Input] = []
 
@@ -135,6 +136,8 @@ class Recording(Load):
             return None
         keys = group_keys(self._keys.items())
         listing = encode_listing(self.subscription, keys)
+        if not keys and self.has_skipped_query:
+            return None
         if not keys:
             self.reject("its loader has read no table through a watched connection")
         encoded = self._encode(keys, self.versions, listing)
