@@ -153,7 +153,7 @@ def test_busy_or_dead_node_applies_the_setting_when_it_recovers(up: Up, command_
         wait_until(lambda: "BUSY" in _ping_status(port), "the BUSY reply")
         done = command_line.run("config", "set", "hz", "20")
         assert (done.returncode, done.stdout) == (0, "set hz to 20 on all hosts\n")
-        assert f"{port}: not responding" in done.stderr
+        assert f"{port} has not applied hz: not responding" in done.stderr
         assert _value(port + 1, "hz") == "20"
         _node(port).script_kill()
         with pytest.raises(redis.ResponseError, match="killed"):
