@@ -98,7 +98,7 @@ class BackupOptions:
                 directory, start, BACKUPS, stated=self.folder, current=stored
             )
             if is_outdated:
-                click.echo(outdated_warning("the backup options"), err=True)
+                click.echo(outdated_warning("--backup-dir and the backup schedule"), err=True)
                 return start
         current = BackupOptions(self.folder, None, None).applied_to(directory)
         start, outdated = review_duties(

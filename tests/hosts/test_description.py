@@ -68,7 +68,7 @@ def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts:
     assert schedule_of(third) == (7_200, 5)
     up(first, "--backup-dir", "")
     first.cli.succeed("down")
-    assert "ignoring the backup options" in up(first, "--detach", *script, *backups)
+    assert "ignoring --backup-dir" in up(first, "--detach", *script, *backups)
     assert not Schedule.load(first.cli.path).folder
 
     # A changed script applies to all hosts, also if it returns to an earlier value.

@@ -14,6 +14,7 @@ import pytest
 import sqlalchemy as sa
 from psycopg.types.multirange import Multirange
 from psycopg.types.range import Range
+from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 from support.cached_reads import MAX_LAG_S, ORDERS_SQL, CountedReads, suspended
@@ -567,7 +568,9 @@ def test_argument_that_connects_to_another_database_bypasses_the_cache(shop, cap
     reads.warm()
     with psycopg.connect(shop.database.dsn, dbname="postgres") as other:
         sessions = Session(sa.create_engine(url)), AsyncSession(create_async_engine(url))
-        for source in (*sessions, sa.create_engine("sqlite://"), other):
+        by_class = Session(binds={Order: sa.create_engine(url)})
+        scoped = orm.scoped_session(orm.sessionmaker(sa.create_engine(url)))
+        for source in (*sessions, by_class, scoped, sa.create_engine("sqlite://"), other):
             before = reads.loads
             value(source=source)
             assert reads.loads == before + 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import sys
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
@@ -15,6 +15,8 @@ _CLASSES: Final = (
     ("sqlalchemy", "Connection", "engine"),
     ("sqlalchemy", "Engine", "engine"),
     ("sqlalchemy.orm", "Session", "bind"),
+    ("sqlalchemy.orm", "scoped_session", "registry"),
+    ("sqlalchemy.ext.asyncio", "async_scoped_session", "registry"),
     ("sqlalchemy.ext.asyncio", "AsyncSession", "sync_session"),
     ("sqlalchemy.ext.asyncio", "AsyncConnection", "sync_engine"),
     ("sqlalchemy.ext.asyncio", "AsyncEngine", "sync_engine"),
@@ -23,7 +25,7 @@ _CLASSES: Final = (
 
 def database_names(args: Iterable[object]) -> tuple[str, ...]:
     """Return the databases of the sessions, connections and engines among a call's arguments."""
-    return tuple(filter(None, map(_database_name, args)))
+    return tuple(name for arg in args for name in _database_names(arg) if name)
 
 
 def are_unfollowed(names: Collection[str], trackers: Collection[FreshnessTracker]) -> bool:
@@ -38,14 +40,23 @@ def are_unfollowed(names: Collection[str], trackers: Collection[FreshnessTracker
     return True
 
 
-def _database_name(arg: Any) -> str | None:
+def _database_names(arg: Any) -> Iterator[str | None]:
     kind: Any = type(arg)
-    if (attribute := _attribute_of(kind)) == "info":
-        return None if arg.closed else str(arg.info.dbname)
-    if attribute == "engine":
-        url = arg.engine.url
-        return url.database if url.drivername.startswith("postgresql") else f"{url.drivername}://"
-    return None if attribute is None else _database_name(getattr(arg, attribute, None))
+    match _attribute_of(kind):
+        case "info" if not arg.closed:
+            yield str(arg.info.dbname)
+        case "engine":
+            url = arg.engine.url
+            yield url.database if url.drivername.startswith("postgresql") else f"{url.drivername}://"
+        case "registry":
+            yield from _database_names(arg.registry())
+        case "bind":
+            # The attribute `binds` is private before SQLAlchemy 2.1.
+            binds = getattr(arg, "binds", None) or getattr(arg, "_Session__binds", {})
+            for bind in (arg.bind, *binds.values()):
+                yield from _database_names(bind)
+        case "sync_session" | "sync_engine" as attribute:
+            yield from _database_names(getattr(arg, attribute))
 
 
 @functools.lru_cache(maxsize=256)
