@@ -1,5 +1,6 @@
 """Backup, import and restore on three hosts: a tool reads current data, or fails."""
 
+import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -107,13 +108,16 @@ def test_partitioned_host_is_not_backed_up_in_acknowledged_mode(
 
 
 def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
-    lan: Lan, hosts: tuple[Host, ...], outside: Host, tmp_path: Path
+    lan: Lan, hosts: tuple[Host, ...], outside: Host, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     start(hosts, "eventual")
     outside.up("--nodes", "1", "--replicas", "0", "--plain-port", str(PLAIN_PORT))
     lost, survivor, _third = hosts
     folder, address = tmp_path / "backups", lost.machine.address
     lost.cli.succeed("backup", str(folder / "healthy"))
+    obstacle = lost.machine.run(socket.socket)
+    request.addfinalizer(obstacle.close)
+    obstacle.bind((address, NEW_PORT))
     with first_host_partitioned(lan, hosts):
         assert_all_refused(
             *backup_commands(lost, outside, folder),
@@ -122,7 +126,7 @@ def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
             (lost, ["restore", str(folder / "healthy"), "--dry-run"]),
         )
         assert [path.name for path in folder.iterdir()] == ["healthy"]
-        # The partitioned host misses the creation of this shard, and never gets a node for it.
+        # The partitioned host misses the creation of this shard, and cannot open its port when it returns.
         survivor.cli.succeed("up", "--plain-port", str(NEW_PORT))
         survivor.machine.run(lambda: connect(survivor.machine.address, NEW_PORT).set("key", "after-the-cut"))
     wait_until(lambda: len(lost.cluster_map.shards) == 3, "the new shard in the cluster map")
