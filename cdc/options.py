@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 @attrs.frozen
 class Scope:
-    """What the user has chosen to follow.
+    """The tables and schemas to follow.
 
     Attributes:
         tables: The columns to follow, by the table's name as the user gave it.

@@ -38,7 +38,7 @@ class Duty:
 
     @property
     def description(self) -> str:
-        """What the host does, as a phrase."""
+        """The duty as a noun phrase, for messages."""
         return "the scheduled backups" if self.kind == BACKUPS else f"the follower of {self.subject}"
 
     @property

@@ -71,7 +71,7 @@ def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts:
     assert "ignoring --backup-dir" in up(first, "--detach", *script, *backups)
     assert not Schedule.load(first.cli.path).folder
 
-    # A changed script applies to all hosts, also if it returns to an earlier value.
+    # A changed script applies to all hosts, even if it returns to an earlier value.
     for timeout_s in (8, 7):
         first.cli.succeed("down")
         first.cli.succeed("up", "--detach", "--cache-port", f"6380,timeout={timeout_s}")

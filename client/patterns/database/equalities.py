@@ -13,7 +13,7 @@ log = logging.getLogger(__name__)
 
 
 class Conditions(NamedTuple):
-    """What an ORM knows about a statement's outermost WHERE clause.
+    """The conditions of a statement's outermost WHERE clause, as an ORM reports them.
 
     Attributes:
         selections: The equalities that it joins with AND. Tables have no schemas.

@@ -113,7 +113,7 @@ class Table:
 
 @attrs.frozen
 class Reads:
-    """What a query reads.
+    """The relations that a query reads.
 
     Attributes:
         tables: The tables, including those that its views and row security policies read.

@@ -1,4 +1,4 @@
-"""What the hooks of all drivers do around a statement, so that loads learn which tables they read."""
+"""The steps that every driver's hooks run around a statement, to record the tables that a load reads."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Records the dependencies of a loader's statement, and checks declared ones. Does no I/O.
 
-What a query reads is looked up once per shape. The result is reused while the tags that DDL on its tables
+A query's tables are looked up once per shape. The result is reused while the tags that DDL on its tables
 deletes have the versions that they had before the lookup. Those tags are read together with the query's own.
 """
 
@@ -68,7 +68,7 @@ Actions: TypeAlias = Generator[str | CacheCall | None, Any, R]
 
 @attrs.define
 class _Shape:
-    """What the queries with the same references read.
+    """The relations that the queries with the same references read.
 
     Attributes:
         reads: The result of the lookup.
