@@ -9,6 +9,7 @@ from pathlib import Path
 import trio
 
 from pycluster.runtime import clock
+from pycluster.runtime.backoff import backoff_delay
 from pycluster.runtime.parsing.text import split_lines
 from pycluster.supervisor.backups.folders import ForeignDirectoryError, LockedDirectory, is_owned_directory
 from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX, Schedule, backup_name, list_backups
@@ -16,8 +17,11 @@ from pycluster.supervisor.errors import InputError
 
 log = logging.getLogger(__name__)
 
-RETRY_DELAY_S = 600
-"""Delay before a failed backup is retried, unless the backup interval is shorter."""
+RETRY_INITIAL_S = 10
+"""Delay before the first retry. A backup can fail because a host is removed or fails while it runs."""
+RETRY_FACTOR = 4
+RETRY_MAX_S = 600
+"""Longest delay before a failed backup is retried, unless the backup interval is shorter."""
 CHECK_INTERVAL_S_MAX = 60
 """Longest single sleep, because the wall clock can be changed and the machine can be suspended."""
 
@@ -71,9 +75,13 @@ class BackupScheduler:
             return CHECK_INTERVAL_S_MAX
         folder, cluster_id = Path(schedule.folder), self._cluster_id()
         retry_now, self._retry_now = self._retry_now, False
-        due_ms = max(_own_backups(folder, cluster_id).values(), default=0) + schedule.every_s * 1_000
-        if schedule.failures and not retry_now:
-            due_ms = max(due_ms, schedule.failures[-1].unix_ms + min(schedule.every_s, RETRY_DELAY_S) * 1_000)
+        newest_ms = max(_own_backups(folder, cluster_id).values(), default=0)
+        due_ms = newest_ms + schedule.every_s * 1_000
+        failures = [one for one in schedule.failures if one.unix_ms >= newest_ms]
+        if failures and not retry_now:
+            limit_s = min(schedule.every_s, RETRY_MAX_S)
+            retry_s = backoff_delay(RETRY_INITIAL_S, limit_s, len(failures) - 1, RETRY_FACTOR)
+            due_ms = max(due_ms, failures[-1].unix_ms + retry_s * 1_000)
         if (delay_s := (due_ms - clock.unix_ms()) / 1_000) > 0:
             return delay_s
         if not await trio.to_thread.run_sync(_remove_partial_backups, folder, cluster_id):

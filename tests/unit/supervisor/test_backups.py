@@ -90,10 +90,10 @@ async def test_failure_is_reported_until_a_backup_succeeds(
 ) -> None:
     harness.problem = "the disk is full"
     await harness.run(1_500)
-    assert [at_s // 60 for at_s in harness.attempts_s] == [0, 10, 20]
+    assert harness.attempts_s == [0, 10, 50, 210, 810, 1_410]
     assert last_backup_error(harness.directory, CLUSTER).endswith("backup failed: the disk is full")
     watcher = EventWatcher(ClusterDirectory(harness.directory))
-    assert [str(each) for each in await watcher.poll()] == ["backup failed: the disk is full"] * 3
+    assert [str(each) for each in await watcher.poll()] == ["backup failed: the disk is full"] * 6
     assert await watcher.poll() == []
     harness.problem = ""
     scheduler = BackupScheduler(harness.directory, lambda: CLUSTER, harness.take_backup)
@@ -101,7 +101,16 @@ async def test_failure_is_reported_until_a_backup_succeeds(
     with trio.move_on_after(60):
         await scheduler.run()
     assert last_backup_error(harness.directory, CLUSTER) == ""
-    assert len(Schedule.load(harness.directory).failures) == 3
+    assert len(Schedule.load(harness.directory).failures) == 6
+
+
+async def test_retry_delay_is_reset_by_a_successful_backup(
+    harness: BackupHarness, autojump_clock: MockClock
+) -> None:
+    for problem, seconds in (("a host was removed", 100), ("", 200), ("a host has failed", 3_530)):
+        harness.problem = problem
+        await harness.run(seconds)
+    assert harness.attempts_s == [0, 10, 50, 210, 3_810, 3_820]
 
 
 async def test_retention_ignores_other_clusters_and_unrelated_files(
