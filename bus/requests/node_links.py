@@ -91,7 +91,7 @@ class NodeLinks:
                 raise HelloRefusedError(f"process {hello.pid} has exited")
             self._handle_hello(incarnation, hello)
         except HelloRefusedError as exc:
-            log.warning("rejected a node's hello: %s", exc)
+            log.debug("rejected a node's hello: %s", exc)  # the node logs a warning
             await frames.send(encode(HelloRefused(reason=str(exc))))
             return
         self._runner.watch_process(incarnation, process, _open_heartbeat_page(hello))

@@ -165,6 +165,7 @@ class BusLink:
         self._shard_state = shard_state
         self._rng = rng
         self._backoff = ExponentialBackoff(RECONNECT_INITIAL_MS, RECONNECT_MAX_MS)
+        self._refusal = ""
         self._sent_hello: NodeHello | None = None
         self._sent_stats: NodeStats | None = None
         self._frames: FrameStream | None = None
@@ -322,6 +323,7 @@ class BusLink:
                 await self._send(frames, self._sent_hello)
                 self._member.apply(await self._receive_welcome(frames))
                 self._backoff.reset()
+                self._refusal = ""
                 await self._exchange_messages(frames)
         except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
             reason = (isinstance(exc, OSError) and exc.strerror) or str(exc) or type(exc).__name__
@@ -340,7 +342,10 @@ class BusLink:
                 except ValueError as exc:
                     raise MessageError(f"the parts of a view are inconsistent: {exc}") from exc
             case HelloRefused(reason=reason):
-                log.warning("the bus rejected this node: %s", reason)
+                # The nodes of a removed host are rejected until the host is stopped.
+                if reason != self._refusal:
+                    log.warning("the bus rejected this node: %s", reason)
+                self._refusal = reason
                 raise _LinkLostError("refused")
             case message:
                 raise MessageError(

@@ -354,6 +354,24 @@ async def test_link_reconnects_after_every_kind_of_failure(
         nursery.cancel_scope.cancel()
 
 
+async def test_repeated_refusal_is_logged_once(
+    socket_path: Path, member: RecordingMember, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
+) -> None:
+    replies = iter([HelloRefused(reason="not a member")] * 3)
+
+    async def bus(frames: FrameStream) -> None:
+        await receive(frames)
+        await frames.send(encode(next(replies, NodeWelcome(view=VIEW))))
+        await trio.sleep_forever()
+
+    with trio.fail_after(WAIT_TIMEOUT_S):
+        await listen(socket_path, nursery, bus)
+        start(nursery, socket_path, member)
+        await member.views.receive()
+        nursery.cancel_scope.cancel()
+    assert caplog.text.count("the bus rejected this node: not a member") == 1
+
+
 async def test_repeated_connection_failures_are_logged_once(
     socket_path: Path, member: RecordingMember, nursery: trio.Nursery, caplog: pytest.LogCaptureFixture
 ) -> None:
