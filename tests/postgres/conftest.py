@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from client_servers.timeouts import long_default_timeouts  # noqa: F401
 from support.followed_database import FollowedDatabase
+from support.followed_shop import Shop
 
 from pycluster.chaos.postgres import PostgresError, PostgresServer, find_programs
 from pycluster.supervisor.testing.local_cluster import LocalCluster
@@ -35,3 +36,22 @@ def database(
     """A new database. Create tables with `execute`, and then start a follower with `follow`."""
     with closing(FollowedDatabase(postgres, cache_cluster.url, tmp_path)) as created:
         yield created
+
+
+@pytest.fixture(scope="module")
+def module_shop(
+    postgres: PostgresServer, cache_cluster: LocalCluster, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Shop]:
+    directory = tmp_path_factory.mktemp("follower")
+    with closing(FollowedDatabase(postgres, cache_cluster.url, directory)) as database:
+        yield (shop := Shop(database))
+        shop.connection.close()
+        shop.engine.dispose()
+
+
+@pytest.fixture
+def shop(module_shop: Shop) -> Shop:
+    """The module's followed schema, with all earlier commits reflected and no warning suppressed."""
+    module_shop.db.sync()
+    module_shop.db._tracker._warned_ns.clear()
+    return module_shop

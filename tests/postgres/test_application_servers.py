@@ -37,7 +37,7 @@ SERVERS = {
 }
 
 
-@pytest.mark.extended(reason="test_waiting_callers.py and test_automatic_dependencies.py cover the parts")
+@pytest.mark.extended(reason="test_waiting_callers.py and test_automatic_*.py cover the parts")
 @pytest.mark.parametrize("server", SERVERS)
 def test_cache_adds_no_errors_and_no_stale_responses(database, tmp_path, server):
     database.execute(ORDERS_SQL + SCHEMA_SQL)

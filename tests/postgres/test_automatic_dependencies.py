@@ -1,14 +1,10 @@
 """`depends=db` with psycopg and SQLAlchemy, and a real follower. `django_cases.py` covers Django."""
 
-import asyncio
 import contextlib
-import contextvars
-import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-import anyio
 import psycopg
 import pytest
 import sqlalchemy as sa
@@ -16,124 +12,13 @@ from psycopg.types.multirange import Multirange
 from psycopg.types.range import Range
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
-from support.cached_reads import MAX_LAG_S, ORDERS_SQL, CountedReads, suspended
-from support.followed_database import FollowedDatabase
+from sqlalchemy.orm import Session
+from support.cached_reads import MAX_LAG_S, ORDERS_SQL, CountedReads
+from support.followed_shop import COUNTER, INCREMENT, Order, assert_not_cached
 
-from pycluster.client import AsyncCluster
-from pycluster.client.patterns import AsyncCache, Cache, Database
+from pycluster.client.patterns import Cache, Database
 from pycluster.client.patterns.database import psycopg_hooks, relations
-from pycluster.client.patterns.freshness import loads
 from pycluster.client.patterns.freshness.recording import Recording
-
-BLOCKING_DRIVER = ASYNC_DRIVER = "postgresql+psycopg"
-SCHEMA_SQL = """
-CREATE INDEX ON orders (user_id);
-CREATE TABLE counters (id int PRIMARY KEY, n int); INSERT INTO counters VALUES (1, 0);
-CREATE TABLE audit (id serial PRIMARY KEY);
-CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id);
-CREATE TABLE events_low PARTITION OF events FOR VALUES FROM (0) TO (100);
-CREATE TABLE events_high PARTITION OF events FOR VALUES FROM (100) TO (200);
-CREATE TABLE animals (id int PRIMARY KEY); CREATE TABLE cats (PRIMARY KEY (id)) INHERITS (animals);
-CREATE TABLE notes (id int PRIMARY KEY); INSERT INTO notes VALUES (1), (2);
-CREATE TABLE shares (id int PRIMARY KEY);
-CREATE TABLE private (id int PRIMARY KEY); ALTER TABLE private ENABLE ROW LEVEL SECURITY;
-CREATE POLICY own ON private USING (id = current_setting('app.user')::int);
-CREATE TABLE events_secured PARTITION OF events FOR VALUES FROM (200) TO (300);
-ALTER TABLE events_secured ENABLE ROW LEVEL SECURITY;
-CREATE VIEW late AS SELECT 'now'::text::date > '2000-01-01' FROM counters;
-CREATE TABLE keyless (id int);
-CREATE SCHEMA tenant; CREATE TABLE tenant.counters (id int PRIMARY KEY, n int);
-INSERT INTO tenant.counters VALUES (1, 0);
-CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM orders;
-CREATE VIEW recent AS SELECT id FROM orders WHERE CURRENT_DATE > '2000-01-01';
-CREATE FUNCTION order_count() RETURNS int8 IMMUTABLE LANGUAGE sql AS 'SELECT count(*) FROM orders';
-CREATE FUNCTION doubled(counters) RETURNS int LANGUAGE sql AS 'SELECT 2 * $1.n';
-CREATE FUNCTION plus_orders(int, int) RETURNS int LANGUAGE sql AS 'SELECT count(*)::int FROM orders';
-CREATE OPERATOR ### (FUNCTION = plus_orders, LEFTARG = int, RIGHTARG = int);
-CREATE AGGREGATE sum_orders(int) (SFUNC = plus_orders, STYPE = int);
-CREATE VIEW counted AS SELECT order_count() FROM counters;
-CREATE VIEW plain AS TABLE counters;
-CREATE EXTENSION citext;
-"""
-COUNTER, INCREMENT = "SELECT n FROM counters", "UPDATE counters SET n = n + 1"
-
-
-class Base(DeclarativeBase):
-    pass
-
-
-class Order(Base):
-    __tablename__ = "orders"
-    id: Mapped[int] = mapped_column(primary_key=True)
-    user_id: Mapped[int]
-    item: Mapped[str]
-
-
-class Shop:
-    """A followed schema, and a watched connection in autocommit mode."""
-
-    def __init__(self, database):
-        database.execute(ORDERS_SQL + SCHEMA_SQL)
-        self.database, self.numbers = database, itertools.count(1)
-        self.follower = database.follow(args=("--schema=public", "--schema=tenant")).process.pid
-        self.cache = Cache(database.client, prefix=f"{database.name}:")
-        self.db = Database(self.cache, database.name, max_lag=MAX_LAG_S)
-        self.connection = self.connect()
-        self.engine = sa.create_engine(database.dsn.replace("postgresql", BLOCKING_DRIVER))
-
-    def connect(self, autocommit=True, **options):
-        return self.db.watch(psycopg.connect(self.database.dsn, autocommit=autocommit, **options))
-
-    def rows(self, sql, connection=None):
-        return [list(row) for row in (connection or self.connection).execute(sql)]
-
-    def write(self, sql, *params):
-        self.database.execute(sql, *params)
-        self.db.sync()
-
-    def cached(self, loader, **options):
-        """Cache a function without arguments, or a query, under a new key."""
-        reads = CountedReads()
-        options.setdefault("depends", self.db)
-
-        @self.cache.cached(600, key=f"value:{next(self.numbers)}", **options)
-        def value():
-            return reads.loaded(self.rows(loader) if isinstance(loader, str) else loader())
-
-        reads.function = value
-        return reads
-
-    def assert_tracks(self, reads, write, uncached):
-        """Assert that the first call is cached, that it survives an unrelated write, and reflects `write`."""
-        before = reads.function()
-        self.write("INSERT INTO audit DEFAULT VALUES")
-        assert reads.is_hit()
-        self.write(write)
-        assert reads.function() == uncached() != before
-        assert reads.is_hit()
-
-
-@pytest.fixture(scope="module")
-def followed(postgres, cache_cluster, tmp_path_factory):
-    directory = tmp_path_factory.mktemp("follower")
-    with contextlib.closing(FollowedDatabase(postgres, cache_cluster.url, directory)) as database:
-        shop = Shop(database)
-        yield shop
-        shop.connection.close()
-        shop.engine.dispose()
-
-
-@pytest.fixture
-def shop(followed):
-    followed.db.sync()
-    followed.db._tracker._warned_ns.clear()
-    return followed
-
-
-def assert_not_cached(reads, caplog, reason):
-    assert [reads.is_hit() for _ in range(3)] == [False] * 3
-    assert sum(reason in message for message in caplog.messages) == 1, caplog.text
 
 
 @pytest.mark.parametrize(
@@ -239,7 +124,8 @@ def test_view_is_in_doubt_unless_a_schema_is_followed(database, caplog):
     database.follow("orders")
     db = Database(cache := Cache(database.client, prefix=database.name), database.name, max_lag=MAX_LAG_S)
     with db.watch(psycopg.connect(database.dsn, autocommit=True)) as connection:
-        cache.get_or_load("items", lambda: connection.execute("TABLE items").fetchall(), 600, depends=db)
+        for _ in range(2):  # see `Shop`
+            cache.get_or_load("items", lambda: connection.execute("TABLE items").fetchall(), 600, depends=db)
     assert "the view public.items, which requires `pycluster follow --schema`" in caplog.text
 
 
@@ -374,108 +260,6 @@ def test_refresh_records_new_dependencies_and_never_serves_a_changed_row(shop):
     shop.assert_tracks(reads, INCREMENT, lambda: shop.rows(COUNTER))
 
 
-@pytest.mark.parametrize("is_inner_cached", [False, True])
-@pytest.mark.parametrize("is_inner_declared", [False, True])
-def test_inner_call_passes_its_dependencies_outwards(shop, is_inner_cached, is_inner_declared):
-    inner = shop.cached(COUNTER, depends=[shop.db.rows("counters")] if is_inner_declared else shop.db)
-    if is_inner_cached:
-        inner.warm()
-    shop.assert_tracks(
-        shop.cached(shop.cached(inner.function).function), INCREMENT, lambda: shop.rows(COUNTER)
-    )
-
-
-@pytest.mark.parametrize("is_inner_declared", [False, True])
-def test_own_commit_is_reflected_while_the_follower_lags(shop, is_inner_declared):
-    (
-        inner := shop.cached(COUNTER, depends=[shop.db.rows("counters")] if is_inner_declared else shop.db)
-    ).warm()
-    (outer := shop.cached(inner.function)).warm()
-    with suspended(shop.follower):
-        shop.connection.execute(INCREMENT)
-        assert outer.function() == shop.rows(COUNTER)
-
-
-def test_inner_hit_that_is_invalidated_during_the_outer_load_is_not_kept(shop):
-    (inner := shop.cached(COUNTER)).warm()
-    outer: CountedReads = shop.cached(lambda: [inner.function(), outer.loads or shop.write(INCREMENT)])
-    assert outer.function()[0] != shop.rows(COUNTER)
-    assert outer.function()[0] == shop.rows(COUNTER)
-
-
-def test_cached_inputs_without_dependencies_are_in_doubt(shop, caplog):
-    plain = shop.cached(lambda: 1, depends=())
-    for read in (
-        plain.function,
-        lambda: shop.cache.get("any"),
-        lambda: len(shop.cache.get_or_load_many([1], dict.fromkeys, 600)),
-    ):
-        reads = shop.cached(lambda read=read: [read(), shop.rows(COUNTER)])
-        assert_not_cached(reads, caplog, "a cached value without `depends`")
-
-
-def test_unwatched_connection_is_in_doubt(shop, caplog):
-    reads = shop.cached(
-        lambda: [shop.rows(COUNTER), shop.database.execute("SELECT count(*) FROM cats")[0][0]]
-    )
-    assert_not_cached(reads, caplog, "db.watch")
-
-
-def test_threads_need_the_context_of_the_loader(shop, caplog):
-    def in_new_thread():
-        (thread := threading.Thread(target=shop.rows, args=["TABLE cats"])).start()
-        thread.join()
-
-    with ThreadPoolExecutor(1) as pool:
-        for read in (in_new_thread, lambda: pool.submit(shop.rows, "TABLE cats").result()):
-            reads = shop.cached(lambda read=read: [shop.rows(COUNTER), read()])
-            assert_not_cached(reads, caplog, "in another thread")
-        reads = shop.cached(lambda: pool.submit(contextvars.copy_context().run, shop.rows, COUNTER).result())
-        shop.assert_tracks(reads, INCREMENT, lambda: shop.rows(COUNTER))
-
-
-def in_pool(function):
-    with ThreadPoolExecutor(1) as pool:
-        return pool.submit(function).result()
-
-
-@pytest.mark.parametrize("inner", ["hit", "miss", "declared", "plain", "get", "nested", "executor"])
-def test_cached_call_in_a_thread_without_the_context_is_in_doubt(shop, caplog, inner):
-    depends = {"declared": [shop.db.rows("counters")], "plain": ()}.get(inner, shop.db)
-    (counter := shop.cached(COUNTER, depends=depends)).warm()
-
-    async def in_executor():
-        return await asyncio.get_running_loop().run_in_executor(None, counter.function)
-
-    read = {
-        "miss": lambda: in_pool(shop.cached(COUNTER).function),
-        "get": lambda: in_pool(lambda: shop.cache.get("any")),
-        "nested": lambda: in_pool(lambda: in_pool(counter.function)),
-        "executor": lambda: asyncio.run(in_executor()),
-    }.get(inner, lambda: in_pool(counter.function))
-    assert_not_cached(shop.cached(lambda: [shop.rows("TABLE cats"), read()]), caplog, "in another thread")
-
-
-def test_cached_call_in_a_thread_with_the_context_passes_its_dependencies_outwards(shop):
-    (inner := shop.cached(COUNTER)).warm()
-    outer = shop.cached(lambda: asyncio.run(asyncio.to_thread(inner.function)))
-    shop.assert_tracks(outer, INCREMENT, lambda: shop.rows(COUNTER))
-
-
-def test_declared_list_is_checked_in_a_thread_without_the_context(shop, caplog, monkeypatch):
-    def outer(read):
-        return shop.cached(lambda: [shop.rows(COUNTER), in_pool(read)], depends=[shop.db.rows("counters")])
-
-    monkeypatch.setattr(loads, "_has_warned", False)
-    plain, inner = shop.cached(lambda: 1, depends=()), shop.cached(COUNTER)
-    plain.warm()
-    outer(plain.function).warm()
-    assert "give it `depends` too" in caplog.text
-    outer(lambda: shop.rows("TABLE notes")).warm()
-    assert "reads public.notes, which its `depends` omits" in caplog.text
-    assert_not_cached(outer(inner.function), caplog, "in another thread")
-
-
 def test_callers_of_an_uncacheable_value_do_not_take_turns(shop):
     waiters, first, together = 3, threading.Lock(), threading.Barrier(3, timeout=30)
     read_through, joined = shop.cache._read_through, threading.Semaphore(0)
@@ -586,50 +370,3 @@ def test_object_from_the_identity_map_is_in_doubt(shop, caplog):
         assert_not_cached(
             reads, caplog, "cached.<locals>.value, because its loader got a Order from the identity"
         )
-
-
-@pytest.mark.parametrize("source", ["psycopg", "sqlalchemy", "asyncio thread", "trio thread"])
-def test_async_loader_is_tracked(shop, cache_cluster, source):
-    async def main():
-        engine = create_async_engine(shop.database.dsn.replace("postgresql", ASYNC_DRIVER))
-
-        async def read():
-            if source == "psycopg":
-                async with await psycopg.AsyncConnection.connect(shop.database.dsn) as connection:
-                    return [list(row) async for row in await db.watch(connection).execute(COUNTER)]
-            if source == "sqlalchemy":
-                async with AsyncSession(engine) as session:
-                    return [[await session.scalar(sa.text(COUNTER))]]
-            return await anyio.to_thread.run_sync(shop.rows, COUNTER)
-
-        async with AsyncCluster(*cache_cluster.address) as client:
-            cache, reads = AsyncCache(client, prefix=shop.cache.prefix), CountedReads()
-            db = Database(cache, shop.database.name, max_lag=MAX_LAG_S)
-
-            @cache.cached(600, key=f"value:{next(shop.numbers)}", depends=db)
-            async def value():
-                return reads.loaded(await read())
-
-            reads.function = value
-            for _ in range(2):
-                shop.write(INCREMENT)
-                assert await value() == shop.rows(COUNTER)
-                assert await reads.is_hit_async()
-        if source == "sqlalchemy":
-            await engine.dispose()
-
-    with mock.patch("pycluster.client.patterns.steps.runners.LOOP_TIMEOUT_S", 60):
-        anyio.run(main, backend="trio" if source == "trio thread" else "asyncio")
-
-
-def test_blocking_query_in_the_event_loop_is_in_doubt(shop, cache_cluster, caplog):
-    async def load():
-        return shop.rows(COUNTER)
-
-    async def main():
-        async with AsyncCluster(*cache_cluster.address) as client:
-            cache = AsyncCache(client, prefix=shop.cache.prefix)
-            return await cache.get_or_load("blocking", load, 600, depends=Database(cache, shop.database.name))
-
-    assert asyncio.run(main()) == shop.rows(COUNTER)
-    assert "a blocking query in the event loop" in caplog.text

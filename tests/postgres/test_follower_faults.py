@@ -86,10 +86,13 @@ def test_prepared_transaction_takes_effect_at_its_commit(database):
         assert query.is_hit() == is_hit
 
 
-def test_value_from_a_standby_is_cached_only_if_the_follower_lists_a_replica(database, caplog):
+@pytest.mark.parametrize("is_watched", [True, False])
+def test_value_from_a_standby_is_cached_only_if_the_follower_lists_a_replica(database, caplog, is_watched):
     with PostgresServer(SETTINGS, primary=database.server) as standby:
         dsn, query = standby.dsn(database.name), CachedQuery(database, user_id=1)
-        with query.db.watch(psycopg.connect(dsn, autocommit=True)) as reader:
+        with psycopg.connect(dsn, autocommit=True) as reader:
+            if is_watched:
+                query.db.watch(reader)
             follower = database.follow("orders:user_id")
             assert [read_from(query, reader).is_hit() for _ in range(2)] == [False, False]
             assert "list it with `pycluster follow --replica`" in caplog.text

@@ -1,5 +1,6 @@
 """Callers that wait for another caller's load while they hold what that load needs."""
 
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -95,6 +96,7 @@ def test_waiter_whose_table_lock_blocks_a_migration_loads_for_itself(database, e
 
 
 def test_connection_of_a_running_loader_does_not_count_for_other_callers(database, engine, monkeypatch):
+    all_drivers = holders.DRIVERS
     monkeypatch.setattr(holders, "_checkouts", {})
     monkeypatch.setattr(holders, "DRIVERS", ("psycopg",))
     cache = Cache(database.client, prefix=database.name)
@@ -107,5 +109,12 @@ def test_connection_of_a_running_loader_does_not_count_for_other_callers(databas
         assert cache.get_or_load("price", load, 600) == [True, False]
         assert thread.submit(holders.may_hold_connection).result()
     assert not holders.may_hold_connection()
+    with monkeypatch.context() as patch:
+        patch.setattr(holders, "DRIVERS", all_drivers)
+        for name in all_drivers:
+            patch.delitem(sys.modules, name, raising=False)
+        assert not holders.may_hold_connection()
+        patch.setitem(sys.modules, "psycopg_pool", object())
+        assert holders.may_hold_connection()
     monkeypatch.setattr(holders, "_sqlalchemy_drivers", set())
     assert holders.may_hold_connection()

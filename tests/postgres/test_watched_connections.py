@@ -30,7 +30,6 @@ from pycluster.client.patterns.freshness import loads
 
 INSERT = "INSERT INTO orders (user_id, item) VALUES (%s, 'new')"
 SELECT = "SELECT item FROM orders WHERE user_id = %s"
-BLOCKING_DRIVER = ASYNC_DRIVER = "postgresql+psycopg"
 
 
 class Base(DeclarativeBase):
@@ -47,14 +46,15 @@ class Order(Base):
 class Shop(CountedReads):
     """A followed table of orders, and a cached function that runs the query that it is given."""
 
-    def __init__(self, database, cluster):
+    def __init__(self, database, cluster, driver, async_driver):
         super().__init__()
         database.execute(ORDERS_SQL)
         self.database, self.cluster, self.users = database, cluster, itertools.count(1)
         self.follower = database.follow("orders:id,user_id").process.pid
         self.cache = Cache(database.client, prefix=f"{database.name}:")
         self.db = Database(self.cache, database.name, max_lag=MAX_LAG_S)
-        self.engine = sa.create_engine(database.dsn.replace("postgresql", BLOCKING_DRIVER))
+        self.engine = sa.create_engine(database.dsn.replace("postgresql", f"postgresql+{driver}"))
+        self.async_url = database.dsn.replace("postgresql", f"postgresql+{async_driver}")
 
         @self.cache.cached(600, key="items:{user}", depends=[self.db.rows(Order, user="{user}")])
         def items(user, source=None):
@@ -91,11 +91,11 @@ class Shop(CountedReads):
             yield cache, db, reads
 
 
-@pytest.fixture(scope="module")
-def shop(postgres, cache_cluster, tmp_path_factory):
+@pytest.fixture(scope="module", params=[("psycopg", "psycopg"), ("psycopg2", "asyncpg")], ids="-".join)
+def shop(postgres, cache_cluster, tmp_path_factory, request):
     directory = tmp_path_factory.mktemp("follower")
     with contextlib.closing(FollowedDatabase(postgres, cache_cluster.url, directory)) as database:
-        shop = Shop(database, cache_cluster)
+        shop = Shop(database, cache_cluster, *request.param)
         yield shop
         shop.engine.dispose()
 
@@ -392,7 +392,7 @@ def test_async_sessions_of_concurrent_tasks_are_independent(shop, user):
         return list(await asyncio.create_task(session.scalars(sa.select(Order.item).filter_by(user=user))))
 
     async def main():
-        engine = create_async_engine(shop.database.dsn.replace("postgresql", ASYNC_DRIVER))
+        engine = create_async_engine(shop.async_url)
         written, checked = asyncio.Event(), asyncio.Event()
         async with shop.async_reads(read) as (_, db, reads):
 

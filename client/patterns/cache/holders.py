@@ -16,6 +16,7 @@ from typing import Any, Final
 
 DRIVERS: Final = (
     *("psycopg", "psycopg2", "asyncpg", "pg8000", "aiopg"),
+    *("psycopg_pool", "psycopg2.pool", "asyncpg.pool"),  # these can be in use in addition to an ORM's pool
     *("MySQLdb", "pymysql", "mysql", "mariadb", "aiomysql", "asyncmy"),
     *("oracledb", "cx_Oracle", "pyodbc", "pymssql", "aiosqlite"),
 )
@@ -44,6 +45,8 @@ def may_hold_connection() -> bool:
         if wrapper.connection is not None or asyncio._get_running_loop() is not None:
             return True
         known_drivers.add(_package(getattr(getattr(wrapper, "Database", None), "__name__", "")))
+        if getattr(wrapper, "_connection_pools", None):
+            known_drivers.add("psycopg_pool")
     return any(sys.modules.get(name) and name not in known_drivers for name in DRIVERS)
 
 

@@ -116,18 +116,21 @@ class LoadAndStore(Lookup):
         try:
             if claim is None or (subscription := tracker.subscription) is None:
                 return (yield from self._load_and_encode(request, claim, flight, tags))
-            request.source._install_hooks()
+            library_count = request.source._install_hooks()
             ttl_ms, name = policy.ttl_ms + policy.stale_ms, request.loader_name
             # The encoding belongs to the load, because it can evaluate a lazy query.
             with Recording(tracker, subscription, ttl_ms, name, self.new_runner()) as recording:
                 result, encode, fresh_ms = yield from self._load_and_encode(request, claim, flight, tags)
             if encode is None or flight.is_private:
                 return result, encode, fresh_ms
+            # The statements of a driver that the loader has imported were not seen.
+            recording.is_outdated |= request.source._install_hooks() != library_count
             try:
                 found = yield from recording.finish(TAG_LIST_BYTES_MAX - len(tags))
             except ClusterError as exc:
                 self.handle_cluster_error(exc, request.key)
             if found is not None:
+                tracker.is_confirmed = True
                 self._remember_listing(request, listing_in(found))
                 return result, self.values.with_tags(request.key, encode, tags + found), fresh_ms
             if recording.problem:

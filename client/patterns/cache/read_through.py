@@ -44,11 +44,13 @@ from pycluster.client.patterns.cache.single_flight import (
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import are_current, is_in_transaction
 from pycluster.client.patterns.freshness.loads import (
+    Load,
     enclosing_loads,
     process_loads,
     warn_about_unfollowed_input,
 )
 from pycluster.client.patterns.freshness.recording import check_inner_call, discard_recordings
+from pycluster.client.patterns.freshness.rows import DependencySource
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
 from pycluster.client.patterns.values.envelope import Entry, LoadLock
@@ -148,6 +150,9 @@ class ReadThrough(LoadAndStore):
             if passed and are_unfollowed(passed, request.databases):
                 self.counts.without += 1
                 return (yield from self._load_alone(request))
+            if request.source is not None and request.source._tracker.may_use_other_database():
+                self.counts.without += 1
+                return (yield from self._load_and_confirm(request, request.source))
         # Request a lock only if there is no in-progress load to join, and no guard may rule out the load.
         locking, reads = guard is None and request.key not in self.flights, self._shared_reads.uncounted
         if len(reads) < shared_reads.UNSHARED_READS_MAX:
@@ -197,6 +202,20 @@ class ReadThrough(LoadAndStore):
         value = yield CallLoader(request.key, request.policy.cancel_after_ms)
         self.encode(request, value, clock.monotonic_us(), b"")  # rejects the same values as a miss
         return value
+
+    def _load_and_confirm(self, request: CacheRequest, source: DependencySource) -> Steps[Any]:
+        """Like :meth:`_load_alone`, and let later calls use the cache if the followed database was read."""
+        tracker, load = source._tracker, Load(name=request.loader_name)
+        source._install_hooks()
+        try:
+            with load:
+                return (yield from self._load_alone(request))
+        finally:
+            if (subscription := tracker.subscription) is not None and load.databases:
+                if problem := load.database_problem([subscription]):
+                    tracker.warn_once(f"not caching the result of {load.name}, because {problem}")
+                else:
+                    tracker.is_confirmed = True
 
     def patience(self, policy: Policy) -> Patience:
         """Start a call's wait for other callers' loads."""

@@ -70,7 +70,7 @@ class Database(DependencySource, Generic[Done_co]):
         self._cache, self._tracker = cache, FreshnessTracker(DatabaseKeys(name), max_lag_ms)
         self._is_async = inspect.iscoroutinefunction(cache.run)
         transactions.register(self._tracker)
-        libraries.install_orm_hooks()
+        libraries.install_hooks()
 
     def rows(self, table: object, /, **equal: Any) -> Rows:
         """Return a dependency on a table, or on its rows whose columns equal the given values.
@@ -85,8 +85,8 @@ class Database(DependencySource, Generic[Done_co]):
         Raises:
             UsageError: the model has no such column, or the lookup is not an equality.
         """
+        libraries.install_hooks()
         if not isinstance(table, str):
-            libraries.install_orm_hooks()
             return Rows(self._tracker, libraries.model_selections(table, equal))
         if not table:
             raise UsageError(f"expected the name of a table, got {table!r}")
@@ -98,8 +98,8 @@ class Database(DependencySource, Generic[Done_co]):
 
         Calls in a watched transaction bypass the cache if it may have written, or if it is REPEATABLE READ or
         SERIALIZABLE. After a watched commit, all calls in this process reflect it. A Django connection or a
-        SQLAlchemy engine needs this call only if its library was imported after the ``Database`` was created,
-        and :meth:`rows` gets no model.
+        SQLAlchemy engine needs this call only if its library was imported after the ``Database`` was created
+        and after the last call of :meth:`rows`.
 
         Raises:
             UsageError: the argument is not a supported connection, pool, session or engine.
@@ -142,8 +142,8 @@ class Database(DependencySource, Generic[Done_co]):
             else anyio.to_thread.run_sync(self._cache.run, steps)
         )
 
-    def _install_hooks(self) -> None:
-        libraries.install_recording_hooks()
+    def _install_hooks(self) -> int:
+        return libraries.install_hooks()
 
     def _is_unused(self) -> bool:
         return not self._cache.enabled or transactions.is_replaced_by_tests(self._tracker.keys.name)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-import functools
-import sys
+import weakref
 from collections.abc import Iterator
+from contextvars import ContextVar
 from typing import Any, Final
 
 from pycluster.client.patterns.database import statement_hooks
@@ -19,13 +19,45 @@ from pycluster.client.patterns.database.transactions import (
 _PSYCOPG2_SNAPSHOT_LEVELS: Final = (2, 3)
 _PSYCOPG2_BUSY: Final = (1, 2, 3)
 _WRITING_METHODS: Final = frozenset({"callproc", "copy_expert", "copy_from"})
-_SENDING_METHODS: Final = _WRITING_METHODS | {"execute", "executemany"}
-_ATTRIBUTE: Final = "_pycluster_watched"
+SENDING_METHODS: Final = _WRITING_METHODS | {"execute", "executemany", "copy_to"}
+
+is_recorded: ContextVar[bool] = ContextVar("is_recorded", default=False)
+"""Whether the caller is sending a statement that the driver's own hooks must ignore."""
+_watched: weakref.WeakValueDictionary[int, DbapiConnection] = weakref.WeakValueDictionary()
 
 
 def is_psycopg(connection: object) -> bool:
     """Return whether a driver's connection belongs to psycopg 3, without importing it."""
     return hasattr(connection, "pgconn")
+
+
+def watch(connection: Any, driver: Any) -> DbapiConnection:
+    """Start watching a connection. The caller must keep the result for as long as the connection."""
+    if not hasattr(driver, "pgconn_ptr"):
+        return DbapiConnection(connection, driver)
+    from pycluster.client.patterns.database.psycopg2_hooks import Psycopg2Connection
+
+    return Psycopg2Connection(connection, driver)
+
+
+def find_watched(driver: object) -> DbapiConnection | None:
+    """Return the state of a driver's connection, if it is watched."""
+    watched = _watched.get(_address(driver))
+    return None if watched is None or watched.is_closed() else watched
+
+
+def _address(driver: object) -> int:
+    # A tracing library can give the ORM a proxy of psycopg2's connection, whose `id` differs.
+    return getattr(driver, "pgconn_ptr", None) or id(driver)
+
+
+@contextlib.contextmanager
+def _recorded() -> Iterator[None]:
+    token = is_recorded.set(True)
+    try:
+        yield
+    finally:
+        is_recorded.reset(token)
 
 
 class DbapiConnection(WatchedConnection):
@@ -34,11 +66,17 @@ class DbapiConnection(WatchedConnection):
     Args:
         connection: The DB-API connection.
         driver: The driver's own connection. It differs if SQLAlchemy adapts an async driver.
+
+    Attributes:
+        has_driver_hooks: Whether the driver's hooks record all statements, so that the ORM's must not.
     """
 
     def __init__(self, connection: Any, driver: Any) -> None:
         self.connection, self._driver = connection, driver
         self._is_psycopg2, self._is_asyncpg = hasattr(driver, "closed"), hasattr(driver, "is_closed")
+        self.has_driver_hooks = hasattr(driver, "pgconn_ptr")
+        self._queried_name: str | None = None
+        _watched[_address(driver)] = self
         super().__init__()
 
     def is_closed(self) -> bool:
@@ -67,7 +105,7 @@ class DbapiConnection(WatchedConnection):
     def database_name(self) -> str | None:
         if self._is_psycopg2 and not self.is_closed():
             return str(self._driver.info.dbname)
-        return getattr(getattr(self._driver, "_params", None), "database", None)  # asyncpg
+        return getattr(getattr(self._driver, "_params", None), "database", self._queried_name)  # asyncpg
 
     def is_autocommit(self) -> bool:
         return bool(getattr(self.connection, "autocommit", False))
@@ -80,7 +118,7 @@ class DbapiConnection(WatchedConnection):
 
     def query_value(self, sql: str) -> Any:
         """Return the single value, if any, of a statement that the hooks do not see."""
-        with contextlib.closing(self.connection.cursor()) as cursor:
+        with _recorded(), contextlib.closing(self.connection.cursor()) as cursor:
             cursor.execute(sql)
             return cursor.fetchone()[0] if cursor.description else None
 
@@ -93,6 +131,8 @@ class DbapiConnection(WatchedConnection):
             self.learn(probe, self.query_value(probe), effects.table)
         tracking: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
         if statement_hooks.is_tracked():
+            if (effects.reads or effects.writes) and not effects.commits and self.database_name() is None:
+                self._queried_name = self.query_value("SELECT pg_catalog.current_database()")
             actions = track(self, sql, parameters, can_query=True)
             tracking = statement_hooks.performing(actions, self.query_value, self._call_cache)
         with tracking:
@@ -100,11 +140,22 @@ class DbapiConnection(WatchedConnection):
             if getattr(cursor, "name", None) or getattr(cursor, "server_side", False):
                 self.open_cursor(effects)
             try:
-                yield
+                with _recorded():
+                    yield
                 for sql, learn in self.checks(effects):
                     learn(self.query_value(sql))
             finally:
                 self.finish(effects)
+
+    def call(
+        self, cursor: Any, method: str, args: tuple[Any, ...]
+    ) -> contextlib.AbstractContextManager[None]:
+        """Like :meth:`statement`, for a call of one of a cursor's ``SENDING_METHODS``."""
+        if method in _WRITING_METHODS or not args:
+            return self.statement(Effects(writes=True), cursor, None, None)
+        if method == "copy_to":
+            return self.statement(Effects(reads=True), cursor, None, None)
+        return self.statement(classify(args[0]), cursor, args[0], args[1] if len(args) > 1 else None)
 
     def _call_cache(self, call: CacheCall) -> Any:
         if not self._is_asyncpg:
@@ -114,60 +165,19 @@ class DbapiConnection(WatchedConnection):
         return await_only(call.runner.run_async(call.steps))
 
 
-def prepare_cursors(connection: Any) -> None:
-    """Make a psycopg2 connection create cursors that :func:`watch_cursor` need not wrap.
-
-    Helpers such as ``execute_values`` and ``as_string`` reject a proxy.
-    """
-    factory = getattr(connection, "cursor_factory", False)
-    if factory is None and "psycopg2.extensions" in sys.modules:
-        factory = sys.modules["psycopg2.extensions"].cursor
-    if isinstance(factory, type) and not hasattr(factory, _ATTRIBUTE):
-        connection.cursor_factory = _watched_class(factory)
-
-
-def watch_cursor(cursor: Any, watched: DbapiConnection) -> Any:
-    """Return the cursor, or a proxy for it, such that its statements are recorded."""
-    if not hasattr(type(cursor), _ATTRIBUTE):
-        return WatchedCursor(cursor, watched)
-    setattr(cursor, _ATTRIBUTE, watched)
-    return cursor
-
-
-@functools.lru_cache(maxsize=64)
-def _watched_class(base: type) -> type:
-    def wrap(name: str) -> Any:
-        def send(self: Any, *args: Any, **kwargs: Any) -> Any:
-            watched = getattr(self, _ATTRIBUTE)
-            with _statement(watched, self, name, args) if watched else contextlib.nullcontext():
-                return getattr(base, name)(self, *args, **kwargs)
-
-        return send
-
-    return type(base.__name__, (base,), {_ATTRIBUTE: None} | {name: wrap(name) for name in _SENDING_METHODS})
-
-
-def _statement(
-    watched: DbapiConnection, cursor: Any, method: str, args: tuple[Any, ...]
-) -> contextlib.AbstractContextManager[None]:
-    if method in _WRITING_METHODS or not args:
-        return watched.statement(Effects(writes=True), cursor, None, None)
-    return watched.statement(classify(args[0]), cursor, args[0], args[1] if len(args) > 1 else None)
-
-
 class WatchedCursor:
-    """A proxy that records the statements of a cursor whose class cannot be replaced."""
+    """A proxy that records the statements of a cursor whose driver has no hooks that do so."""
 
     def __init__(self, cursor: Any, watched: DbapiConnection) -> None:
         vars(self).update(_cursor=cursor, _watched=watched)
 
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._cursor, name)
-        if name not in _SENDING_METHODS:
+        if name not in SENDING_METHODS:
             return found
 
         def send(*args: Any, **kwargs: Any) -> Any:
-            with _statement(self._watched, self._cursor, name, args):
+            with self._watched.call(self._cursor, name, args):
                 return found(*args, **kwargs)
 
         return send

@@ -16,13 +16,14 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models.sql.compiler import SQLCompiler
 from django.utils.connection import ConnectionProxy
 
-from pycluster.client.patterns.database import django_queries, equalities, statement_hooks, transactions
-from pycluster.client.patterns.database.dbapi_hooks import (
-    DbapiConnection,
-    is_psycopg,
-    prepare_cursors,
-    watch_cursor,
+from pycluster.client.patterns.database import (
+    dbapi_hooks,
+    django_queries,
+    equalities,
+    statement_hooks,
+    transactions,
 )
+from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, WatchedCursor, is_psycopg
 from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, WatchedConnection
 from pycluster.client.patterns.freshness.recording import recordings
 from pycluster.client.patterns.freshness.tracker import TransactionState
@@ -54,8 +55,7 @@ def _watch(wrapper: Any) -> WatchedConnection | None:
         return psycopg_hooks.watch(connection)
     watched: DbapiConnection | None = getattr(wrapper, _ATTRIBUTE, None)
     if watched is None or watched.connection is not connection:
-        setattr(wrapper, _ATTRIBUTE, watched := DbapiConnection(connection, connection))
-    prepare_cursors(connection)
+        setattr(wrapper, _ATTRIBUTE, watched := dbapi_hooks.watch(connection, connection))
     return watched
 
 
@@ -115,9 +115,9 @@ def _install() -> None:
         _detect_tests(self)
         if (watched := _watch(self)) is None:
             statement_hooks.note_unwatched(f"a {self.vendor} database")
-        return prepare_cursor(
-            self, watch_cursor(cursor, watched) if isinstance(watched, DbapiConnection) else cursor
-        )
+        elif isinstance(watched, DbapiConnection) and not watched.has_driver_hooks:
+            cursor = WatchedCursor(cursor, watched)
+        return prepare_cursor(self, cursor)
 
     @functools.wraps(set_autocommit)
     def set_watched_autocommit(self: Any, autocommit: bool, *args: Any, **kwargs: Any) -> None:

@@ -2,35 +2,52 @@
 
 from __future__ import annotations
 
+import functools
 import importlib
 import inspect
 import logging
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.database import thread_hooks
+from pycluster.client.patterns.database import raw_statements, thread_hooks
 from pycluster.client.patterns.database.dbapi_hooks import is_psycopg
 from pycluster.client.patterns.freshness.rows import Selection
 
 log = logging.getLogger(__name__)
 
 _ORMS: Final = ("django", "sqlalchemy")
+_INSTALLERS: Final[Mapping[str, Callable[[], object]]] = {
+    **{
+        name: functools.partial(importlib.import_module, f"{__package__}.{name}_hooks")
+        for name in (*_ORMS, "psycopg", "psycopg2")
+    },
+    "asyncpg": raw_statements.install_for_asyncpg,
+    "pg8000": raw_statements.install_for_pg8000,
+    "gevent": thread_hooks.install_for_gevent,
+    **{
+        names[0]: functools.partial(thread_hooks.reject_calls, *names)
+        for names in (
+            ("concurrent.futures.process", "ProcessPoolExecutor", "submit"),
+            ("multiprocessing.process", "BaseProcess", "start"),
+            ("multiprocessing.pool", "Pool", "_check_running"),  # each method that submits a job calls it
+        )
+    },
+}
+_hooked: set[str] = set()
 
 
-def install_orm_hooks() -> None:
-    """Install the hooks for threads, and those of each ORM that the application has imported."""
-    importlib.import_module(f"{__package__}.worker_threads")
-    thread_hooks.install()
-    for orm in _ORMS:
-        _module(orm, "hooks")
-
-
-def install_recording_hooks() -> None:
-    """Install the ORMs' hooks, and those that notice the statements which a load cannot track."""
-    install_orm_hooks()
-    _module("psycopg", "hooks")
+def install_hooks() -> int:
+    """Install the hooks of each library that the application has imported. Return the number of those."""
+    imported = [name for name in _INSTALLERS if sys.modules.get(name) is not None]
+    if not _hooked.issuperset([__name__, *imported]):
+        importlib.import_module(f"{__package__}.worker_threads")
+        thread_hooks.install()
+        for name in imported:
+            _INSTALLERS[name]()
+        _hooked.update([__name__, *imported])
+    return len(imported)
 
 
 def adapt_cache(cache: Any) -> None:
@@ -59,7 +76,7 @@ def model_selections(model: object, equal: Mapping[str, Any]) -> tuple[Selection
 
 def watch(source: Any) -> None:
     """Watch a connection or a pool. Raises UsageError."""
-    install_orm_hooks()
+    install_hooks()
     if is_psycopg(source):
         _module("psycopg", "hooks").watch(source).join()
     elif hasattr(source, "getconn") and hasattr(source, "connection_class"):

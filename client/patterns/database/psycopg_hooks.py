@@ -52,9 +52,7 @@ class PsycopgConnection(WatchedConnection):
         )
 
     def is_standby(self) -> bool:
-        if self.is_closed() or (connection := self._connection()) is None:
-            return False
-        return connection.pgconn.parameter_status(b"in_hot_standby") == b"on"
+        return (connection := self._connection()) is not None and _is_standby(connection)
 
     def database_name(self) -> str | None:
         if self.is_closed() or (connection := self._connection()) is None:
@@ -125,6 +123,15 @@ def _decode(value: Any) -> Any:
     return value.decode() if isinstance(value, bytes) else value  # SQL_ASCII connections return bytes
 
 
+def _is_standby(connection: Any) -> bool:
+    return not connection.closed and connection.pgconn.parameter_status(b"in_hot_standby") == b"on"
+
+
+def _note_unwatched(connection: Any) -> None:
+    description = "a psycopg connection that was not passed to `db.watch`"
+    statement_hooks.note_unwatched(description, _is_standby(connection))
+
+
 def _next_probe(connection: Any, watched: WatchedConnection, effects: Effects) -> str | None:
     probe = watched.next_probe(effects)
     return probe if probe and _can_query(connection) else None
@@ -152,7 +159,7 @@ def _track(
 def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Iterator[None]:
     connection = cursor.connection
     if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
-        statement_hooks.note_unwatched("a psycopg connection that was not passed to `db.watch`")
+        _note_unwatched(connection)
         yield
         return
     effects = classify(text := _text(cursor, args, kwargs))
@@ -178,7 +185,7 @@ def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> It
 async def _statement_async(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> AsyncIterator[None]:
     connection = cursor.connection
     if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
-        statement_hooks.note_unwatched("a psycopg connection that was not passed to `db.watch`")
+        _note_unwatched(connection)
         yield
         return
     effects = classify(text := _text(cursor, args, kwargs))

@@ -10,13 +10,20 @@ from sqlalchemy import Connection, Engine, Pool, RootTransaction, event
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.attributes import instance_state
 
-from pycluster.client.patterns.database import equalities, sqlalchemy_queries, statement_hooks, transactions
+from pycluster.client.patterns.cache.passed_connections import database_names
+from pycluster.client.patterns.database import (
+    dbapi_hooks,
+    equalities,
+    sqlalchemy_queries,
+    statement_hooks,
+    transactions,
+)
 from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg
 from pycluster.client.patterns.database.statements import classify
 from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, WRITING, WatchedConnection
 from pycluster.client.patterns.freshness.loads import running_loads
 from pycluster.client.patterns.freshness.recording import recordings
-from pycluster.client.patterns.freshness.tracker import TransactionState
+from pycluster.client.patterns.freshness.tracker import TransactionState, known_databases
 
 _KEY: Final = "_pycluster_watched"
 _STALE_OBJECT: Final = (
@@ -49,22 +56,23 @@ def _connections_of(session: Session) -> set[Connection]:
 def _watch(connection: Connection) -> WatchedConnection | None:
     if connection.dialect.name != "postgresql" or connection.closed or connection.invalidated:
         return None
-    pooled = connection.connection
-    if (watched := pooled.info.get(_KEY)) is None:
-        driver: Any = pooled.driver_connection
-        if is_psycopg(driver):
-            watched = _watch_psycopg(driver)
-        else:
-            watched = DbapiConnection(pooled.dbapi_connection, driver)
-            _wrap_dialect(connection.dialect)
-        pooled.info[_KEY] = watched
+    watched = _watch_pooled(connection.connection)
+    if isinstance(watched, DbapiConnection):
+        _wrap_dialect(connection.dialect)
     return watched
 
 
-def _watch_psycopg(driver: Any) -> WatchedConnection:
-    from pycluster.client.patterns.database import psycopg_hooks
+def _watch_pooled(pooled: Any) -> WatchedConnection:
+    watched: WatchedConnection | None = pooled.info.get(_KEY)
+    if watched is None:
+        if is_psycopg(driver := pooled.driver_connection):
+            from pycluster.client.patterns.database import psycopg_hooks
 
-    return psycopg_hooks.watch(driver)
+            watched = psycopg_hooks.watch(driver)
+        else:
+            watched = dbapi_hooks.watch(pooled.dbapi_connection, driver)
+        pooled.info[_KEY] = watched
+    return watched
 
 
 def _wrap_dialect(dialect: Any) -> None:
@@ -76,18 +84,19 @@ def _wrap_dialect(dialect: Any) -> None:
     def execute(method: Any, cursor: Any, statement: str, *args: Any, **kwargs: Any) -> Any:
         context = kwargs.get("context", args[-1] if args else None)
         connection = getattr(context, "root_connection", None)
-        if not isinstance(watched := connection and _watch(connection), DbapiConnection):
+        watched = connection and _watch(connection)
+        if not isinstance(watched, DbapiConnection) or watched.has_driver_hooks:
             return method(cursor, statement, *args, **kwargs)
         with watched.statement(classify(statement), cursor, statement, args[0] if args else None):
             return method(cursor, statement, *args, **kwargs)
 
-    def commit(method: Any, pooled: Any) -> None:
-        watched = getattr(pooled, "info", None)
+    def end_transaction(method: Any, pooled: Any) -> None:
+        watched = dbapi_hooks.find_watched(getattr(pooled, "driver_connection", None))
         try:
             method(pooled)
         finally:
-            if isinstance(watched, dict) and _KEY in watched:
-                watched[_KEY].observe()
+            if watched is not None:
+                watched.observe()
 
     def commit_prepared(method: Any, *args: Any, **kwargs: Any) -> None:
         try:
@@ -97,13 +106,17 @@ def _wrap_dialect(dialect: Any) -> None:
 
     for name in ("do_execute", "do_executemany", "do_execute_no_params"):
         setattr(dialect, name, functools.partial(execute, getattr(dialect, name)))
-    dialect.do_commit = functools.partial(commit, dialect.do_commit)
+    for name in ("do_commit", "do_rollback"):
+        setattr(dialect, name, functools.partial(end_transaction, getattr(dialect, name)))
     dialect.do_commit_twophase = functools.partial(commit_prepared, dialect.do_commit_twophase)
 
 
 def _on_checkout(_dbapi_connection: Any, record: Any, _proxy: Any) -> None:
-    if is_psycopg(driver := record.driver_connection):  # also covers `Engine.raw_connection()`
-        _watch_psycopg(driver)
+    """Watch a connection before other handlers use it. This also covers ``Engine.raw_connection()``."""
+    driver = record.driver_connection
+    is_known = type(driver).__module__.startswith(("asyncpg.", "pg8000."))
+    if is_known or is_psycopg(driver) or hasattr(driver, "pgconn_ptr"):
+        _watch_pooled(record)
 
 
 def _on_begin(connection: Connection) -> None:
@@ -184,8 +197,24 @@ def _wrap_identity_map() -> None:
     identity_map.get = get_and_check
 
 
+def _record_engines() -> None:
+    initialize = Engine.__init__
+
+    @functools.wraps(initialize)
+    def initialize_and_record(self: Engine, *args: Any, **kwargs: Any) -> None:
+        initialize(self, *args, **kwargs)
+        _record_engine(self)
+
+    Engine.__init__ = initialize_and_record  # type: ignore[method-assign]
+
+
+def _record_engine(engine: Engine) -> None:
+    known_databases.update(database_names([engine]))
+
+
 def _install() -> None:
     _wrap_identity_map()
+    _record_engines()
     initialize = Session.__init__
 
     # The task that creates a session takes part in its transactions, even if child tasks run the statements.
@@ -203,6 +232,8 @@ def _install() -> None:
     event.listen(Engine, "begin", _on_begin)
     event.listen(Engine, "begin_twophase", lambda connection, _xid: _on_begin(connection))
     for existing in transactions.instances_of(Engine, RootTransaction, *RootTransaction.__subclasses__()):
+        if isinstance(existing, Engine) and hasattr(existing, "url"):
+            _record_engine(existing)
         if getattr(existing, "is_active", False) and (watched := _watch(existing.connection)):
             watched.adopt()
         elif hasattr(existing, "dialect") and existing.dialect.name == "postgresql":

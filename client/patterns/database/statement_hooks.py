@@ -20,10 +20,17 @@ def is_tracked() -> bool:
     return bool(running_loads.get() or (process_loads and thread_hooks.check_thread()))
 
 
-def note_unwatched(connection: str) -> None:
+def note_unwatched(connection: str, is_standby: bool = False) -> None:
     """Record that the caller uses a connection whose statements cannot be tracked."""
     if is_tracked():
         reject_recordings(f"its loader has used {connection}")
+        for load in running_loads.get():
+            load.has_unknown_standby |= is_standby
+
+
+def without_orm(driver: str) -> str:
+    """Describe a connection of a driver that is watched only through an ORM, for :func:`note_unwatched`."""
+    return f"{driver} without an ORM; declare the function's rows with `db.rows`"
 
 
 def untracked(connect: Callable[..., Any]) -> Callable[..., Any]:

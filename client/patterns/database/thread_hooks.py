@@ -1,19 +1,32 @@
-"""Detects threads that work for a loader without its context. Their reads would be missed."""
+"""Detects threads, greenlets and processes that work for a loader without its context. Their reads would be
+missed.
+"""
 
 from __future__ import annotations
 
 import functools
+import importlib
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from typing import Any, Final
 
-from pycluster.client.patterns.freshness.loads import THREAD_ATTRIBUTE, Load, detached_loads, enclosing_loads
+from pycluster.client.patterns.freshness.loads import (
+    THREAD_ATTRIBUTE,
+    Load,
+    detached_loads,
+    enclosing_loads,
+    spawning_loads,
+)
 from pycluster.client.patterns.freshness.recording import Recording
 
 _PROBLEM: Final = (
     "its loader has run a statement in another thread; call it with `contextvars.copy_context().run`"
+)
+_PROCESS_PROBLEM: Final = (
+    "its loader has passed work to another process or to a multiprocessing pool; declare the function's "
+    "rows with `db.rows`"
 )
 
 
@@ -26,10 +39,7 @@ def check_thread() -> bool:
 
     Return whether a load with declared dependencies has started it.
     """
-    loads = detached_loads()
-    for load in loads:
-        if isinstance(load, Recording):
-            load.reject(_PROBLEM)
+    _reject(loads := detached_loads(), _PROBLEM)
     return any(load.declared for load in loads)
 
 
@@ -54,6 +64,39 @@ def install() -> None:
 
     threading.Thread.start = start_marked  # type: ignore[method-assign]
     ThreadPoolExecutor.submit = submit_marked  # type: ignore[method-assign]
+
+
+@functools.cache
+def install_for_gevent() -> None:
+    """Pass the caller's loads along to the greenlets that it spawns."""
+    from gevent import Greenlet
+
+    def mark(greenlet: Any) -> None:
+        if greenlet.gr_context is None and (running := enclosing_loads()) and not is_connecting.get():
+            greenlet.gr_context = Context()
+            greenlet.gr_context.run(spawning_loads.set, running)
+
+    Greenlet.add_spawn_callback(mark)
+
+
+@functools.cache
+def reject_calls(module: str, class_name: str, method_name: str) -> None:
+    """Wrap a method that passes work to another process, whose statements no hook can see."""
+    owner = getattr(importlib.import_module(module), class_name)
+    method = getattr(owner, method_name)
+
+    @functools.wraps(method)
+    def reject_and_call(*args: Any, **kwargs: Any) -> Any:
+        _reject(enclosing_loads(), _PROCESS_PROBLEM)
+        return method(*args, **kwargs)
+
+    setattr(owner, method_name, reject_and_call)
+
+
+def _reject(loads: Sequence[Load], problem: str) -> None:
+    for load in loads:
+        if isinstance(load, Recording):
+            load.reject(problem)
 
 
 def _run_marked(running: Sequence[Load], function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:

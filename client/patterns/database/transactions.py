@@ -22,7 +22,12 @@ from pycluster.client.patterns.database import written_tables
 from pycluster.client.patterns.database.statements import Effects
 from pycluster.client.patterns.freshness.loads import Load, running_loads
 from pycluster.client.patterns.freshness.subscription import SERVER_IDENTITY_SQL
-from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker, TransactionState
+from pycluster.client.patterns.freshness.tracker import (
+    Barrier,
+    FreshnessTracker,
+    TransactionState,
+    known_databases,
+)
 
 Report: TypeAlias = Callable[[], TransactionState | None]
 """Returns the state of a transaction or session, or None once it has ended."""
@@ -149,6 +154,8 @@ class WatchedConnection(abc.ABC):
         self._is_open = self._wrote = self.in_transaction()
         if self._wrote:
             self._written = None
+        if name := self.database_name():
+            known_databases.add(name)
 
     @abc.abstractmethod
     def is_closed(self) -> bool:
@@ -235,6 +242,11 @@ class WatchedConnection(abc.ABC):
     @search_path.setter
     def search_path(self, path: tuple[str, ...]) -> None:
         self._search_path = self._path_version, path
+
+    def forget_search_path(self) -> None:
+        """Record that a statement which :meth:`start` does not see may change the search path."""
+        self._path_version += 1
+        self._set_path = True
 
     def start(self, effects: Effects) -> None:
         """Record that a statement is about to be sent."""

@@ -23,6 +23,8 @@ process_loads: Final[set[Load]] = set()
 
 THREAD_ATTRIBUTE: Final = "_pycluster_loads"
 """The attribute of a thread that holds the loads which have started it, or its current job."""
+spawning_loads: ContextVar[Sequence[Load]] = ContextVar("spawning_loads", default=())
+"""The loads that have spawned the calling greenlet."""
 
 
 class Load:
@@ -38,6 +40,7 @@ class Load:
         problem: Why the result may differ from the committed state at the start, or "".
         databases: The names of the databases that the loader has used through watched connections.
         standbys: For each connection to a standby that the loader has used, the server's identity or "".
+        has_unknown_standby: Whether the loader has used a standby through an unwatched connection.
         writing: The transactions that may have had uncommitted writes while the loader used them. They may
             have been rolled back since, which no follower sees.
         fresh_objects: The ORM objects that were read from the database during the load.
@@ -53,6 +56,7 @@ class Load:
         self.search_paths: dict[Hashable, bool] = {}
         self.started_ns, self.problem = time.monotonic_ns(), ""
         self.standbys: dict[Hashable, str] = {}
+        self.has_unknown_standby = False
         self.databases: set[str] = set()
         self.writing: set[Hashable] = set()
         self.fresh_objects: set[Hashable] = set()
@@ -89,24 +93,34 @@ class Load:
 
     def check_sources(self, subscriptions: Sequence[Subscription]) -> None:
         """Set :attr:`problem` if the loader has read from a server or a database that is not followed."""
-        # A connection pooler can give a database another name.
-        followed = {name for one in subscriptions for name in (one.dbname, one.database.name)}
         if subscriptions and "" in self.standbys.values():
             self.problem = "its loader has used a standby in a pipeline, or has not completed a query there"
-        elif any(server not in one.replicas for one in subscriptions for server in self.standbys.values()):
+        elif any(not self._reads_listed_servers(one) for one in subscriptions):
             self.problem = "its loader has read from a standby; list it with `pycluster follow --replica`"
-        if subscriptions and self.databases and followed.isdisjoint(self.databases):
-            self.problem = (
-                f"its loader has read from the database {min(self.databases)}, which is not the followed "
-                "one; if that is a pooler's alias, use it in `Database` and `pycluster follow --name`"
-            )
+        self.problem = self.database_problem(subscriptions) or self.problem
+
+    def database_problem(self, subscriptions: Sequence[Subscription]) -> str:
+        """Return a problem if the loader has used only databases that are not followed, or else ""."""
+        # A connection pooler can give a database another name.
+        followed = {name for one in subscriptions for name in (one.dbname, one.database.name)}
+        if not (subscriptions and self.databases and followed.isdisjoint(self.databases)):
+            return ""
+        return (
+            f"its loader has read from the database {min(self.databases)}, which is not the followed "
+            "one; if that is a pooler's alias, use it in `Database` and `pycluster follow --name`"
+        )
+
+    def _reads_listed_servers(self, subscription: Subscription) -> bool:
+        if self.has_unknown_standby and not subscription.replicas:
+            return False
+        return all(server in subscription.replicas for server in self.standbys.values())
 
 
 def detached_loads() -> list[Load]:
     """Return the running loads that the calling thread works for without their context."""
     if not process_loads or running_loads.get():
         return []
-    loads = getattr(threading.current_thread(), THREAD_ATTRIBUTE, ())
+    loads = getattr(threading.current_thread(), THREAD_ATTRIBUTE, ()) or spawning_loads.get()
     return [load for load in loads if load in process_loads]
 
 

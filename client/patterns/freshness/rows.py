@@ -55,8 +55,8 @@ class DependencySource:
 
     _tracker: FreshnessTracker
 
-    def _install_hooks(self) -> None:
-        """Start watching the database libraries that have been imported."""
+    def _install_hooks(self) -> int:
+        """Start watching the database libraries that have been imported, and return their number."""
         raise NotImplementedError
 
 

@@ -39,6 +39,9 @@ _ACL_FIX: Final = (
     "allow those commands and add ~cdc:* to the ACL user"
 )
 
+known_databases: Final[set[str]] = set()
+"""The databases of this process's SQLAlchemy engines and watched connections."""
+
 
 class TransactionState(enum.IntEnum):
     """How the caller's open database transaction differs from the latest committed state."""
@@ -81,6 +84,7 @@ class FreshnessTracker:
         table_commits: The latest of its other commits to each table, by ``table_key``.
         moved_names: The table names that a loader has resolved differently from the follower.
         transaction_checks: Functions that report on the calling thread's or task's transactions.
+        is_confirmed: Whether a loader of this process is known to read the followed database.
         stalled_ms: The time of the last lease that did not advance while a call waited for it.
     """
 
@@ -91,7 +95,7 @@ class FreshnessTracker:
         self.table_commits: dict[str, Barrier] = {}
         self.moved_names: set[str] = set()
         self.transaction_checks: list[Callable[[], TransactionState]] = []
-        self.stalled_ms = 0
+        self.is_confirmed, self.stalled_ms = False, 0
         self._reading = (0, 0, 0)  # the reference time, and the monotonic and wall clocks before it was read
         self._polled_ns = self._poll_due_ns = 0
         self._warned_ns: dict[str, int] = {}
@@ -133,6 +137,12 @@ class FreshnessTracker:
         if barrier is None or lease_ms >= barrier.times_ms.get(self, CLOCK_EXPIRY_MS):
             return True
         return lease_ms >= now_ms - (now_ns - barrier.at_ns) // 1_000_000
+
+    def may_use_other_database(self) -> bool:
+        """Return whether this process's loaders may read another database, as those of a test do."""
+        if self.is_confirmed or (subscription := self.subscription) is None:
+            return False
+        return not known_databases <= {subscription.dbname, self.keys.name}
 
     def is_poll_due(self) -> bool:
         """Return whether :meth:`poll` should run before the subscription is used."""

@@ -1,0 +1,78 @@
+"""Detects the statements that asyncpg and pg8000 send without an ORM. Their tables cannot be tracked."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import re
+from collections.abc import Callable, Iterable
+from typing import Any, Final
+
+from pycluster.client.patterns.database import statement_hooks
+from pycluster.client.patterns.database.dbapi_hooks import find_watched, is_recorded
+from pycluster.client.patterns.database.references import find_references
+from pycluster.client.patterns.database.statements import classify
+from pycluster.client.patterns.freshness.loads import process_loads
+
+_ASYNCPG_METHODS: Final = (
+    *("execute", "executemany", "fetch", "fetchmany", "fetchrow", "fetchval", "cursor"),
+    *("copy_from_query", "copy_from_table"),
+)
+_ENDS_TRANSACTION: Final = re.compile(r"\s*(?:commit|rollback)\s*;?\s*\Z", re.IGNORECASE).match
+
+
+@functools.cache
+def install_for_asyncpg() -> None:
+    """Wrap the methods of asyncpg's connections and prepared statements."""
+    from asyncpg import Connection
+    from asyncpg.prepared_stmt import PreparedStatement
+
+    def note_query(connection: Any, args: tuple[Any, ...]) -> None:
+        if not connection.is_closed():
+            is_standby = getattr(connection.get_settings(), "in_hot_standby", None) == "on"
+            _note("asyncpg", connection, args[0] if args else None, is_standby)
+
+    def note_prepared(statement: Any, _args: tuple[Any, ...]) -> None:
+        note_query(statement._connection, (statement._query,))
+
+    _wrap(Connection, _ASYNCPG_METHODS, note_query)
+    _wrap(PreparedStatement, _ASYNCPG_METHODS, note_prepared)
+
+
+@functools.cache
+def install_for_pg8000() -> None:
+    """Wrap the methods that all of pg8000's interfaces send their statements with."""
+    from pg8000.core import CoreConnection
+
+    def note(connection: Any, args: tuple[Any, ...]) -> None:
+        is_standby = dict(connection.parameter_statuses).get("in_hot_standby") == "on"
+        _note("pg8000", connection, next((one for one in args if isinstance(one, str)), None), is_standby)
+
+    _wrap(CoreConnection, ("execute_simple", "execute_unnamed", "execute_named"), note)
+
+
+def _note(driver: str, connection: object, sql: object, is_standby: bool) -> None:
+    if isinstance(sql, str) and _ENDS_TRANSACTION(sql):
+        return
+    # A handler of a pool's events can select a tenant's schema.
+    if (watched := find_watched(connection)) is not None and classify(sql).sets_path:
+        watched.forget_search_path()
+    if process_loads and find_references(sql) is not None:
+        statement_hooks.note_unwatched(statement_hooks.without_orm(driver), is_standby)
+
+
+def _wrap(owner: type, names: Iterable[str], note: Callable[[Any, tuple[Any, ...]], None]) -> None:
+    def wrap(method: Any) -> Any:
+        def send(self: Any, /, *args: Any, **kwargs: Any) -> Any:
+            if not is_recorded.get():
+                note(self, args)
+            return method(self, *args, **kwargs)
+
+        async def send_async(self: Any, /, *args: Any, **kwargs: Any) -> Any:
+            return await send(self, *args, **kwargs)
+
+        return functools.wraps(method)(send_async if inspect.iscoroutinefunction(method) else send)
+
+    for name in names:
+        if hasattr(owner, name):
+            setattr(owner, name, wrap(getattr(owner, name)))

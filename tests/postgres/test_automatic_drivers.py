@@ -1,0 +1,210 @@
+"""`depends=db` with psycopg2, asyncpg and pg8000, and in processes with another database."""
+
+import asyncio
+import contextlib
+import io
+import subprocess
+import sys
+
+import asyncpg
+import pg8000.dbapi
+import pg8000.native
+import psycopg2.extras
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import create_async_engine
+from sqlalchemy.orm import Session
+from support.cached_reads import MAX_LAG_S, CountedReads, suspended
+from support.followed_shop import COUNTER, INCREMENT, Order, assert_not_cached
+
+from pycluster.client import AsyncCluster
+from pycluster.client.patterns import AsyncCache, Database
+
+TENANT_INCREMENT = "UPDATE tenant.counters SET n = n + 1"
+PROGRAM = """
+import sys
+import sqlalchemy as sa
+from pycluster.client import Cluster
+from pycluster.client.patterns import Cache, Database
+
+port, name, url, dsn = sys.argv[1:]
+engine, loads = sa.create_engine(url), []
+{before}
+cache = Cache(Cluster("127.0.0.1", int(port), timeout_s=60), prefix=name)
+db = Database(cache, name, max_lag=600)
+
+@cache.cached(600, key="{key}", depends=db)
+def value():
+    loads.append(1)
+    {inside}
+    with engine.connect() as connection:
+        return connection.scalar(sa.text("SELECT count(*) FROM counters"))
+
+print([value() for _ in range(3)], len(loads))
+"""
+
+
+def run_program(shop, cache_cluster, url, key, before="", inside=""):
+    args = cache_cluster.address[1], shop.database.name, url, shop.database.dsn
+    program = PROGRAM.format(key=key, before=before, inside=inside)
+    done = subprocess.run(
+        [sys.executable, "-c", program, *map(str, args)],
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip(), done.stderr
+
+
+@pytest.fixture(params=["psycopg2", "pg8000"])
+def engine(shop, request):
+    yield (engine := sa.create_engine(shop.url(request.param), pool_pre_ping=True))
+    engine.dispose()
+
+
+def read_counter(engine):
+    with engine.connect() as connection:
+        return [[connection.scalar(sa.text(COUNTER))]]
+
+
+def test_orm_query_is_tracked_and_narrowed(shop, engine):
+    def count():
+        with Session(engine) as session:
+            return len(session.scalars(sa.select(Order).filter_by(user_id=1)).all())
+
+    insert = "INSERT INTO orders (user_id, item) VALUES ({}, 'tea')".format
+    shop.assert_tracks(reads := shop.cached(count), insert(1), count)
+    shop.write(insert(2))
+    assert reads.is_hit()
+    before = count()
+    with suspended(shop.follower):
+        with Session(engine) as session, session.begin():
+            session.add(Order(user_id=1, item="milk"))
+        assert reads.function() == before + 1
+
+
+def test_search_path_from_a_checkout_handler_is_noticed(shop, engine):
+    @sa.event.listens_for(engine, "checkout")
+    def select_tenant(connection, _record, _proxy):
+        connection.cursor().execute(f"SET search_path = {schema}")
+
+    for schema, write in (("public", INCREMENT), ("tenant", TENANT_INCREMENT)) * 2:  # noqa: B007
+        shop.assert_tracks(shop.cached(lambda: read_counter(engine)), write, lambda: read_counter(engine))
+
+
+def test_raw_cursor_of_an_orms_psycopg2_connection_is_tracked(shop):
+    engine = sa.create_engine(shop.url("psycopg2"), poolclass=sa.NullPool)
+
+    def read():
+        with contextlib.closing(engine.raw_connection()) as connection:
+            (cursor := connection.cursor(cursor_factory=psycopg2.extras.RealDictCursor)).execute(COUNTER)
+            return [[row["n"]] for row in cursor.fetchall()]
+
+    shop.assert_tracks(shop.cached(read), INCREMENT, lambda: shop.rows(COUNTER))
+
+
+def test_direct_psycopg2_connection_is_in_doubt(shop, caplog):
+    with contextlib.closing(psycopg2.connect(shop.database.dsn)) as connection:
+        connection.autocommit = True
+        for read in (
+            lambda: connection.cursor().execute("TABLE cats"),
+            lambda: connection.cursor(cursor_factory=psycopg2.extras.DictCursor).execute(query="TABLE cats"),
+            lambda: connection.cursor().callproc("order_count"),
+            lambda: connection.cursor().copy_to(io.StringIO(), "cats"),
+        ):
+            reads = shop.cached(lambda read=read: [shop.rows(COUNTER), read()])
+            assert_not_cached(reads, caplog, "psycopg2 without an ORM")
+        declared = shop.cached(
+            lambda: connection.cursor().execute("TABLE cats"), depends=[shop.db.rows("animals")]
+        )
+        declared.warm()
+
+
+def test_direct_pg8000_connection_is_in_doubt(shop, caplog):
+    options = {"host": "127.0.0.1", "port": shop.database.server.port, "database": shop.database.name}
+    with pg8000.native.Connection("postgres", **options) as connection:
+        prepared = connection.prepare("TABLE cats")
+        for read in (
+            lambda: connection.run("TABLE cats"),
+            lambda: connection.run("SELECT :n", n="1"),
+            prepared.run,
+        ):
+            reads = shop.cached(lambda read=read: [shop.rows(COUNTER), read()])
+            assert_not_cached(reads, caplog, "pg8000 without an ORM")
+
+
+def test_asyncpg_is_tracked_only_through_the_orm(shop, cache_cluster, caplog):
+    engine, schema = create_async_engine(shop.url("asyncpg"), pool_pre_ping=True), "public"
+
+    @sa.event.listens_for(engine.sync_engine, "checkout")
+    def select_tenant(connection, _record, _proxy):
+        connection.cursor().execute(f"SET search_path = {schema}")
+
+    async def main():
+        nonlocal schema
+        async with (
+            AsyncCluster(*cache_cluster.address) as client,
+            asyncpg.create_pool(shop.database.dsn, min_size=2, max_size=2) as pool,
+            pool.acquire() as direct,
+        ):
+            cache = AsyncCache(client, prefix=shop.cache.prefix)
+            db = Database(cache, shop.database.name, max_lag=MAX_LAG_S)
+
+            def cached(read):
+                reads = CountedReads()
+
+                @cache.cached(600, key=f"value:{next(shop.numbers)}", depends=db)
+                async def value():
+                    async with engine.connect() as connection:
+                        await read((await connection.get_raw_connection()).driver_connection)
+                        return reads.loaded([[await connection.scalar(sa.text(COUNTER))]])
+
+                reads.function = value
+                return reads
+
+            for schema, write in (("public", INCREMENT), ("tenant", TENANT_INCREMENT)):
+                reads = cached(lambda _: asyncio.sleep(0))
+                assert [await reads.is_hit_async() for _ in range(3)][-1]
+                shop.write(write)
+                assert await reads.function() == shop.rows(f"SELECT n FROM {schema}.counters")
+            prepared = await direct.prepare("TABLE cats")
+            for read in (
+                lambda _: pool.fetch("TABLE cats"),
+                lambda _: direct.fetchval(query="TABLE cats"),
+                lambda _: prepared.fetch(),
+                lambda driver: driver.fetchrow("TABLE public.cats"),
+            ):
+                reads = cached(read)
+                db._tracker._warned_ns.clear()
+                assert [await reads.is_hit_async() for _ in range(3)] == [False] * 3
+        await engine.dispose()
+
+    asyncio.run(main())
+    assert caplog.text.count("asyncpg without an ORM") == 4
+
+
+@pytest.mark.parametrize(
+    ("before", "inside"),
+    [
+        ("import psycopg2; cursor = psycopg2.connect(dsn).cursor()", "cursor.execute('TABLE cats')"),
+        ("", "import psycopg2; psycopg2.connect(dsn).cursor().execute('TABLE cats')"),
+    ],
+    ids=["cursor from before the hooks", "import in the loader"],
+)
+def test_statement_is_noticed_whatever_the_order_of_imports(shop, cache_cluster, before, inside):
+    output, log = run_program(shop, cache_cluster, shop.url("psycopg"), "order", before, inside)
+    assert (output, "psycopg2 without an ORM" in log) == ("[1, 1, 1] 3", True)
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "pg8000"])
+def test_process_with_another_database_neither_reads_nor_stores_values(shop, cache_cluster, database, driver):
+    database.execute("CREATE TABLE counters (id int)")
+    url = shop.url(driver)
+    assert run_program(shop, cache_cluster, url, driver) == ("[1, 1, 1] 1", "")
+    output, log = run_program(shop, cache_cluster, url.set(database=database.name), driver)
+    assert (output, "which is not the followed one" in log) == ("[0, 0, 0] 3", True)
+    assert run_program(shop, cache_cluster, url, driver) == ("[1, 1, 1] 0", "")
+    second_engine = "other = sa.create_engine('sqlite://')"
+    assert run_program(shop, cache_cluster, url, driver, second_engine) == ("[1, 1, 1] 1", "")
