@@ -115,7 +115,8 @@ class Follower:
             dbname,
         )
         if self._is_superseded:  # a standby needs no slot until the other follower has stopped
-            self._driver.run(Publisher(subscription, self._started_ms).begin_heartbeat(), hurry=CACHE_BUDGET)
+            claim = Publisher(subscription, self._started_ms, servers.identity).begin_heartbeat()
+            self._driver.run(claim, hurry=CACHE_BUDGET)
         slot_prefix = f"pycluster_{clock.new_token()}"
         watch = stack.enter_context(ServerWatch(control, slot_prefix))
         repaired_s = time.monotonic()
@@ -134,7 +135,7 @@ class Follower:
                 )
 
         stream = ReplicationStream(servers.replication, slot_prefix, while_waiting)
-        self._publisher = Publisher(subscription, self._started_ms)
+        self._publisher = Publisher(subscription, self._started_ms, servers.identity)
         session = Session(
             control=control,
             stream=stream,

@@ -39,9 +39,9 @@ _GAP, _NEW_GENERATION, _RENEWED = b"gap", b"new", b"renewed"
 
 # Both scripts start with a deletion, because a script that has written is not stopped by a full memory.
 
-# KEYS: the subscription and its holder. ARGV: the subscription, its source, and the follower's start time,
-# which is 0 at first. The holder's value is its stamp, its start time and its source. An encoded
-# subscription ends with its timeline.
+# KEYS: the subscription, its holder and its primary. ARGV: the subscription, its source, the follower's start
+# time, which is 0 at first, and the primary's identity. The holder's value is its stamp, its start time and
+# its source. An encoded subscription ends with its timeline.
 _CLAIM_SCRIPT: Final = Script(
     f"""
 local stamp, source, started = ARGV[1]:sub(1, {LEASE_GENERATION_OFFSET}), ARGV[2], tonumber(ARGV[3])
@@ -64,6 +64,7 @@ end
 local now = {CLOCK_EXPIRY_MS} - redis.call('PTTL', KEYS[1])
 if started == 0 then started = now end
 redis.call('SET', KEYS[2], stamp .. string.format('%.0f ', started) .. source, 'PX', {TAKEOVER_DELAY_MS})
+redis.call('SET', KEYS[3], stamp .. ARGV[4], 'PX', {LEASE_TTL_MS})
 return now
 """,
     repeatable=True,
@@ -133,6 +134,7 @@ class Publisher:
     Args:
         subscription: The followed tables.
         started_ms: The :attr:`started_ms` of this follower's previous publisher, if any.
+        primary: The identity of the followed server, which clients compare with their loaders' servers.
 
     Attributes:
         started_ms: The reference time at which the follower started. If live followers have different
@@ -140,7 +142,8 @@ class Publisher:
         generations: The number of times that a partition's dependent values were discarded.
     """
 
-    def __init__(self, subscription: Subscription, started_ms: int = 0) -> None:
+    def __init__(self, subscription: Subscription, started_ms: int = 0, primary: str = "") -> None:
+        self._primary = primary
         self.subscription, self.started_ms, self.generations = subscription, started_ms, 0
         self._cursor_name = b"cursor:" + clock.new_token().encode()
         self._partitions = [_Partition() for _ in subscription.prefixes]
@@ -169,10 +172,11 @@ class Publisher:
         """
         database = self.subscription.database
         reply = yield from _CLAIM_SCRIPT.call(
-            [database.subscription, database.holder],
+            [database.subscription, database.holder, database.primary],
             self.subscription.encoded,
             self.subscription.source,
             self.started_ms,
+            self._primary,
         )
         if reply in (b"source", b"newer", b"timeline"):
             self._partitions = [_Partition(one.sequence) for one in self._partitions]

@@ -22,11 +22,13 @@ class Servers:
 
     Attributes:
         replication: The connection to the primary.
+        identity: The primary's result of `SERVER_IDENTITY_SQL`.
         history: The primary's history.
         replicas: The listed servers that are standbys now.
     """
 
     replication: Connection
+    identity: str
     history: WalHistory
     replicas: list[Replica]
 
@@ -63,7 +65,7 @@ def connect_to_servers(stack: contextlib.ExitStack, control: Connection, listed:
             if (connection.query(SERVER_IDENTITY_SQL), identify_system(connection)) != (identity, history):
                 replicas.append(Replica(connection, history))
                 stack.enter_context(opened.pop_all())
-    return Servers(replication=replication, history=history, replicas=replicas)
+    return Servers(replication=replication, identity=identity[0][0], history=history, replicas=replicas)
 
 
 def require_server(connection: Connection, identity: list[list[str]]) -> None:

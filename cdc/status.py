@@ -137,7 +137,7 @@ def forget(client: Cluster[Any], database: DatabaseKeys) -> int:
         raise ConfigurationError(
             f"a follower of {database.name} has run within the last {ALIVE_MS // 1_000} s; stop it first"
         )
-    count: int = client.unlink(database.subscription, database.holder, database.barriers)
+    count: int = client.unlink(database.subscription, database.holder, database.primary, database.barriers)
     is_own = re.compile(rb"cdc:\{[^}]*\}:" + re.escape(database.name.encode()) + b":").match
     keys = filter(is_own, client.scan_iter("cdc:{*", count=1_000))
     while some := list(itertools.islice(keys, 1_000)):

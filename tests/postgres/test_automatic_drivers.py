@@ -9,7 +9,9 @@ import sys
 import asyncpg
 import pg8000.dbapi
 import pg8000.native
+import psycopg
 import psycopg2.extras
+import psycopg2.sql
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import create_async_engine
@@ -17,6 +19,7 @@ from sqlalchemy.orm import Session
 from support.cached_reads import MAX_LAG_S, CountedReads, suspended
 from support.followed_shop import COUNTER, INCREMENT, Order, assert_not_cached
 
+from pycluster.chaos.postgres import PostgresServer
 from pycluster.client import AsyncCluster
 from pycluster.client.patterns import AsyncCache, Database
 
@@ -40,13 +43,14 @@ def value():
     with engine.connect() as connection:
         return connection.scalar(sa.text("SELECT count(*) FROM counters"))
 
+{after}
 print([value() for _ in range(3)], len(loads))
 """
 
 
-def run_program(shop, cache_cluster, url, key, before="", inside=""):
+def run_program(shop, cache_cluster, url, key, before="", inside="", after=""):
     args = cache_cluster.address[1], shop.database.name, url, shop.database.dsn
-    program = PROGRAM.format(key=key, before=before, inside=inside)
+    program = PROGRAM.format(key=key, before=before, inside=inside, after=after)
     done = subprocess.run(
         [sys.executable, "-c", program, *map(str, args)],
         capture_output=True,
@@ -96,13 +100,24 @@ def test_search_path_from_a_checkout_handler_is_noticed(shop, engine):
 
 def test_raw_cursor_of_an_orms_psycopg2_connection_is_tracked(shop):
     engine = sa.create_engine(shop.url("psycopg2"), poolclass=sa.NullPool)
+    query = psycopg2.sql.SQL("SELECT n FROM {}").format(psycopg2.sql.Identifier("counters"))
 
     def read():
         with contextlib.closing(engine.raw_connection()) as connection:
-            (cursor := connection.cursor(cursor_factory=psycopg2.extras.RealDictCursor)).execute(COUNTER)
+            (cursor := connection.cursor(cursor_factory=psycopg2.extras.RealDictCursor)).execute(query)
             return [[row["n"]] for row in cursor.fetchall()]
 
     shop.assert_tracks(shop.cached(read), INCREMENT, lambda: shop.rows(COUNTER))
+
+
+def test_lost_connection_raises_the_error_of_an_uncached_query(shop):
+    engine = sa.create_engine(shop.url("psycopg2"), isolation_level="AUTOCOMMIT")
+    with engine.connect() as connection:
+        pid = connection.scalar(sa.text("SELECT pg_backend_pid()"))
+        shop.write("SELECT pg_terminate_backend(%s, 60000)", pid)
+        with pytest.raises(sa.exc.OperationalError):
+            shop.cached(lambda: connection.scalar(sa.text(COUNTER))).function()
+    engine.dispose()
 
 
 def test_direct_psycopg2_connection_is_in_doubt(shop, caplog):
@@ -208,3 +223,29 @@ def test_process_with_another_database_neither_reads_nor_stores_values(shop, cac
     assert run_program(shop, cache_cluster, url, driver) == ("[1, 1, 1] 0", "")
     second_engine = "other = sa.create_engine('sqlite://')"
     assert run_program(shop, cache_cluster, url, driver, second_engine) == ("[1, 1, 1] 1", "")
+    unnamed = (
+        "import psycopg; engine = sa.create_engine("
+        f"'postgresql+psycopg://', creator=lambda: psycopg.connect('{database.dsn}'))"
+    )
+    assert run_program(shop, cache_cluster, url, driver, unnamed)[0] == "[0, 0, 0] 3"
+
+
+def test_database_of_the_same_name_on_another_server_is_not_cached(shop, cache_cluster, caplog):
+    name, url = shop.database.name, shop.url("psycopg")
+    with PostgresServer() as server:
+        with psycopg.connect(server.dsn(), autocommit=True) as connection:
+            connection.execute(f"CREATE DATABASE {name}")
+        with shop.db.watch(psycopg.connect(server.dsn(name), autocommit=True)) as other:
+            other.execute("CREATE TABLE counters (n int)")
+            for depends in (shop.db, [shop.db.rows("counters")]):
+                reads = shop.cached(lambda: shop.rows(COUNTER, other), depends=depends)
+                assert_not_cached(reads, caplog, "server that the follower is not connected to")
+        fixture = "with engine.connect() as connection: connection.execute(sa.text('SELECT 1'))"
+        for port, expected in (
+            (url.port, "[1, 1, 1] 1"),
+            (server.port, "[0, 0, 0] 3"),
+            (url.port, "[1, 1, 1] 0"),
+        ):
+            assert (
+                run_program(shop, cache_cluster, url.set(port=port), "server", after=fixture)[0] == expected
+            )

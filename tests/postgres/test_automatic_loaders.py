@@ -8,7 +8,8 @@ from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from unittest import mock
 
 import anyio
-import gevent
+import billiard
+import gevent.threadpool
 import psycopg
 import pytest
 import sqlalchemy as sa
@@ -173,12 +174,13 @@ def test_blocking_query_in_the_event_loop_is_in_doubt(shop, cache_cluster, caplo
     assert "a blocking query in the event loop" in caplog.text
 
 
-@pytest.mark.parametrize("inner", ["query", "cached call", "nested"])
+@pytest.mark.parametrize("inner", ["query", "cached call", "nested", "native thread"])
 def test_greenlet_without_the_context_is_in_doubt(shop, caplog, inner):
     (counter := shop.cached(COUNTER)).warm()
     read = {
         "query": lambda: shop.rows(COUNTER),
         "cached call": counter.function,
+        "native thread": lambda: gevent.get_hub().threadpool.apply(shop.rows, [COUNTER]),
         "nested": lambda: gevent.spawn(shop.rows, COUNTER).get(),
     }[inner]
     reads = shop.cached(lambda: [shop.rows("TABLE cats"), gevent.spawn(read).get()])
@@ -198,3 +200,13 @@ def test_work_in_another_process_or_a_multiprocessing_pool_is_in_doubt(shop, cap
         for read in (lambda: processes.submit(int).result(), lambda: threads.map(int, "1"), in_process):
             reads = shop.cached(lambda read=read: [shop.rows(COUNTER), read()])
             assert_not_cached(reads, caplog, "another process")
+
+
+def test_work_in_a_pool_of_celerys_multiprocessing_is_in_doubt(shop, caplog):
+    pool = billiard.get_context("spawn").Pool(1)
+    try:
+        assert_not_cached(
+            shop.cached(lambda: [shop.rows(COUNTER), pool.apply(int)]), caplog, "another process"
+        )
+    finally:
+        pool.terminate()

@@ -167,7 +167,7 @@ class LoadAndStore(Lookup):
             return value
         finally:
             # The outcome may be from an older state, or include writes that are rolled back later.
-            load.check_sources([one.subscription for one in request.tags.checks])
+            load.check_sources([(one.tracker, one.subscription) for one in request.tags.checks])
             if not load.problem:
                 flight.is_private = is_in_transaction(request.databases, TransactionState.WRITING)
             elif renewal is not None:
@@ -177,8 +177,13 @@ class LoadAndStore(Lookup):
     def _verify_tables(
         self, request: CacheRequest, dependencies: Sequence[Dependency], load: Load, flight: InFlightLoad
     ) -> Steps[None]:
-        """Compare the loader's tables with the checked ones, and store them for later calls."""
+        """Compare the loader's servers and tables with the checked ones. Store the tables for later calls."""
         flight.has_other_tables = not schemas.verify(dependencies, request.resolution, load)
+        try:
+            for tracker in {one.tracker for one in request.tags.checks}:
+                yield from tracker.poll_unless_followed(load.primaries)
+        except ClusterError as exc:
+            self.handle_cluster_error(exc, request.key)
         found = {name: sorted(tables) for name, tables in load.tables.items() if tables}
         if found and any(map(schemas.is_ambiguous, dependencies)) and not self._breaker.is_open:
             try:

@@ -212,7 +212,7 @@ class ReadThrough(LoadAndStore):
                 return (yield from self._load_alone(request))
         finally:
             if (subscription := tracker.subscription) is not None and load.databases:
-                if problem := load.database_problem([subscription]):
+                if problem := load.database_problem([(tracker, subscription)]):
                     tracker.warn_once(f"not caching the result of {load.name}, because {problem}")
                 else:
                     tracker.is_confirmed = True

@@ -18,8 +18,8 @@ from pycluster.client.patterns.database.transactions import (
 
 _PSYCOPG2_SNAPSHOT_LEVELS: Final = (2, 3)
 _PSYCOPG2_BUSY: Final = (1, 2, 3)
-_WRITING_METHODS: Final = frozenset({"callproc", "copy_expert", "copy_from"})
-SENDING_METHODS: Final = _WRITING_METHODS | {"execute", "executemany", "copy_to"}
+_STATEMENTS: Final = {"callproc": "CALL", "copy_expert": "COPY", "copy_from": "COPY", "copy_to": "COPY"}
+SENDING_METHODS: Final = frozenset({"execute", "executemany", *_STATEMENTS})
 
 is_recorded: ContextVar[bool] = ContextVar("is_recorded", default=False)
 """Whether the caller is sending a statement that the driver's own hooks must ignore."""
@@ -151,10 +151,11 @@ class DbapiConnection(WatchedConnection):
         self, cursor: Any, method: str, args: tuple[Any, ...]
     ) -> contextlib.AbstractContextManager[None]:
         """Like :meth:`statement`, for a call of one of a cursor's ``SENDING_METHODS``."""
-        if method in _WRITING_METHODS or not args:
+        if method in _STATEMENTS:
+            effects = Effects(reads=method == "copy_to", writes=method != "copy_to")
+            return self.statement(effects, cursor, _STATEMENTS[method], None)
+        if not args:
             return self.statement(Effects(writes=True), cursor, None, None)
-        if method == "copy_to":
-            return self.statement(Effects(reads=True), cursor, None, None)
         return self.statement(classify(args[0]), cursor, args[0], args[1] if len(args) > 1 else None)
 
     def _call_cache(self, call: CacheCall) -> Any:

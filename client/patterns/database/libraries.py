@@ -18,6 +18,8 @@ from pycluster.client.patterns.freshness.rows import Selection
 log = logging.getLogger(__name__)
 
 _ORMS: Final = ("django", "sqlalchemy")
+_POOL_METHODS: Final = ("apply_async", "_map_async", "imap", "imap_unordered")
+"""The methods that all jobs of a process pool pass through."""
 _INSTALLERS: Final[Mapping[str, Callable[[], object]]] = {
     **{
         name: functools.partial(importlib.import_module, f"{__package__}.{name}_hooks")
@@ -26,12 +28,13 @@ _INSTALLERS: Final[Mapping[str, Callable[[], object]]] = {
     "asyncpg": raw_statements.install_for_asyncpg,
     "pg8000": raw_statements.install_for_pg8000,
     "gevent": thread_hooks.install_for_gevent,
+    "gevent.threadpool": thread_hooks.install_for_gevent_threads,
     **{
         names[0]: functools.partial(thread_hooks.reject_calls, *names)
         for names in (
             ("concurrent.futures.process", "ProcessPoolExecutor", "submit"),
-            ("multiprocessing.process", "BaseProcess", "start"),
-            ("multiprocessing.pool", "Pool", "_check_running"),  # each method that submits a job calls it
+            *((f"{one}.process", "BaseProcess", "start") for one in ("multiprocessing", "billiard")),
+            *((f"{one}.pool", "Pool", *_POOL_METHODS) for one in ("multiprocessing", "billiard")),
         )
     },
 }

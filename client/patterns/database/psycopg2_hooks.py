@@ -12,6 +12,7 @@ import gc
 from typing import Any, Final
 
 import psycopg2.extensions
+from psycopg2.sql import Composable
 
 from pycluster.client.patterns.database import statement_hooks
 from pycluster.client.patterns.database.dbapi_hooks import SENDING_METHODS, DbapiConnection, find_watched
@@ -30,6 +31,12 @@ class Psycopg2Connection(DbapiConnection):
             return cursor.fetchone()[0] if cursor.description else None
 
 
+def _text_and_parameters(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Any, Any]:
+    query = args[0] if args else kwargs.get("query")
+    text = query.as_string(cursor) if isinstance(query, Composable) else query
+    return text, args[1] if len(args) > 1 else kwargs.get("vars")
+
+
 def _wrap(name: str) -> Any:
     method = getattr(_Cursor, name)
 
@@ -37,7 +44,7 @@ def _wrap(name: str) -> Any:
     def send(self: Any, /, *args: Any, **kwargs: Any) -> Any:
         connection = self.connection
         if (watched := find_watched(connection)) is not None:
-            with watched.call(self, name, args):
+            with watched.call(self, name, _text_and_parameters(self, args, kwargs)):
                 return method(self, *args, **kwargs)
         if process_loads and not connection.closed:
             is_standby = connection.get_parameter_status("in_hot_standby") == "on"

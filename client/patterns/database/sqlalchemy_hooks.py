@@ -209,7 +209,7 @@ def _record_engines() -> None:
 
 
 def _record_engine(engine: Engine) -> None:
-    known_databases.update(database_names([engine]))
+    known_databases.update(database_names([engine]) or [""])
 
 
 def _install() -> None:

@@ -236,6 +236,8 @@ class _Statement:
                 yield "RELEASE pycluster"
             return result
         except Exception as exc:  # each driver has its own classes
+            if self._watched.is_closed():
+                raise  # the application's statement would fail with a less specific error
             if has_savepoint:
                 with contextlib.suppress(Exception):  # the application's statement reports a lost connection
                     yield "ROLLBACK TO pycluster"

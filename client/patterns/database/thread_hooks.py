@@ -47,7 +47,6 @@ def check_thread() -> bool:
 def install() -> None:
     """Wrap the functions that start threads and jobs. They only pass the caller's loads along."""
     start = threading.Thread.start
-    submit: Any = ThreadPoolExecutor.submit
 
     @functools.wraps(start)
     def start_marked(self: threading.Thread) -> None:
@@ -55,15 +54,8 @@ def install() -> None:
             setattr(self, THREAD_ATTRIBUTE, running)
         start(self)
 
-    @functools.wraps(submit)
-    def submit_marked(self: Any, function: Any, /, *args: Any, **kwargs: Any) -> Any:
-        # A subclass may send the job to another interpreter.
-        if (running := enclosing_loads()) and type(self).__name__ != "InterpreterPoolExecutor":
-            function = functools.partial(_run_marked, running, function)
-        return submit(self, function, *args, **kwargs)
-
     threading.Thread.start = start_marked  # type: ignore[method-assign]
-    ThreadPoolExecutor.submit = submit_marked  # type: ignore[method-assign]
+    ThreadPoolExecutor.submit = _marking_jobs(ThreadPoolExecutor.submit)  # type: ignore[method-assign]
 
 
 @functools.cache
@@ -80,17 +72,39 @@ def install_for_gevent() -> None:
 
 
 @functools.cache
-def reject_calls(module: str, class_name: str, method_name: str) -> None:
-    """Wrap a method that passes work to another process, whose statements no hook can see."""
+def install_for_gevent_threads() -> None:
+    """Pass the caller's loads along to the jobs of gevent's pools of native threads."""
+    from gevent.threadpool import ThreadPool
+
+    ThreadPool.spawn = _marking_jobs(ThreadPool.spawn)
+
+
+@functools.cache
+def reject_calls(module: str, class_name: str, *method_names: str) -> None:
+    """Wrap the methods that pass work to another process, whose statements no hook can see."""
+
+    def wrap(method: Any) -> Any:
+        @functools.wraps(method)
+        def reject_and_call(*args: Any, **kwargs: Any) -> Any:
+            _reject(enclosing_loads(), _PROCESS_PROBLEM)
+            return method(*args, **kwargs)
+
+        return reject_and_call
+
     owner = getattr(importlib.import_module(module), class_name)
-    method = getattr(owner, method_name)
+    for name in method_names:
+        setattr(owner, name, wrap(getattr(owner, name)))
 
-    @functools.wraps(method)
-    def reject_and_call(*args: Any, **kwargs: Any) -> Any:
-        _reject(enclosing_loads(), _PROCESS_PROBLEM)
-        return method(*args, **kwargs)
 
-    setattr(owner, method_name, reject_and_call)
+def _marking_jobs(submit: Any) -> Any:
+    @functools.wraps(submit)
+    def submit_marked(self: Any, /, *args: Any, **kwargs: Any) -> Any:
+        # A subclass may send the job to another interpreter.
+        if args and (running := enclosing_loads()) and type(self).__name__ != "InterpreterPoolExecutor":
+            args = functools.partial(_run_marked, running, args[0]), *args[1:]
+        return submit(self, *args, **kwargs)
+
+    return submit_marked
 
 
 def _reject(loads: Sequence[Load], problem: str) -> None:

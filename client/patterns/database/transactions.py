@@ -27,6 +27,7 @@ from pycluster.client.patterns.freshness.tracker import (
     FreshnessTracker,
     TransactionState,
     known_databases,
+    known_servers,
 )
 
 Report: TypeAlias = Callable[[], TransactionState | None]
@@ -73,8 +74,16 @@ def record_commit(tables: Collection[str] | None = None) -> None:
 
 def is_followed(database: str) -> bool:
     """Return whether a cached call has found a follower of a database with this name."""
-    subscriptions = (one.subscription for reference in _trackers.copy() if (one := reference()) is not None)
-    return any(one is not None and database in (one.dbname, one.database.name) for one in subscriptions)
+    return any(one.subscription is not None for one in _trackers_of(database))
+
+
+def _trackers_of(database: str | None) -> list[FreshnessTracker]:
+    trackers = (one for reference in _trackers.copy() if (one := reference()) is not None)
+    return [
+        one
+        for one in trackers
+        if database == one.keys.name or ((found := one.subscription) is not None and database == found.dbname)
+    ]
 
 
 def is_replaced_by_tests(database: str) -> bool:
@@ -147,6 +156,7 @@ class WatchedConnection(abc.ABC):
     def __init__(self) -> None:
         self._number = self._running = self._path_version = 0
         self._default_is_snapshot: bool | None = None
+        self._identity = ""
         self._search_path: tuple[int, tuple[str, ...] | None] = 0, None
         self._written: frozenset[str] | None  # the transaction's tables; None stands for any table
         self._reset()
@@ -285,7 +295,7 @@ class WatchedConnection(abc.ABC):
             self._written = None if tables is None else self._written | tables
 
     def checks(self, effects: Effects) -> list[tuple[str, Callable[[Any], None]]]:
-        """Return the queries to run after a loader's statement, each with the recipient of its result."""
+        """Return the queries to run after a statement, each with the recipient of its result."""
         found: list[tuple[str, Callable[[Any], None]]] = []
         if self.should_verify(effects):
             found.append((HAS_WRITTEN_SQL, self.learn_written))
@@ -298,7 +308,30 @@ class WatchedConnection(abc.ABC):
         loads = [one for one in running_loads.get() if one.standbys.get(self) == ""]
         if loads and (effects.reads or _is_query(effects)):
             found.append((SERVER_IDENTITY_SQL, functools.partial(_learn_standby, loads, self)))
+        if self._lacks_identity(effects):
+            found.append((SERVER_IDENTITY_SQL, self._learn_identity))
         return found
+
+    def _lacks_identity(self, effects: Effects) -> bool:
+        """Return whether to identify a primary. Another server, as for tests, can have the same database."""
+        # Other statements, such as LOCK, can precede a transaction's snapshot, which the query would take.
+        loads = running_loads.get()
+        if not (effects.reads or effects.table or (loads and _is_query(effects))):
+            return False
+        name = self.database_name()
+        if (not loads and name in known_servers) or not (trackers := _trackers_of(name)) or self.is_standby():
+            return False
+        # A connection to a pooler survives a restart of its server, so a mismatch is verified.
+        if self._identity and any(one.follows(self._identity) for one in trackers):
+            self._learn_identity(self._identity)
+            return False
+        return True
+
+    def _learn_identity(self, identity: str) -> None:
+        self._identity = identity
+        known_servers.setdefault(self.database_name() or "", identity)
+        for load in running_loads.get():
+            load.primaries.add(identity)
 
     def should_verify(self, effects: Effects) -> bool:
         """Return whether to run ``HAS_WRITTEN_SQL`` after a statement, and call :meth:`learn_written`.

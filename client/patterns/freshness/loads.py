@@ -11,6 +11,7 @@ from typing import Final, Self
 
 from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.subscription import Subscription
+from pycluster.client.patterns.freshness.tracker import FreshnessTracker
 
 log = logging.getLogger(__name__)
 
@@ -40,6 +41,7 @@ class Load:
         problem: Why the result may differ from the committed state at the start, or "".
         databases: The names of the databases that the loader has used through watched connections.
         standbys: For each connection to a standby that the loader has used, the server's identity or "".
+        primaries: The identities of the other servers on which it has used a database with a followed name.
         has_unknown_standby: Whether the loader has used a standby through an unwatched connection.
         writing: The transactions that may have had uncommitted writes while the loader used them. They may
             have been rolled back since, which no follower sees.
@@ -56,6 +58,7 @@ class Load:
         self.search_paths: dict[Hashable, bool] = {}
         self.started_ns, self.problem = time.monotonic_ns(), ""
         self.standbys: dict[Hashable, str] = {}
+        self.primaries: set[str] = set()
         self.has_unknown_standby = False
         self.databases: set[str] = set()
         self.writing: set[Hashable] = set()
@@ -91,24 +94,26 @@ class Load:
         if name in self.tables:
             self.tables[name].add(table)
 
-    def check_sources(self, subscriptions: Sequence[Subscription]) -> None:
+    def check_sources(self, sources: Sequence[tuple[FreshnessTracker, Subscription]]) -> None:
         """Set :attr:`problem` if the loader has read from a server or a database that is not followed."""
-        if subscriptions and "" in self.standbys.values():
+        if sources and "" in self.standbys.values():
             self.problem = "its loader has used a standby in a pipeline, or has not completed a query there"
-        elif any(not self._reads_listed_servers(one) for one in subscriptions):
+        elif any(not self._reads_listed_servers(one) for _, one in sources):
             self.problem = "its loader has read from a standby; list it with `pycluster follow --replica`"
-        self.problem = self.database_problem(subscriptions) or self.problem
+        self.problem = self.database_problem(sources) or self.problem
 
-    def database_problem(self, subscriptions: Sequence[Subscription]) -> str:
+    def database_problem(self, sources: Sequence[tuple[FreshnessTracker, Subscription]]) -> str:
         """Return a problem if the loader has used only databases that are not followed, or else ""."""
         # A connection pooler can give a database another name.
-        followed = {name for one in subscriptions for name in (one.dbname, one.database.name)}
-        if not (subscriptions and self.databases and followed.isdisjoint(self.databases)):
-            return ""
-        return (
-            f"its loader has read from the database {min(self.databases)}, which is not the followed "
-            "one; if that is a pooler's alias, use it in `Database` and `pycluster follow --name`"
-        )
+        followed = {name for _, one in sources for name in (one.dbname, one.database.name)}
+        if sources and self.databases and followed.isdisjoint(self.databases):
+            return (
+                f"its loader has read from the database {min(self.databases)}, which is not the followed "
+                "one; if that is a pooler's alias, use it in `Database` and `pycluster follow --name`"
+            )
+        if sources and not all(any(one.follows(server) for one, _ in sources) for server in self.primaries):
+            return "its loader has read from a PostgreSQL server that the follower is not connected to"
+        return ""
 
     def _reads_listed_servers(self, subscription: Subscription) -> bool:
         if self.has_unknown_standby and not subscription.replicas:

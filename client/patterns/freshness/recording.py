@@ -129,7 +129,8 @@ class Recording(Load):
 
         Call it after the ``with`` block. Raises ClusterError.
         """
-        self.check_sources([self.subscription])
+        yield from self.tracker.poll_unless_followed(self.primaries)
+        self.check_sources([(self.tracker, self.subscription)])
         if self._inputs and not (self.problem or self.is_outdated):
             yield from self._inherit()
         if self.problem or self.is_outdated:

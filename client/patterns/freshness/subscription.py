@@ -83,6 +83,11 @@ class DatabaseKeys:
         return f"cdc:{{{self.name}}}:holder"
 
     @property
+    def primary(self) -> str:
+        """Holds a stamp and the followed server's ``SERVER_IDENTITY_SQL``. Version 0.5.0 does not set it."""
+        return f"cdc:{{{self.name}}}:primary"
+
+    @property
     def barriers(self) -> str:
         """A stream to which clients append in order to request an immediate heartbeat."""
         return f"cdc:{{{self.name}}}:barriers"

@@ -16,6 +16,7 @@ from pycluster.client.errors import NoPermissionError, ResponseError, WrongTypeE
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.subscription import (
     CLOCK_EXPIRY_MS,
+    LEASE_GENERATION_OFFSET,
     LEASE_TIME_OFFSET,
     DatabaseKeys,
     Subscription,
@@ -40,7 +41,9 @@ _ACL_FIX: Final = (
 )
 
 known_databases: Final[set[str]] = set()
-"""The databases of this process's SQLAlchemy engines and watched connections."""
+"""The databases of this process's SQLAlchemy engines and watched connections, or "" if one is unnamed."""
+known_servers: Final[dict[str, str]] = {}
+"""For each database with a follower's name, the identity of the server where this process first used it."""
 
 
 class TransactionState(enum.IntEnum):
@@ -80,6 +83,7 @@ class FreshnessTracker:
 
     Attributes:
         subscription: The subscription at the last poll, if there was one.
+        primary: The identity of the followed server at the last poll, or "" if it is unknown.
         last_commit: The latest commit of this process that may have changed any table, if any.
         table_commits: The latest of its other commits to each table, by ``table_key``.
         moved_names: The table names that a loader has resolved differently from the follower.
@@ -91,6 +95,7 @@ class FreshnessTracker:
     def __init__(self, keys: DatabaseKeys, max_lag_ms: int) -> None:
         self.keys, self.max_lag_ms = keys, max_lag_ms
         self.subscription: Subscription | None = None
+        self.primary = ""
         self.last_commit: Barrier | None = None
         self.table_commits: dict[str, Barrier] = {}
         self.moved_names: set[str] = set()
@@ -142,7 +147,19 @@ class FreshnessTracker:
         """Return whether this process's loaders may read another database, as those of a test do."""
         if self.is_confirmed or (subscription := self.subscription) is None:
             return False
-        return not known_databases <= {subscription.dbname, self.keys.name}
+        names = {subscription.dbname, self.keys.name}
+        return not known_databases <= names or not all(
+            self.follows(known_servers[name]) for name in names if name in known_servers
+        )
+
+    def follows(self, server: str) -> bool:
+        """Return whether the primary with this identity may be the followed one."""
+        return self.primary in ("", server)
+
+    def poll_unless_followed(self, servers: Iterable[str]) -> Steps[None]:
+        """Poll if one of these primaries is not known to be followed, because it may just have restarted."""
+        if not all(map(self.follows, servers)):
+            yield from self.poll()
 
     def is_poll_due(self) -> bool:
         """Return whether :meth:`poll` should run before the subscription is used."""
@@ -157,8 +174,10 @@ class FreshnessTracker:
         key, before = self.keys.subscription, (time.monotonic_ns(), time.time_ns())
         if self.subscription is not None:  # concurrent calls use the last result, unless it is too old
             self._poll_due_ns = min(before[0] + RETRY_INTERVAL_NS, self._polled_ns + 2 * POLL_INTERVAL_NS)
-        raw, ttl_ms = yield SendAll([read_request("GET", key), read_request("PTTL", key)], any_order=True)
-        raise_errors((raw, ttl_ms))
+        reads = [read_request("MGET", key, self.keys.primary), read_request("PTTL", key)]
+        raise_errors(replies := (yield SendAll(reads, any_order=True)))
+        (raw, primary), ttl_ms = replies
+        self.primary = (primary or b"")[LEASE_GENERATION_OFFSET:].decode(errors="replace")
         subscription, reference_ms = self.subscription, CLOCK_EXPIRY_MS - int(ttl_ms)
         if raw is None or ttl_ms < 0:
             subscription = None
