@@ -38,7 +38,9 @@ def test_running_cluster_is_converted_to_automatic_placement_and_back(runbook: R
 def test_replicas_are_added_to_a_full_cache(runbook: Runbook) -> None:
     first, second, _third = hosts = runbook.create()
     runbook.run(second, guide_commands("placement.md")[0].replace("--replicas 1", "--replicas 2"))
-    _wait_for_status(first, "raise the memory limits")
+    # A host that needs a replica of the Redis port refuses it first, unless its data fits the smaller shares.
+    refusals = ("raise the memory limits", "raise the budget there with `pycluster up --cache SIZE`")
+    wait_for_report(first.cli, "status", lambda output: any(one in output for one in refusals))
     runbook.check_data(first)
     for host in hosts:
         runbook.run(host, "pycluster up --cache 160mb")
