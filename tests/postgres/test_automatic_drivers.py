@@ -249,3 +249,29 @@ def test_database_of_the_same_name_on_another_server_is_not_cached(shop, cache_c
             assert (
                 run_program(shop, cache_cluster, url.set(port=port), "server", after=fixture)[0] == expected
             )
+
+
+@pytest.mark.parametrize("is_declared", [False, True])
+def test_checks_neither_take_a_snapshot_nor_begin_a_transaction(shop, is_declared):
+    def load():
+        with shop.connect(autocommit=False) as connection:
+            connection.execute("SELECT 1; COMMIT")
+            assert connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE
+            connection.execute("LOCK cats IN ACCESS SHARE MODE")
+            connection.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            shop.write(INCREMENT)
+            return shop.rows(COUNTER, connection)
+
+    reads = shop.cached(load, depends=[shop.db.rows("counters")] if is_declared else shop.db)
+    assert reads.function() == shop.rows(COUNTER)
+
+
+def test_role_that_may_not_identify_its_server_can_query_and_cache(shop, cache_cluster):
+    role, function = f"{shop.database.name}_hardened", "FUNCTION pg_postmaster_start_time()"
+    shop.write(f"CREATE ROLE {role} LOGIN; GRANT SELECT ON counters TO {role}")
+    shop.write(f"REVOKE EXECUTE ON {function} FROM PUBLIC")
+    try:
+        url = shop.url("psycopg").set(username=role)
+        assert run_program(shop, cache_cluster, url, "hardened") == ("[1, 1, 1] 1", "")
+    finally:
+        shop.write(f"GRANT EXECUTE ON {function} TO PUBLIC")

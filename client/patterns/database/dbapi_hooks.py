@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from pycluster.client.patterns.database import statement_hooks
 from pycluster.client.patterns.database.statement_tracking import CacheCall, track
-from pycluster.client.patterns.database.statements import Effects, classify
+from pycluster.client.patterns.database.statements import Effects, classify, is_query
 from pycluster.client.patterns.database.transactions import (
     WatchedConnection,
     is_snapshot_level,
@@ -131,7 +131,7 @@ class DbapiConnection(WatchedConnection):
             self.learn(probe, self.query_value(probe), effects.table)
         tracking: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
         if statement_hooks.is_tracked():
-            if (effects.reads or effects.writes) and not effects.commits and self.database_name() is None:
+            if is_query(effects) and self.database_name() is None:
                 self._queried_name = self.query_value("SELECT pg_catalog.current_database()")
             actions = track(self, sql, parameters, can_query=True)
             tracking = statement_hooks.performing(actions, self.query_value, self._call_cache)

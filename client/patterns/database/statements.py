@@ -25,6 +25,7 @@ class Effects(NamedTuple):
         sets_default: It may change the session's default isolation level.
         sets_path: It may change the search path.
         alters: It may be DDL.
+        takes_no_snapshot: A transaction can run it before taking its snapshot, which a check would take.
         table: The only table that it writes to directly, without its schema. It is empty if the statement
             only locks rows, and None if it is not such a simple write.
     """
@@ -37,6 +38,7 @@ class Effects(NamedTuple):
     sets_default: bool = False
     sets_path: bool = False
     alters: bool = False
+    takes_no_snapshot: bool = False
     table: str | None = None
 
 
@@ -69,6 +71,12 @@ _COMMITS: Final = frozenset({"commit", "end"})
 _HARMLESS: Final = frozenset(
     {"show", "savepoint", "release", "rollback", "abort", "fetch", "move", "close", "deallocate", "listen"}
 )
+
+
+def is_query(effects: Effects) -> bool:
+    """Return whether a statement reads or writes rows within one transaction."""
+    is_control = effects.commits or effects.begins or effects.takes_no_snapshot
+    return (effects.reads or effects.writes) and not is_control
 
 
 def classify(sql: object) -> Effects:
@@ -130,6 +138,7 @@ def _classify_tokens(tokens: list[str], text: str) -> Effects:
         sets_default="default_transaction_isolation" in text,
         sets_path=not is_query or "set_config" in tokens or "into" in tokens,
         alters=first in ("create", "alter", "drop", "do"),
+        takes_no_snapshot=first in ("lock", "notify", "unlisten", "checkpoint"),
         table="" if only_locks and "into" not in tokens else None,
     )
 

@@ -12,14 +12,14 @@ import gc
 import json
 import time
 import weakref
-from collections.abc import Callable, Collection, Hashable, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from contextvars import ContextVar
 from typing import Any, Final, TypeAlias
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache import holders
 from pycluster.client.patterns.database import written_tables
-from pycluster.client.patterns.database.statements import Effects
+from pycluster.client.patterns.database.statements import Effects, is_query
 from pycluster.client.patterns.freshness.loads import Load, running_loads
 from pycluster.client.patterns.freshness.subscription import SERVER_IDENTITY_SQL
 from pycluster.client.patterns.freshness.tracker import (
@@ -39,6 +39,7 @@ WRITING: Final = TransactionState.WRITING
 HAS_WRITTEN_SQL: Final = "SELECT txid_current_if_assigned() IS NOT NULL"
 _SHOW_DEFAULT: Final = "SHOW default_transaction_isolation"
 _SHOW_CURRENT: Final = "SHOW transaction_isolation"
+_MAY_IDENTIFY_SQL: Final = "SELECT has_function_privilege('pg_catalog.pg_postmaster_start_time()', 'EXECUTE')"
 _RESOLVE_SQL: Final = """
 SELECT json_object_agg(relname, nspname)::text
 FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
@@ -49,6 +50,8 @@ joined_transactions: ContextVar[Mapping[Hashable, Report]] = ContextVar("joined"
 """The transactions that the calling thread or task takes part in. A mapping is never mutated."""
 _adopted: dict[Hashable, Report] = {}
 _trackers: set[weakref.ref[FreshnessTracker]] = set()
+_may_identify: dict[str | None, bool] = {}
+"""For each database, whether the application's role may run ``SERVER_IDENTITY_SQL``."""
 _last_commit_ns = 0
 test_databases: dict[str, str] = {}
 """While Django runs tests, the database that each connection alias has last used."""
@@ -267,7 +270,7 @@ class WatchedConnection(abc.ABC):
         self._path_version += effects.sets_path
         self._set_path |= effects.sets_path
         for load in running_loads.get():
-            if (effects.reads or _is_query(effects)) and load.unqualified_names:
+            if (effects.reads or is_query(effects)) and load.unqualified_names:
                 load.search_paths.setdefault((self, self._path_version), False)
             if (effects.reads or effects.writes) and self.is_standby():
                 load.standbys.setdefault(self, "")
@@ -294,32 +297,34 @@ class WatchedConnection(abc.ABC):
             tables = written_tables.reach(self.database_name() or "", effects.table)
             self._written = None if tables is None else self._written | tables
 
-    def checks(self, effects: Effects) -> list[tuple[str, Callable[[Any], None]]]:
-        """Return the queries to run after a statement, each with the recipient of its result."""
-        found: list[tuple[str, Callable[[Any], None]]] = []
+    def checks(self, effects: Effects) -> Iterator[tuple[str, Callable[[Any], None]]]:
+        """Yield the queries to run after a statement, each with the recipient of its result."""
+        if not (effects.reads or is_query(effects)) or not (self.is_autocommit() or self.in_transaction()):
+            return  # a check must neither take a transaction's snapshot nor begin one
         if self.should_verify(effects):
-            found.append((HAS_WRITTEN_SQL, self.learn_written))
+            yield HAS_WRITTEN_SQL, self.learn_written
         path = self, self._path_version
-        loads = [one for one in running_loads.get() if one.search_paths.get(path) is False]
-        if loads and (effects.reads or _is_query(effects)):
+        if loads := [one for one in running_loads.get() if one.search_paths.get(path) is False]:
             names = sorted({name for load in loads for name in load.unqualified_names})
             sql = _RESOLVE_SQL.format(oids=", ".join(map(_oid_expression, names)))
-            found.append((sql, functools.partial(_learn_schemas, loads, path)))
-        loads = [one for one in running_loads.get() if one.standbys.get(self) == ""]
-        if loads and (effects.reads or _is_query(effects)):
-            found.append((SERVER_IDENTITY_SQL, functools.partial(_learn_standby, loads, self)))
-        if self._lacks_identity(effects):
-            found.append((SERVER_IDENTITY_SQL, self._learn_identity))
-        return found
+            yield sql, functools.partial(_learn_schemas, loads, path)
+        if loads := [one for one in running_loads.get() if one.standbys.get(self) == ""]:
+            yield from self._identify(functools.partial(_learn_standby, loads, self))
+        elif self._lacks_identity():
+            yield from self._identify(self._learn_identity)
 
-    def _lacks_identity(self, effects: Effects) -> bool:
+    def _identify(self, learn: Callable[[str], None]) -> Iterator[tuple[str, Callable[[Any], None]]]:
+        if (name := self.database_name()) not in _may_identify:
+            yield _MAY_IDENTIFY_SQL, functools.partial(_may_identify.__setitem__, name)
+        if _may_identify[name]:
+            yield SERVER_IDENTITY_SQL, learn
+
+    def _lacks_identity(self) -> bool:
         """Return whether to identify a primary. Another server, as for tests, can have the same database."""
-        # Other statements, such as LOCK, can precede a transaction's snapshot, which the query would take.
-        loads = running_loads.get()
-        if not (effects.reads or effects.table or (loads and _is_query(effects))):
-            return False
         name = self.database_name()
-        if (not loads and name in known_servers) or not (trackers := _trackers_of(name)) or self.is_standby():
+        if name in known_servers and not running_loads.get():
+            return False
+        if not (trackers := _trackers_of(name)) or self.is_standby():
             return False
         # A connection to a pooler survives a restart of its server, so a mismatch is verified.
         if self._identity and any(one.follows(self._identity) for one in trackers):
@@ -339,7 +344,7 @@ class WatchedConnection(abc.ABC):
         A statement's text does not show whether its views and functions write, so a loader's are verified.
         """
         return (
-            _is_query(effects)
+            is_query(effects)
             and any(not load.problem for load in running_loads.get())
             and self.in_transaction()
         )
@@ -414,10 +419,6 @@ class WatchedConnection(abc.ABC):
         if not self._is_open:
             return CURRENT
         return WRITING if self._wrote else SNAPSHOT if self.uses_snapshot() else CURRENT
-
-
-def _is_query(effects: Effects) -> bool:
-    return (effects.reads or effects.writes) and not (effects.commits or effects.begins)
 
 
 def _oid_expression(name: str) -> str:
