@@ -31,15 +31,6 @@ def is_psycopg(connection: object) -> bool:
     return hasattr(connection, "pgconn")
 
 
-def watch(connection: Any, driver: Any) -> DbapiConnection:
-    """Start watching a connection. The caller must keep the result for as long as the connection."""
-    if not hasattr(driver, "pgconn_ptr"):
-        return DbapiConnection(connection, driver)
-    from pycluster.client.patterns.database.psycopg2_hooks import Psycopg2Connection
-
-    return Psycopg2Connection(connection, driver)
-
-
 def find_watched(driver: object) -> DbapiConnection | None:
     """Return the state of a driver's connection, if it is watched."""
     watched = _watched.get(_address(driver))

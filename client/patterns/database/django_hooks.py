@@ -17,8 +17,8 @@ from django.db.models.sql.compiler import SQLCompiler
 from django.utils.connection import ConnectionProxy
 
 from pycluster.client.patterns.database import (
-    dbapi_hooks,
     django_queries,
+    drivers,
     equalities,
     statement_hooks,
     transactions,
@@ -49,13 +49,11 @@ def _watch(wrapper: Any) -> WatchedConnection | None:
     connection = wrapper.connection
     if connection is None or wrapper.vendor != "postgresql":
         return None
-    if is_psycopg(connection):
-        from pycluster.client.patterns.database import psycopg_hooks
-
-        return psycopg_hooks.watch(connection)
-    watched: DbapiConnection | None = getattr(wrapper, _ATTRIBUTE, None)
-    if watched is None or watched.connection is not connection:
-        setattr(wrapper, _ATTRIBUTE, watched := dbapi_hooks.watch(connection, connection))
+    if is_psycopg(connection):  # it stores its own state, which outlives the wrapper if Django has a pool
+        return drivers.watch(connection, connection)
+    watched: WatchedConnection | None = getattr(wrapper, _ATTRIBUTE, None)
+    if not isinstance(watched, DbapiConnection) or watched.connection is not connection:
+        setattr(wrapper, _ATTRIBUTE, watched := drivers.watch(connection, connection))
     return watched
 
 

@@ -13,6 +13,7 @@ from sqlalchemy.orm.attributes import instance_state
 from pycluster.client.patterns.cache.passed_connections import database_names
 from pycluster.client.patterns.database import (
     dbapi_hooks,
+    drivers,
     equalities,
     sqlalchemy_queries,
     statement_hooks,
@@ -65,13 +66,7 @@ def _watch(connection: Connection) -> WatchedConnection | None:
 def _watch_pooled(pooled: Any) -> WatchedConnection:
     watched: WatchedConnection | None = pooled.info.get(_KEY)
     if watched is None:
-        if is_psycopg(driver := pooled.driver_connection):
-            from pycluster.client.patterns.database import psycopg_hooks
-
-            watched = psycopg_hooks.watch(driver)
-        else:
-            watched = dbapi_hooks.watch(pooled.dbapi_connection, driver)
-        pooled.info[_KEY] = watched
+        watched = pooled.info[_KEY] = drivers.watch(pooled.dbapi_connection, pooled.driver_connection)
     return watched
 
 
