@@ -36,6 +36,12 @@ def client(cluster: LocalCluster) -> Iterator[redis.RedisCluster]:
         settings = source.redis_connection.config_get(*names)
         yield client
         client.flushall()
+        # Compression can only be switched off once the values would fit without it.
+        nodes = [node.redis_connection for node in client.get_primaries()]
+        wait_until(
+            lambda: not any(node.info("memory")["value_compression_saved_bytes"] for node in nodes),
+            "the flushed values to be freed",
+        )
         for name, value in settings.items():
             client.config_set(name, value, target_nodes=client.PRIMARIES)
         assert move_slot(cluster, source.port).returncode == 0
