@@ -169,11 +169,15 @@ def test_client_list_has_the_real_clients_and_no_shared_link(port: int) -> None:
 def test_killed_busy_client_is_disconnected_and_runs_no_further_command(port: int) -> None:
     with Wire(port) as busy, connect(port) as admin:
         client_id = client_fields(busy)["id"]
+        # This write renews the token session, which another test may have made the node drop. The renewal
+        # replaces the client's link, and CLIENT KILL finds no client in the meantime.
+        assert call(busy, "DEL k") == b":0\r\n"
         make_busy(busy, admin)
         send(busy, *["INCR k"] * 5_000)
         killed, count = admin.pipeline().client_kill_filter(_id=client_id).get("k").execute()
+        assert killed == 1
         read_until(busy, CLOSED.raw)
-        assert (killed, admin.get("k")) == (1, count)
+        assert admin.get("k") == count
 
 
 def test_monitor_shows_every_command_of_a_busy_client_with_its_address(port: int) -> None:
