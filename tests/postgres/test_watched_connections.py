@@ -347,6 +347,14 @@ def test_core_commit_is_read_by_all_threads(shop, user, level):
     assert "new" in shop.in_other_thread(shop.items, user)
 
 
+def test_commit_of_a_detached_connection_is_read_by_all_threads(shop, user):
+    with shop.engine.connect() as connection:
+        connection.execute(sa.select(sa.func.add_order(user)))
+        connection.detach()
+        connection.commit()
+        assert "new" in shop.in_other_thread(shop.items, user)
+
+
 def test_snapshot_session_bypasses_the_cache_unless_the_loader_opens_it(shop, user):
     engine = shop.engine.execution_options(isolation_level="REPEATABLE READ")
     with Session(engine) as session, session.begin():

@@ -12,7 +12,6 @@ from sqlalchemy.orm.attributes import instance_state
 
 from pycluster.client.patterns.cache.passed_connections import database_names
 from pycluster.client.patterns.database import (
-    dbapi_hooks,
     drivers,
     equalities,
     sqlalchemy_queries,
@@ -86,12 +85,12 @@ def _wrap_dialect(dialect: Any) -> None:
             return method(cursor, statement, *args, **kwargs)
 
     def end_transaction(method: Any, pooled: Any) -> None:
-        watched = dbapi_hooks.find_watched(getattr(pooled, "driver_connection", None))
+        info = getattr(pooled, "info", None)  # a detached connection has no `driver_connection`
         try:
             method(pooled)
         finally:
-            if watched is not None:
-                watched.observe()
+            if isinstance(info, dict) and _KEY in info:
+                info[_KEY].observe()
 
     def commit_prepared(method: Any, *args: Any, **kwargs: Any) -> None:
         try:
