@@ -2,6 +2,7 @@
 
 import random
 import shutil
+import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -380,6 +381,25 @@ def test_blocked_client_that_disconnects_consumes_nothing(port: int) -> None:
             wait_until(lambda: client.info("clients")["blocked_clients"] == 1, "the client to block")
         wait_until(lambda: client.info("clients")["blocked_clients"] == 0, "the client to leave")
         assert (client.rpush("k", "a"), client.llen("k")) == (1, 1)
+
+
+def test_client_beyond_the_maxclients_of_the_primary_is_refused_alone(
+    cluster: ProxiedCluster, port: int
+) -> None:
+    with connect(cluster.plain_primary().port) as primary, Wire(port) as admitted:
+        assert call(admitted, "SELECT 1") == b"+OK\r\n"
+        limit = primary.config_get("maxclients")["maxclients"]
+        primary.config_set("maxclients", 1)
+        try:
+            # A pipeline waits for the proxy's query whether the client must log in.
+            with suspended(cluster.proxy_process().pid):
+                further = socket.create_connection((HOST, port), WAIT_TIMEOUT_S)
+                further.sendall(b"SET k 1\r\nSET k 2\r\n")
+            with further, further.makefile("rb") as replies:
+                assert replies.read() == b"-ERR max number of clients reached\r\n"
+            assert call(admitted, "INCR k") == b":1\r\n"
+        finally:
+            primary.config_set("maxclients", limit)
 
 
 def test_idle_timeout_disconnects_a_client_but_no_subscriber(port: int) -> None:

@@ -227,9 +227,11 @@ impl Batch {
         self.groups.retain(|group| group.operations.end <= end);
     }
 
+    /// Drops all operations, none of which may be in flight.
     #[inline]
     pub(crate) fn reset(&mut self) {
         self.operations.clear();
+        self.groups.clear();
         self.requests.clear();
         self.large_args.clear();
         self.replies.clear();

@@ -230,11 +230,18 @@ impl Client {
     }
 
     /// Closes the connection after the available replies, because the node will not serve the client any more.
+    /// `error` is the last output, unless it is empty.
     #[cold]
-    pub(crate) fn disconnect(&mut self, backend: &mut Backend) {
+    pub(crate) fn disconnect(&mut self, backend: &mut Backend, error: &[u8]) {
         self.write_responses(backend);
         self.is_closing = true;
         if self.schedule.in_flight == 0 {
+            // The client would take the error as proof that its next command has not run.
+            let unanswered = &self.batch.operations[self.batch.head..];
+            let may_have_run = unanswered.iter().any(|it| it.may_have_run || it.state == State::Done);
+            if !error.is_empty() && !may_have_run {
+                self.reject(error);
+            }
             self.batch.reset();
             self.schedule = Schedule::default();
         }

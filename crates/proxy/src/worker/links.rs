@@ -326,12 +326,7 @@ impl Worker {
         let is_restore = matches!(failure, LinkFailure::Halted(_))
             || link.pending.iter().any(|pending| pending.client != link.owner);
         match (link.lane, failure) {
-            (_, LinkFailure::Disconnected(error)) => {
-                client.disconnect(&mut self.backend);
-                if !error.is_empty() && client.batch.is_empty() {
-                    client.reject(error);
-                }
-            }
+            (_, LinkFailure::Disconnected(error)) => client.disconnect(&mut self.backend, error),
             (Lane::Dedicated, _) => client.lose_dedicated_link(&mut self.backend),
             (Lane::Subscription, LinkFailure::Refused(error)) if is_restore => {
                 redis::fail_restore(client, &mut self.backend, error)
