@@ -5,6 +5,8 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any, Final
 
+from pycluster.client.forks import defer_forks
+
 if TYPE_CHECKING:
     from pycluster.client.address import Address
     from pycluster.client.async_cluster import AsyncCluster
@@ -183,6 +185,7 @@ longer than many CLI commands take to run.
 """
 
 
+@defer_forks()
 def __getattr__(name: str) -> Any:
     if name.startswith("__"):
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

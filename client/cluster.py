@@ -19,6 +19,7 @@ from pycluster.client.connections.dedicated import DedicatedConnection
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.broadcast import run_on_current_shards
 from pycluster.client.executors.observed import make_executor
+from pycluster.client.forks import defer_forks
 from pycluster.client.identity import PicklableClient
 from pycluster.client.locks.plain_lock import PlainLock
 from pycluster.client.options import Settings
@@ -132,7 +133,8 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         Raises:
             UsageError: The URL is malformed.
         """
-        from pycluster.client.url import parse_urls  # lazy import: most programs pass a host
+        with defer_forks():  # lazy import: most programs pass a host
+            from pycluster.client.url import parse_urls
 
         parsed = parse_urls(urls)
         first, *others = parsed.seeds

@@ -9,6 +9,7 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import UsageError
+from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions, ReadFrom
 
 REDIS_PY_ALIASES: Final = {
@@ -72,7 +73,8 @@ def parse_client_arguments(
     nodes += [_to_address(node) for node in settings.pop("startup_nodes", None) or ()]
     url = settings.pop("url", None)
     if url is not None:
-        from pycluster.client.url import parse_urls  # lazy import: most programs pass a host
+        with defer_forks():  # lazy import: most programs pass a host
+            from pycluster.client.url import parse_urls
 
         parsed = parse_urls(url)
         nodes += parsed.seeds
@@ -89,7 +91,8 @@ def _translate_settings(settings: dict[str, Any]) -> dict[str, Any]:
     tls = {name[4:]: settings.pop(name) for name in tuple(settings) if name.startswith("ssl_")}
     context = tls.pop("context", None)
     if settings.pop("ssl", any(value is not None for value in tls.values())) and context is None:
-        from pycluster.client.connections.tls import make_context  # lazy import: OpenSSL is slow to load
+        with defer_forks():  # lazy import: OpenSSL is slow to load
+            from pycluster.client.connections.tls import make_context
 
         try:
             context = make_context(**tls)

@@ -8,6 +8,7 @@ from typing import Any, Final
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import CommandArgs, options
 from pycluster.client.commands.builders import request
+from pycluster.client.forks import defer_forks
 from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, V, command
 from pycluster.client.protocol.resp import Argument, encode
@@ -17,7 +18,8 @@ CACHED_SCRIPTS_MAX: Final = 1_000
 
 
 def _digest(script: Argument) -> str:
-    import hashlib  # lazy import: loading OpenSSL is slow
+    with defer_forks():  # lazy import: loading OpenSSL is slow
+        import hashlib
 
     return hashlib.sha1(encode(script), usedforsecurity=False).hexdigest()
 

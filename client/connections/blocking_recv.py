@@ -13,6 +13,8 @@ import socket
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
+from pycluster.client.forks import defer_forks
+
 RECEIVE_BYTES: Final = 65_536
 """Maximum number of bytes per `recv` call."""
 SPARE_BUFFERS_MAX: Final = 16
@@ -25,7 +27,8 @@ BlockingRecv: TypeAlias = Callable[[socket.socket], bytes]
 def load_blocking_recv() -> BlockingRecv | None:
     """Return the function, or None if this interpreter cannot call the C library."""
     try:
-        import ctypes
+        with defer_forks():
+            import ctypes
 
         # The result fits the default type, `int`. Declared argument types would slow down each call.
         c_recv = ctypes.CDLL(None, use_errno=True).recv

@@ -23,6 +23,7 @@ from pycluster.client.errors import (
     DeadlineExceededError,
     TlsError,
 )
+from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.blocking_commands import FOREVER_MS
 from pycluster.client.protocol.resp import INCOMPLETE, Argument, pack
@@ -255,7 +256,8 @@ def _start_tls(
     sock: socket.socket, address: Address, context: ssl.SSLContext, deadline_ms: int
 ) -> socket.socket:
     """Perform the TLS handshake on the socket. Raises TlsError or ConnectionFailedError."""
-    from pycluster.client.connections.tls import SSLError, TlsSocket  # lazy: OpenSSL is slow to load
+    with defer_forks():  # lazy: OpenSSL is slow to load
+        from pycluster.client.connections.tls import SSLError, TlsSocket
 
     tls = TlsSocket(sock, context, address.host)
     try:

@@ -5,6 +5,7 @@ Nothing here blocks. The caller waits for readiness.
 
 from __future__ import annotations
 
+import encodings.idna  # noqa: F401  # or else `getaddrinfo` imports it, outside `defer_forks`
 import errno
 import itertools
 import os

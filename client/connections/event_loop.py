@@ -6,13 +6,25 @@ The anyio equivalents take longer than all the other work of sending a command.
 from __future__ import annotations
 
 import asyncio
+import importlib
+import sys
 from collections.abc import Callable
 from threading import get_ident
 from typing import Any
 
+from pycluster.client.forks import defer_forks
+
 # The C function underlying `asyncio.get_running_loop`. It returns None instead of raising if no loop is
 # running.
 asyncio_loop = asyncio._get_running_loop
+
+
+@defer_forks()
+def import_anyio_backends() -> None:
+    """Import anyio's backend for each async library in use, or else any later call of anyio might."""
+    for library in ("asyncio", "trio"):
+        if sys.modules.get(library) is not None:
+            importlib.import_module(f"anyio._backends._{library}")
 
 
 def running_loop() -> Any:

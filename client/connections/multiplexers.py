@@ -14,6 +14,7 @@ from pycluster.client.connections.event_loop import asyncio_loop
 from pycluster.client.connections.multiplexer import Multiplexer
 from pycluster.client.errors import ClusterError
 from pycluster.client.events import Reconnected
+from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions
 
 
@@ -114,6 +115,7 @@ class Multiplexers:
         self._multiplexers, self._attempts = {}, {}
 
 
+@defer_forks()
 def _make_multiplexer(connection: AsyncConnection, timeout_ms: int) -> Multiplexer:
     if is_proactor(asyncio_loop()):
         from pycluster.client.connections.proactor_multiplexer import ProactorMultiplexer

@@ -14,7 +14,13 @@ from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncConnectionPool
 from pycluster.client.connections.async_readiness import unwrap_exception_group
-from pycluster.client.connections.event_loop import make_loop_check, now_ms, running_loop, unbound_loop_check
+from pycluster.client.connections.event_loop import (
+    import_anyio_backends,
+    make_loop_check,
+    now_ms,
+    running_loop,
+    unbound_loop_check,
+)
 from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Call, Multiplexer
 from pycluster.client.errors import (
     ClosedError,
@@ -64,6 +70,7 @@ class AsyncExecutor:
         self._loop: object = None
         self._is_current_loop = unbound_loop_check
         _executors.add(self)
+        import_anyio_backends()
 
     def reset_after_fork(self) -> None:
         """Drop the connections in a forked child. The parent still uses them, and their event loop is
@@ -82,6 +89,7 @@ class AsyncExecutor:
         loop = running_loop()
         if isinstance(self._loop, asyncio.AbstractEventLoop) and self._loop.is_running():
             raise UsageError("the client is in use in another event loop; create one client per event loop")
+        import_anyio_backends()
         self._abandon_connections()
         self._loop, self._is_current_loop = loop, make_loop_check()
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
+from pycluster.client.forks import defer_forks
 from pycluster.client.address import Address
 from pycluster.client.errors import PipelineError, ResponseError
 from pycluster.client.events import Event, Redirected, Retried
@@ -42,6 +43,7 @@ class Telemetry:
     _has_provider: bool = False
 
     @classmethod
+    @defer_forks()
     def create_if_available(cls, seeds: Sequence[Address], database: int) -> Telemetry | None:
         """Create the instruments, or return None if OpenTelemetry is not installed."""
         try:
@@ -70,7 +72,8 @@ class Telemetry:
         if not self._has_provider and self._check_count & 0xFF == 1:
             from opentelemetry import metrics, trace
 
-            providers = (trace.get_tracer_provider(), metrics.get_meter_provider())
+            with defer_forks():  # OpenTelemetry may import a provider that the environment names
+                providers = (trace.get_tracer_provider(), metrics.get_meter_provider())
             self._has_provider = any("Proxy" not in type(provider).__name__ for provider in providers)
         return self._has_provider
 

@@ -14,6 +14,7 @@ import attrs
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
+from pycluster.client.forks import after_fork
 from pycluster.client.patterns.cache.async_cache import AsyncCache
 from pycluster.client.patterns.cache.cache import Cache
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
@@ -54,6 +55,10 @@ class Clients:
         self._blocking: dict[str, BlockingDriver] = {}
         self._async: dict[str, dict[asyncio.AbstractEventLoop, AsyncDriver]] = {}
         self._caches: dict[tuple[object, ...], Any] = {}
+
+    def reset_after_fork(self) -> None:
+        """Replace the lock in a forked child. Each client resets itself."""
+        self._lock = threading.Lock()
 
     def blocking_driver(self, config: ClientConfig) -> BlockingDriver:
         """Return the driver of the blocking client that all threads share."""
@@ -101,3 +106,4 @@ class Clients:
 
 
 CLIENTS: Final = Clients()
+after_fork(CLIENTS.reset_after_fork)

@@ -122,7 +122,8 @@ class FollowedTable:
         return f"{self.name}:{column}:".encode()
 
 
-@attrs.frozen(slots=False)
+# With slots, attrs replaces `cached_property`, whose lock in Python 3.11 a forked child could inherit.
+@attrs.frozen
 class Subscription:
     """Everything that a client must know in order to name the tags that a follower deletes.
 

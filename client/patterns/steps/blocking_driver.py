@@ -125,17 +125,18 @@ class BlockingDriver:
     def _submit(
         self, step: RunInBackground, loader: Callable[[], Any] | None, hurry: RetryBudget | None
     ) -> bool:
-        if self._threads is None or not self._capacity.acquire(blocking=False):
+        if self._threads is None:
             return False
-        if self._pid != os.getpid():  # after a fork, the threads exist only in the parent
+        if self._pid != os.getpid():  # after a fork, the threads and their locks belong to the parent
             self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
-            self._capacity.acquire()
             self.open()
-        try:
-            future = self._threads.submit(self.run, step.steps(), loader, hurry)
-        except RuntimeError:  # the pool was shut down concurrently
-            self._capacity.release()
+        threads, capacity = self._threads, self._capacity
+        if threads is None or not capacity.acquire(blocking=False):
             return False
-        capacity = self._capacity
+        try:
+            future = threads.submit(self.run, step.steps(), loader, hurry)
+        except RuntimeError:  # the pool was shut down concurrently
+            capacity.release()
+            return False
         future.add_done_callback(lambda _: capacity.release())
         return True

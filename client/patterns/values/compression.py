@@ -8,6 +8,7 @@ from importlib import import_module
 
 import attrs
 
+from pycluster.client.forks import defer_forks
 from pycluster.client.patterns.errors import UnreadableValueError
 
 COMPRESSION_RATIO_MAX = 0.9
@@ -26,7 +27,8 @@ class Zstd:
 def _load_zstd() -> Zstd | None:
     for name in ("compression.zstd", "zstandard"):
         try:
-            module = import_module(name)
+            with defer_forks():
+                module = import_module(name)
         except ImportError:
             continue
         return Zstd(module.compress, module.decompress)

@@ -15,6 +15,7 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 
+from pycluster.client.forks import defer_forks
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
 from pycluster.client.patterns.values.times import format_datetime, format_time, parse_datetime
@@ -137,7 +138,8 @@ class MsgpackSerializer:
 
     def _import_msgpack(self) -> None:
         try:
-            import msgpack
+            with defer_forks():
+                import msgpack
         except ImportError as exc:
             raise UsageError("MSGPACK requires the msgpack package: pip install msgpack") from exc
         self._pack, self._unpack, self._ext_type = msgpack.packb, msgpack.unpackb, msgpack.ExtType

@@ -77,3 +77,9 @@ def test_client_that_is_loaded_twice_returns_the_right_replies(pycluster_cluster
         cluster.mset({"alice": "a", "bob": "b", "carol": "c"})
     host = f"import sys\nexec(sys.argv[1])\n{REPETITIONS[repetition]}"
     assert run(sys.executable, "-c", host, READ_KEYS.format(url=pycluster_cluster.url)) == ("a b c\n" * 2, "")
+
+
+def test_client_calls_import_modules_only_while_forks_are_deferred(urls: list[str]) -> None:
+    by_name = [url.replace("127.0.0.1", "localhost") for url in urls]
+    output, errors = run(sys.executable, PROGRAM.with_name("unguarded_imports.py"), "native", *by_name)
+    assert (output, errors) == ("done\n", ""), output + errors

@@ -1,0 +1,80 @@
+"""A forked child inherits no held lock. `test_client_portability.py` checks the client's lazy imports."""
+
+import re
+import subprocess
+import sys
+
+import pytest
+from support.type_checkers import CHECKOUT
+
+RESET_LOCKS = {
+    "forks.py",
+    "connections/wakeup.py",  # belongs to one waiting thread
+    "patterns/django/clients.py",
+    "patterns/near/near_cache.py",
+    "patterns/near/store.py",
+    "patterns/steps/blocking_driver.py",
+    "patterns/steps/renewer.py",
+}
+"""The files whose locks a forked child replaces or never uses."""
+
+PROGRAM = """
+import os, signal, threading
+{setup}
+entered, forking = threading.Event(), threading.Event()
+os.register_at_fork(before=forking.set)
+
+def hold():
+    with {lock}:
+        entered.set()
+        {while_held}
+
+threading.Thread(target=hold, daemon=True).start()
+entered.wait()
+if os.fork() == 0:
+    signal.alarm(30)
+    {in_child}
+    os._exit(0)
+print(os.wait()[1])
+"""
+FOREVER = "threading.Event().wait()"
+CASES = {
+    "import": {
+        "setup": "import sys; from pycluster.client.forks import defer_forks",
+        "lock": "defer_forks()",
+        "while_held": "forking.wait(); import pycluster.client; pycluster.client.Cluster",
+        "in_child": "assert hasattr(sys.modules['pycluster.client.cluster'], 'Cluster')",
+    },
+    "Django's clients": {
+        "setup": "from pycluster.client.patterns.django.clients import CLIENTS",
+        "lock": "CLIENTS._lock",
+        "while_held": FOREVER,
+        "in_child": "CLIENTS.close_stale_clients()",
+    },
+    "background refresh": {
+        "setup": "from pycluster.client import Cluster; from pycluster.client.patterns import Cache\n"
+        "from pycluster.client.patterns.steps.steps import RunInBackground\n"
+        "cache = Cache(Cluster()).__enter__()",
+        "lock": "cache._driver._capacity._cond",
+        "while_held": FOREVER,
+        "in_child": "assert cache._driver._submit(RunInBackground(lambda: iter(())), None, None)",
+    },
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_child_proceeds_although_another_thread_held_a_lock_before_the_fork(case):
+    command = [sys.executable, "-W", "ignore", "-c", PROGRAM.format(**CASES[case])]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.stdout, done.stderr) == ("0\n", "")
+
+
+def test_every_lock_of_the_client_is_known_to_be_reset_after_a_fork():
+    creates_lock = re.compile(r"threading\.(R?Lock|Condition|(Bounded)?Semaphore)\b").search
+    folder = CHECKOUT / "client"
+    sources = {str(path.relative_to(folder)): path.read_text() for path in folder.rglob("*.py")}
+    assert {name for name, text in sources.items() if creates_lock(text)} == RESET_LOCKS
+    # In Python 3.11, `cached_property` has a lock. In a class with slots, attrs replaces it.
+    with_properties = {name for name, text in sources.items() if "@functools.cached_property" in text}
+    assert with_properties == {"protocol/request.py", "patterns/freshness/subscription.py"}
+    assert not any("slots=False" in sources[name] for name in with_properties)
