@@ -1,4 +1,4 @@
-"""Events passed to the ``on_event`` callback: redirects, retries and reconnections."""
+"""Events passed to the ``on_event`` callback: redirects, retries, reconnections and stale hits."""
 
 from __future__ import annotations
 
@@ -49,4 +49,17 @@ class Reconnected:
     address: Address
 
 
-Event: TypeAlias = Redirected | Retried | Reconnected
+@attrs.frozen
+class StaleHit:
+    """A cache with ``verify_hits`` found a value that differs from its loader's result.
+
+    Attributes:
+        function: The qualified name of the cached function or loader.
+        key: The value's key, including the cache's prefix.
+    """
+
+    function: str
+    key: str
+
+
+Event: TypeAlias = Redirected | Retried | Reconnected | StaleHit

@@ -102,8 +102,8 @@ class ClientOptions:
         pipeline_depth_max: The maximum number of commands in one pipeline.
         ssl_context: The TLS context, or None for plaintext connections.
         unix_sockets: Connect to nodes on this machine over their Unix sockets, if they have any.
-        on_event: A callback for redirects, retries and reconnections. It receives a :class:`Redirected`,
-            :class:`Retried` or :class:`Reconnected` event.
+        on_event: A callback for redirects, retries, reconnections and stale hits. It receives a
+            :class:`Redirected`, :class:`Retried`, :class:`Reconnected` or :class:`StaleHit` event.
         decode_responses: Return strings as ``str`` instead of ``bytes``. They are decoded as UTF-8, and
             undecodable bytes become surrogates, which are sent back unchanged.
         timeout_ms: ``timeout_s`` in whole milliseconds, at least 1.

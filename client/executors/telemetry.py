@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from pycluster.client.forks import defer_forks
 from pycluster.client.address import Address
 from pycluster.client.errors import PipelineError, ResponseError
-from pycluster.client.events import Event, Redirected, Retried
+from pycluster.client.events import Event, Redirected, Retried, StaleHit
+from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions
 
 if TYPE_CHECKING:
@@ -32,12 +32,14 @@ class Telemetry:
         tracer: Creates spans.
         durations: Histogram of command durations, in seconds.
         events: Counter of redirects, retries and reconnects.
+        stale_hits: Counter of the stale hits that caches have found.
         target: Attributes that identify the database.
     """
 
     tracer: Tracer
     durations: Histogram
     events: Counter
+    stale_hits: Counter
     target: Mapping[str, Any]
     _check_count: int = 0
     _has_provider: bool = False
@@ -55,6 +57,7 @@ class Telemetry:
             trace.get_tracer(INSTRUMENTATION_SCOPE),
             _duration_histogram(meter),
             meter.create_counter("pycluster.client.events", "{event}", "Redirects, retries and reconnects."),
+            meter.create_counter("pycluster.cache.stale_hits", "{hit}", "Verified hits that were stale."),
             {
                 "db.system.name": "redis",
                 "db.namespace": str(database),
@@ -114,7 +117,10 @@ class Telemetry:
         from opentelemetry import trace
 
         kind = type(event).__name__.lower()
-        self.events.add(1, {"event": kind})
+        if isinstance(event, StaleHit):
+            self.stale_hits.add(1, {"code.function.name": event.function})
+        else:
+            self.events.add(1, {"event": kind})
         trace.get_current_span().add_event(kind, _event_attributes(event))
 
 
@@ -139,6 +145,8 @@ def _error_attributes(exc: Exception) -> dict[str, str]:
 def _event_attributes(event: Event) -> dict[str, Any]:
     if isinstance(event, Redirected):
         return {"slot": event.slot, "source": str(event.source), "target": str(event.target)}
+    if isinstance(event, StaleHit):
+        return {"code.function.name": event.function}  # spans record no keys
     if isinstance(event, Retried):
         return {
             "node": str(event.address),

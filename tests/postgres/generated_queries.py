@@ -11,7 +11,7 @@ import django
 import psycopg
 import sqlalchemy as sa
 from django.conf import settings
-from django.core.cache import cache
+from django.core.cache import cache, caches
 from django.db import models
 from django.db.models import Count, Exists, F, OuterRef, Q, Subquery, Window
 from django.db.models.functions import RowNumber
@@ -19,6 +19,7 @@ from sqlalchemy import orm
 from support.cached_reads import MAX_LAG_S
 
 from pycluster.client.patterns import Database
+from pycluster.client.patterns.django.clients import CLIENTS
 
 QUERIES_PER_FORM = 2
 SITE = json.loads(sys.argv[1])
@@ -27,12 +28,13 @@ DATABASE = {"NAME": SITE["name"], "USER": "postgres", "HOST": "127.0.0.1", "PORT
 settings.configure(
     DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **DATABASE}},
     CACHES={
-        "default": {
+        alias: {
             "BACKEND": "pycluster.client.patterns.django.ClusterCache",
             "LOCATION": SITE["url"],
             "KEY_PREFIX": SITE["name"],
-            "OPTIONS": {"serializer": "pickle", "timeout_s": 60},
+            "OPTIONS": {"serializer": "pickle", "timeout_s": 60} | options,
         }
+        for alias, options in {"default": {}, "verifying": {"verify_hits": 1}}.items()
     },
     INSTALLED_APPS=["__main__"],
     TIME_ZONE="Asia/Tokyo",  # a new connection then runs a query of its own
@@ -263,6 +265,9 @@ def main():
         loaded.add(names[index])
         return queries[names[index]]()
 
+    verifying = caches["verifying"]
+    verified = verifying.cached(600, depends=db)(cached.__wrapped__)  # it shares the values of `cached`
+
     def reloaded_after(sql, *, compare=True):
         writer.execute(sql.encode())
         db.sync()
@@ -280,6 +285,13 @@ def main():
                 unrelated = "INSERT INTO orders VALUES (99, 99, 99, 'x'); DELETE FROM orders WHERE id = 99"
                 assert not narrow & reloaded_after(unrelated, compare=False), narrow & loaded
             reloaded_after(raw_write())
+        for index in range(len(names)):
+            verified(index)
+            writer.execute(raw_write().encode())  # the next hit races with the follower
+            verified(index)
+    counts = CLIENTS.blocking_cache(verifying._config, verifying._cache_options).counts
+    assert (counts.stale, counts.unverified) == (0, 0), counts
+    assert counts.verified > len(names) / 4, counts
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ import anyio
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import UsageError
+from pycluster.client.events import StaleHit
 from pycluster.client.patterns.cache.batch_load import BatchLoad
 from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
@@ -21,13 +22,14 @@ from pycluster.client.patterns.cache.cached_function import (
 )
 from pycluster.client.patterns.cache.call_keys import batch_key, check_id_placeholder
 from pycluster.client.patterns.cache.guard_filter import Guard, GuardCheck, GuardId, validate_guard
-from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest
+from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, name_of_loader
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.switch import is_switched_off
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.cache.verification import HitVerifier
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_inner_call
 from pycluster.client.patterns.freshness.rows import DependencySource, Rows, literal_dependencies
@@ -62,7 +64,8 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
         mark_as_async(self)  # async only
         self._cache, self._cached, self._bound = cache, site, bound
         self._identify = site.identify
-        self._lookup = None if cache.near is None or site.has_dependencies else cache.near.lookup
+        near = None if site.has_dependencies or cache._verifier is not None else cache.near
+        self._lookup = None if near is None else near.lookup
 
     async def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or call the function on a miss."""
@@ -120,6 +123,9 @@ class AsyncCache:
             changed later. With ``PYCLUSTER_NO_CACHE=1`` in the environment, every cache starts disabled.
         outage: If the cache cannot be read, "allow" calls the loader, whose database may lack pending
             write-behind changes. "raise" raises the error instead.
+        verify_hits: The share of hits, from 0 to 1, that also run their loader. If its result differs, the
+            caller gets that result. If no invalidation explains the difference, the value is deleted, logged
+            and reported as a :class:`StaleHit` event.
 
     Attributes:
         counts: Hit and miss counters for this process.
@@ -135,6 +141,7 @@ class AsyncCache:
         near: AsyncNearCache | None = None,
         enabled: bool = True,
         outage: CacheOutage = "allow",
+        verify_hits: float = 0.0,
     ) -> None:
         self.prefix, self.near, self.enabled = prefix, near, enabled and not is_switched_off()
         serializer = resolve_serializer(serializer)
@@ -149,6 +156,9 @@ class AsyncCache:
         self.store = Store(prefix, values, self._read_through.flights)
         self._outage = OutagePolicy.from_mode(cluster, outage)
         self.counts, self.breaker = self._read_through.counts, cluster.breaker
+        self._verifier = (
+            None if verify_hits == 0 else HitVerifier(self._read_through, verify_hits, self._on_stale_hit)
+        )
 
     def cached(
         self,
@@ -224,9 +234,11 @@ class AsyncCache:
         request = CacheRequest(
             self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape, guard
         )
+        if depends or self._verifier is not None:
+            request.loader_name = name_of_loader(loader)
         if depends:
             request.depend_on(
-                depends if isinstance(depends, DependencySource) else literal_dependencies(depends), loader
+                depends if isinstance(depends, DependencySource) else literal_dependencies(depends)
             )
             check_guard_without_dependencies(guard, bool(request.databases))
         if guard is not None:
@@ -281,6 +293,10 @@ class AsyncCache:
             for name in names
         }
         many = BatchLoad(self._read_through, request)
+        if self._verifier is not None and self._verifier.is_sampled():
+            many.verifier = self._verifier
+            for one in request.values():
+                one.loader_name = name_of_loader(loader)
         found: dict[K, R] = await self._driver.run(
             many.fetch(), lambda: loader(many.missing), self._read_through.budget
         )
@@ -290,6 +306,9 @@ class AsyncCache:
         """Read through the cache, given a full key. Implements :meth:`cached` and :meth:`get_or_load`."""
         if not self.enabled:
             return await loader()
+        if self._verifier is not None and self._verifier.is_sampled():
+            steps = self._read_through.fetch(wanted, self._verifier.verify)
+            return await self._driver.run(steps, loader, self._read_through.budget)
         near = self.near
         if near is None or wanted.databases:
             return await self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
@@ -365,6 +384,11 @@ class AsyncCache:
         """Evict keys from the near cache, so that this process reads its own writes."""
         if self.near is not None:
             self.near.drop([self.prefix + key for key in keys])
+
+    def _on_stale_hit(self, event: StaleHit) -> None:
+        if self.near is not None:
+            self.near.drop([event.key])
+        self._driver.client._executor.options.tell(event)  # these options also report to OpenTelemetry
 
     async def __aenter__(self) -> Self:
         await self._driver.open()

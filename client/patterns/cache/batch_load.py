@@ -17,10 +17,11 @@ from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER
 from pycluster.client.patterns.cache.holders import running_loader
 from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, RENEWAL_INTERVAL_MS, Claim, holder_count
-from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult
+from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult, Result
 from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.single_flight import InFlightLoad, LoadOutcome
+from pycluster.client.patterns.cache.verification import HitVerifier, Results, verifiable_hits
 from pycluster.client.patterns.freshness.recording import check_inner_call
 from pycluster.client.patterns.steps.compare_and_set import Swap
 from pycluster.client.patterns.steps.steps import (
@@ -51,11 +52,13 @@ class BatchLoad:
     Attributes:
         read_through: The cache's read-through logic.
         requests: The request for each value, by the caller's identifier.
+        verifier: Verifies the hits, if this call is sampled.
         missing: The identifiers to pass to the loader.
     """
 
     read_through: ReadThrough
     requests: Mapping[Any, CacheRequest]
+    verifier: HitVerifier | None = None
     missing: Sequence[Any] = ()
     _found: dict[Any, Any] = attrs.field(factory=dict, init=False)
     _patience: Patience = attrs.field(init=False)
@@ -70,6 +73,8 @@ class BatchLoad:
         seen = yield from self._read(self.requests)
         due = {name: one for name, one in seen.items() if self._is_refresh_due(name, one)}
         self.read_through.counts.hits += len(self._found)
+        if self.verifier is not None:
+            yield from self._verify(self.verifier, {name: seen[name] for name in seen if name not in due})
         ruled_out = yield from self._ruled_out([name for name in self.requests if name not in self._found])
         self._found |= dict.fromkeys(ruled_out, _ABSENT)
         self.read_through.counts.ruled_out += len(ruled_out)
@@ -115,6 +120,21 @@ class BatchLoad:
             if one.entry is not None and not self._record_outcome(name, LoadOutcome(one.entry)):
                 seen[name] = ReadResult(one.raw)
         return seen
+
+    def _verify(self, verifier: HitVerifier, seen: Mapping[Any, ReadResult]) -> Steps[None]:
+        """Verify the hits with one call of the loader, and replace those that differ in `_found`."""
+        hits = verifiable_hits(self.requests, seen)
+
+        def load() -> Steps[Results]:
+            self.missing = list(hits)
+            first = self.requests[self.missing[0]]
+            loaded = yield CallLoader(first.key, first.policy.cancel_after_ms)
+            return {
+                name: Result(loaded[name]) if name in loaded else Result(_ABSENT, KeyError()) for name in hits
+            }
+
+        differing = yield from verifier.verify_many(hits, load)
+        self._found |= {name: result.value for name, result in differing.items()}
 
     def _ruled_out(self, names: Iterable[Any]) -> Steps[set[Any]]:
         """Return the identifiers that the penetration guard rules out, if there is one."""

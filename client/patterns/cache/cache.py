@@ -10,6 +10,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, 
 
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import UsageError
+from pycluster.client.events import StaleHit
 from pycluster.client.patterns.cache.batch_load import BatchLoad
 from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
@@ -20,13 +21,14 @@ from pycluster.client.patterns.cache.cached_function import (
 )
 from pycluster.client.patterns.cache.call_keys import batch_key, check_id_placeholder
 from pycluster.client.patterns.cache.guard_filter import Guard, GuardCheck, GuardId, validate_guard
-from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest
+from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, name_of_loader
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.switch import is_switched_off
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.cache.verification import HitVerifier
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_inner_call
 from pycluster.client.patterns.freshness.rows import DependencySource, Rows, literal_dependencies
@@ -60,7 +62,8 @@ class Cached(DecoratedFunction, Generic[P, R]):
         copy_function_metadata(self, site.function)
         self._cache, self._cached, self._bound = cache, site, bound
         self._identify = site.identify
-        self._lookup = None if cache.near is None or site.has_dependencies else cache.near.lookup
+        near = None if site.has_dependencies or cache._verifier is not None else cache.near
+        self._lookup = None if near is None else near.lookup
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or call the function on a miss."""
@@ -118,6 +121,9 @@ class Cache:
             changed later. With ``PYCLUSTER_NO_CACHE=1`` in the environment, every cache starts disabled.
         outage: If the cache cannot be read, "allow" calls the loader, whose database may lack pending
             write-behind changes. "raise" raises the error instead.
+        verify_hits: The share of hits, from 0 to 1, that also run their loader. If its result differs, the
+            caller gets that result. If no invalidation explains the difference, the value is deleted, logged
+            and reported as a :class:`StaleHit` event.
 
     Attributes:
         counts: Hit and miss counters for this process.
@@ -133,6 +139,7 @@ class Cache:
         near: NearCache | None = None,
         enabled: bool = True,
         outage: CacheOutage = "allow",
+        verify_hits: float = 0.0,
     ) -> None:
         self.prefix, self.near, self.enabled = prefix, near, enabled and not is_switched_off()
         serializer = resolve_serializer(serializer)
@@ -147,6 +154,9 @@ class Cache:
         self.store = Store(prefix, values, self._read_through.flights)
         self._outage = OutagePolicy.from_mode(cluster, outage)
         self.counts, self.breaker = self._read_through.counts, cluster.breaker
+        self._verifier = (
+            None if verify_hits == 0 else HitVerifier(self._read_through, verify_hits, self._on_stale_hit)
+        )
 
     def cached(
         self,
@@ -222,9 +232,11 @@ class Cache:
         request = CacheRequest(
             self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape, guard
         )
+        if depends or self._verifier is not None:
+            request.loader_name = name_of_loader(loader)
         if depends:
             request.depend_on(
-                depends if isinstance(depends, DependencySource) else literal_dependencies(depends), loader
+                depends if isinstance(depends, DependencySource) else literal_dependencies(depends)
             )
             check_guard_without_dependencies(guard, bool(request.databases))
         if guard is not None:
@@ -279,6 +291,10 @@ class Cache:
             for name in names
         }
         many = BatchLoad(self._read_through, request)
+        if self._verifier is not None and self._verifier.is_sampled():
+            many.verifier = self._verifier
+            for one in request.values():
+                one.loader_name = name_of_loader(loader)
         found: dict[K, R] = self._driver.run(
             many.fetch(), lambda: loader(many.missing), self._read_through.budget
         )
@@ -288,6 +304,9 @@ class Cache:
         """Read through the cache, given a full key. Implements :meth:`cached` and :meth:`get_or_load`."""
         if not self.enabled:
             return loader()
+        if self._verifier is not None and self._verifier.is_sampled():
+            steps = self._read_through.fetch(wanted, self._verifier.verify)
+            return self._driver.run(steps, loader, self._read_through.budget)
         near = self.near
         if near is None or wanted.databases:
             return self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
@@ -361,6 +380,11 @@ class Cache:
         """Evict keys from the near cache, so that this process reads its own writes."""
         if self.near is not None:
             self.near.drop([self.prefix + key for key in keys])
+
+    def _on_stale_hit(self, event: StaleHit) -> None:
+        if self.near is not None:
+            self.near.drop([event.key])
+        self._driver.client._executor.options.tell(event)  # these options also report to OpenTelemetry
 
     def __enter__(self) -> Self:
         self._driver.open()

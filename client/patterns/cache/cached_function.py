@@ -13,7 +13,7 @@ from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.call_keys import ARGS_LENGTH_MAX, CallKeys
 from pycluster.client.patterns.cache.guard_filter import GuardCheck, is_guard_id, validate_guard
 from pycluster.client.patterns.cache.holders import watch_pools
-from pycluster.client.patterns.cache.lookup import CacheRequest
+from pycluster.client.patterns.cache.lookup import CacheRequest, name_of_loader
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.passed_connections import database_names
 from pycluster.client.patterns.cache.policy import Policy
@@ -113,7 +113,7 @@ class CachedFunction:
         depends: Iterable[Rows] | DependencySource = (),
     ) -> None:
         watch_pools()
-        self.function = function
+        self.function, self._name = function, name_of_loader(function)
         self._keys = CallKeys(function, key, tags, prefix, registry)
         self.identify = self._keys.identify
         """Builds the cache key and the variant of a call."""
@@ -181,9 +181,17 @@ class CachedFunction:
         get_shape = self._shape or functools.partial(
             self._shape_for, receiver_class(args[0]) if args else None
         )
-        request = CacheRequest(key or own_key, tags, self._policy, get_shape, guard, passed_databases=passed)
+        request = CacheRequest(
+            key or own_key,
+            tags,
+            self._policy,
+            get_shape,
+            guard,
+            loader_name=self._name,
+            passed_databases=passed,
+        )
         if self._source is not None:
-            request.depend_on(self._source, self.function)
+            request.depend_on(self._source)
         elif self.selections:
             request.depend_on(
                 tuple(
@@ -191,8 +199,7 @@ class CachedFunction:
                         Dependency(tracker, selection, tuple([get(args, kwargs) for get in getters]))
                         for tracker, selection, getters in self.selections
                     ]
-                ),
-                self.function,
+                )
             )
         return request
 

@@ -85,7 +85,7 @@ class CacheRequest:
             reuse it while the checks are current.
         resolution: The tables that the checks are for, if a name in the dependencies is ambiguous.
         source: The database, if the dependencies are automatic.
-        loader_name: The name of the loader, for warnings about dependencies.
+        loader_name: The name of the loader, for warnings and events.
         passed_databases: The databases that the call's arguments connect to, if it has dependencies.
         is_superseded: Whether the value has had other automatic dependencies than those in ``tags``.
         command: The GET command for the key, once a read has built it.
@@ -114,13 +114,19 @@ class CacheRequest:
         """
         return self.tags.variant + "".join(sorted({f"{one.keys.name}\n" for one in self.databases})).encode()
 
-    def depend_on(self, depends: tuple[Dependency, ...] | DependencySource, loader: object = None) -> None:
+    def depend_on(self, depends: tuple[Dependency, ...] | DependencySource) -> None:
         """Set the dependencies of a new request."""
-        self.loader_name = getattr(loader, "__qualname__", "a loader")
         if isinstance(depends, tuple):
             self.dependencies, self.databases = depends, frozenset([one.tracker for one in depends])
         else:
             self.source, self.databases = depends, frozenset([depends._tracker])
+
+
+def name_of_loader(loader: object) -> str:
+    """Return the ``CacheRequest.loader_name`` of a function."""
+    while isinstance(loader, functools.partial):
+        loader = loader.func
+    return getattr(loader, "__qualname__", "a loader")
 
 
 @attrs.define(eq=False)
@@ -196,7 +202,7 @@ class Lookup:
             # Expire the local copy early, so that reads reach the server in time to trigger an early refresh.
             early_ms = round(EARLY_REFRESH_FACTOR * request.policy.early * found.cost_us / 1_000)
             valid_ms = found.fresh_until_ms - self._now_ms() - max(request.policy.ahead_ms, early_ms)
-            return (functools.partial(self._decode_value, found, request), valid_ms) if valid_ms > 0 else None
+            return (functools.partial(self.decode_value, found, request), valid_ms) if valid_ms > 0 else None
 
         return decode
 
@@ -285,7 +291,7 @@ class Lookup:
         checks = () if is_unknown else plan_checks(list(schemas.resolve(request.dependencies, resolution)))
         return attrs.evolve(request, tags=attrs.evolve(tags, checks=checks), resolution=resolution)
 
-    def _try_read(self, request: CacheRequest, locking: bool = False) -> Steps[ReadResult | None]:
+    def try_read(self, request: CacheRequest, locking: bool = False) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cluster is unavailable, or the dependencies cannot be checked.
 
         With ``locking``, a server that supports GETORLOCK stores a load lock if the key is missing.
@@ -409,7 +415,7 @@ class Lookup:
         try:
             if not entry.flags:  # the usual case, with two calls fewer
                 return Result(self.values.codec.loads(entry.code, entry.payload()))
-            value = self._decode_value(entry, request)
+            value = self.decode_value(entry, request)
             if not entry.flags & FLAG_ERROR:
                 return Result(value)
             if value == OMITTED_KEY_MARKER:
@@ -431,7 +437,8 @@ class Lookup:
         except UnreadableValueError:
             return False
 
-    def _decode_value(self, entry: Entry, request: CacheRequest) -> Any:
+    def decode_value(self, entry: Entry, request: CacheRequest) -> Any:
+        """Return an entry's value with its annotated types. Raises UnreadableValueError."""
         value = self.values.decode(entry)
         if not entry.flags & FLAG_TYPE_CONVERTED:
             return value

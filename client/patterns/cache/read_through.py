@@ -127,8 +127,14 @@ class ReadThrough(LoadAndStore):
         self.grants.reset()
         self.load_locks.reset_after_fork()
 
-    def fetch(self, request: CacheRequest) -> Steps[Any]:
+    def fetch(
+        self,
+        request: CacheRequest,
+        verify: Callable[[CacheRequest, ReadResult], Steps[Result | None]] | None = None,
+    ) -> Steps[Any]:
         """Return the value from the cache, or from the loader on a miss.
+
+        ``verify`` receives a hit, and may return another result for the caller.
 
         Raises:
             LoadTimeoutError: timed out waiting for another caller to load the value.
@@ -158,7 +164,7 @@ class ReadThrough(LoadAndStore):
         if len(reads) < shared_reads.UNSHARED_READS_MAX:
             reads.append(None)
             try:
-                seen = yield from self._try_read(request, locking)
+                seen = yield from self.try_read(request, locking)
             finally:
                 reads.pop()
         else:
@@ -172,6 +178,8 @@ class ReadThrough(LoadAndStore):
                     warn_about_unfollowed_input(request.key)
                 if self.should_refresh(seen.entry, request):
                     hit = (yield from self._refresh(request, seen)) or hit
+                elif verify is not None:
+                    hit = (yield from verify(request, seen)) or hit
                 return hit.value if hit.error is None else hit.get()
             seen = ReadResult(seen.raw)
         if guard is not None and (yield from guard.is_ruled_out()):
@@ -191,7 +199,7 @@ class ReadThrough(LoadAndStore):
 
     def _read_shared(self, request: CacheRequest) -> Steps[ReadResult | None]:
         def read() -> Steps[ReadResult | None]:
-            return self._try_read(request, request.guard is None and request.key not in self.flights)
+            return self.try_read(request, request.guard is None and request.key not in self.flights)
 
         return self._shared_reads.read((request.key, request.tags, request.databases), read)
 
@@ -279,7 +287,7 @@ class ReadThrough(LoadAndStore):
                 if shared is not None:
                     return shared.get()
             read_at = self.flights.tick()
-            seen = yield from self._try_read(request)
+            seen = yield from self.try_read(request)
             if seen is not None and seen.entry is not None:
                 found = self.decode_result(seen.entry, request)
                 if found is not None:
@@ -337,7 +345,7 @@ class ReadThrough(LoadAndStore):
                     flight.mark_verified(read_at, request.tags)
                     return result, LoadOutcome(notified)
             previous, previous_at, read_at = seen, read_at, self.flights.tick()
-            seen = yield from self._try_read(request)
+            seen = yield from self.try_read(request)
             if seen is not None and _load_id(request, seen) != _load_id(request, previous):
                 locked_after = previous_at
         return (yield from self._load_and_store(request, None, flight))

@@ -14,6 +14,7 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.cache.switch import is_switched_off
+from pycluster.client.patterns.cache.verification import validate_share
 from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
 from pycluster.client.patterns.django.deletion import DELETE_BATCH_SIZE, KeyDeletion
 from pycluster.client.patterns.django.key_pattern import (
@@ -40,8 +41,14 @@ from pycluster.client.url import URL_SEPARATOR
 
 R = TypeVar("R")
 
+
+class _DjangoJsonSerializer(JsonSerializer):
+    _advice = """cache JSON types only, or add "serializer": "pickle" to the cache's OPTIONS"""
+
+
 SERIALIZERS: Final[Mapping[str, Serializer]] = {
-    "json": JsonSerializer(exact=False),  # templates and REST frameworks produce subclasses of str and dict
+    # Templates and REST frameworks produce subclasses of str and dict.
+    "json": _DjangoJsonSerializer(exact=False),
     "msgpack": MSGPACK,
     "pickle": PICKLE,
 }
@@ -73,6 +80,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         for option in _IGNORED_OPTIONS:
             settings.pop(option, None)
         compress_above = settings.pop("compress_above", COMPRESS_ABOVE_DEFAULT_BYTES)
+        verify_hits = validate_share(settings.pop("verify_hits", 0.0))
         ignore_exceptions = settings.pop("ignore_exceptions", None)
         self._ignore_exceptions = (
             getattr(site, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False)
@@ -86,6 +94,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             "serializer": serializer,
             "compress_above": compress_above,
             "outage": "allow" if self._ignore_exceptions else "raise",
+            "verify_hits": verify_hits,
         }
 
     def run(self, steps: Steps[R]) -> R:

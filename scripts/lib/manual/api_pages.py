@@ -57,7 +57,7 @@ def _pages() -> dict[str, Page]:
             "method for each [Redis command](commands.md).",
             {
                 CLIENT: "Cluster AsyncCluster ClientOptions ReadFrom Address key_slot",
-                f"{CLIENT}.events": "Redirected Retried Reconnected",
+                f"{CLIENT}.events": "Redirected Retried Reconnected StaleHit",
             },
         ),
         "commands.md": Page(

@@ -14,8 +14,10 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
+from pycluster.client import Cluster
 from pycluster.client.errors import ResponseError
 from pycluster.client.events import Event, Reconnected, Redirected, Retried
+from pycluster.client.patterns import Cache
 
 
 def test_redirects_retries_and_reconnects_emit_events(shell: str) -> None:
@@ -122,3 +124,17 @@ def test_single_command_produces_one_span_on_every_code_path(
     assert [name for name, _ in seen] == ["MGET", "WATCH", "GET"]
     assert "db.operation.batch.size" not in seen[0][1]
     assert seen[2][1]["error.type"] == "WrongTypeError"
+
+
+def test_stale_hits_are_counted_for_each_function(
+    pycluster_cluster: Any, exported: tuple[InMemorySpanExporter, InMemoryMetricReader]
+) -> None:
+    with Cluster(*pycluster_cluster.address) as cluster:
+        cache = Cache(cluster, prefix="metric:", verify_hits=1)
+        cache.set("a", 1, 600)
+        assert cache.get_or_load("a", int, 600) == 0
+    data = exported[1].get_metrics_data()
+    assert data is not None
+    metrics_by_name = {one.name: one for one in data.resource_metrics[0].scope_metrics[0].metrics}
+    points: Any = metrics_by_name["pycluster.cache.stale_hits"].data.data_points
+    assert {one.attributes["code.function.name"]: one.value for one in points}["int"] == 1
