@@ -66,6 +66,12 @@ the schemas under a colon and their OID. `members` has each of them with its par
 children, and the publication's other tables under an empty name. Pass statements through `adapt_to_server`.
 """
 
+# Citus gives each of its tables this trigger. Unlike `pg_dist_partition`, it can be queried without Citus.
+IS_CITUS_TABLE_SQL: Final = """(
+    EXISTS (SELECT FROM pg_proc WHERE proname = 'citus_truncate_trigger') AND EXISTS (
+        SELECT FROM pg_trigger WHERE tgrelid = {oid}
+          AND (SELECT proname FROM pg_proc WHERE oid = tgfoid) = 'citus_truncate_trigger'))"""
+
 # `to_jsonb` reads the catalog columns that older versions lack.
 _RELATION_SQL: Final = f"""
 SELECT json_build_object(
@@ -73,6 +79,7 @@ SELECT json_build_object(
     'is_visible', pg_table_is_visible(c.oid),
     'is_owned', pg_has_role(relowner, 'USAGE'),
     'is_logged', relpersistence = 'p',
+    'is_citus_table', {IS_CITUS_TABLE_SQL.format(oid="c.oid")},
     'has_children', relkind = 'p' OR relhassubclass,
     'has_full_identity', relreplident = 'f',
     'identity', ARRAY(
@@ -106,6 +113,7 @@ SELECT json_build_object(
             'wal_level', current_setting('wal_level'),
             'synchronous_standby_names', current_setting('synchronous_standby_names'),
             'role', rolname,
+            'is_rds', EXISTS (SELECT FROM pg_roles WHERE rolname = 'rds_replication'),
             'can_create', has_database_privilege(current_database(), 'CREATE'),
             'can_replicate', rolsuper OR rolreplication OR EXISTS (
                 SELECT FROM pg_roles r WHERE r.rolname = 'rds_replication' AND pg_has_role(r.oid, 'USAGE')),
@@ -167,6 +175,7 @@ class Server:
     wal_level: str
     synchronous_standby_names: str
     role: str
+    is_rds: bool
     can_create: bool
     can_replicate: bool
     denied_functions: list[str]
@@ -216,6 +225,7 @@ class Relation:
     is_visible: bool
     is_owned: bool
     is_logged: bool
+    is_citus_table: bool
     has_children: bool
     has_full_identity: bool
     identity: list[str]

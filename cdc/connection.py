@@ -47,11 +47,13 @@ _SETTINGS: Final = {
 }
 # libpq reports no SQLSTATE for a failed connection. Unknown and translated messages count as outages.
 _CONNECT_FIXES: Final = {
+    r"unsupported startup parameter|Feature not supported: RDS Proxy": (
+        "connect to PostgreSQL directly, not through a connection pooler"
+    ),
     r"password|authentication failed": "check the user and the password",
     r"does not exist|not permitted to log in": "check the user and the database in the connection string",
     r"pg_hba\.conf": "allow this host and user in pg_hba.conf",
     r"permission denied|must be superuser": "the role needs CONNECT on the database, and REPLICATION",
-    r"unsupported startup parameter": "connect to PostgreSQL directly, not through a connection pooler",
     r"unrecognized configuration parameter": f"PostgreSQL {VERSION_MIN} or later is required",
     r"invalid \S+ value|certificate|not support SSL|service.* not found": "check the connection string",
 }

@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from pycluster.cdc.catalog import TREE_SQL, adapt_to_server, encode_scope
+from pycluster.cdc.catalog import IS_CITUS_TABLE_SQL, TREE_SQL, adapt_to_server, encode_scope
 from pycluster.cdc.connection import Connection
 from pycluster.cdc.errors import SchemaChangedError
 from pycluster.cdc.options import Scope
@@ -35,6 +35,8 @@ _HEARTBEAT_SQL: Final = f"""{TREE_SQL}, versions AS (
         ARRAY(SELECT xmin FROM pg_index WHERE indrelid = members.oid ORDER BY indexrelid::int8),
         ARRAY(SELECT xmin FROM pg_publication_rel WHERE prrelid = members.oid)) AS version
     FROM members
+    UNION ALL
+    SELECT name, 'citus' FROM members WHERE {IS_CITUS_TABLE_SQL.format(oid="members.oid")}
     UNION ALL
     SELECT name, concat_ws(' ', pg_table_is_visible(oid),
         ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = roots.oid ORDER BY oid::int8),

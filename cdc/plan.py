@@ -227,13 +227,19 @@ def _add_table(plan: Plan, name: str, tree: list[Relation], kinds: dict[str, Kin
 
 def _server_problems(catalog: Catalog) -> Iterator[Problem]:
     server, role = catalog.server, _quote(catalog.server.role)
-    if server.wal_level != "logical":
+    if server.wal_level != "logical" and server.is_rds:
+        yield Problem(
+            f"wal_level is {server.wal_level}, but must be logical; set rds.logical_replication to 1 in the "
+            "parameter group of the RDS instance or cluster, and reboot it"
+        )
+    elif server.wal_level != "logical":
         yield Problem(
             f"wal_level is {server.wal_level}, but must be logical; restart PostgreSQL after changing it",
             ("ALTER SYSTEM SET wal_level = logical;",),
         )
     if not server.can_replicate:
-        yield Problem(f"role {server.role} may not replicate", (f"ALTER ROLE {role} REPLICATION;",))
+        grant = f"GRANT rds_replication TO {role};" if server.is_rds else f"ALTER ROLE {role} REPLICATION;"
+        yield Problem(f"role {server.role} may not replicate", (grant,))
     for function in server.denied_functions:
         yield Problem(
             f"role {server.role} may not send heartbeats",
@@ -260,6 +266,12 @@ def _table_problems(
         if relation.kind not in (_TABLE, _PARTITIONED_TABLE) or relation.oid < _FIRST_USER_OID:
             reason = _OTHER_RELATIONS.get(relation.kind, "is not a table that PostgreSQL can publish")
             yield Problem(f"{relation.full_name} {reason}")
+            return
+        if relation.is_citus_table:
+            yield Problem(
+                f"{relation.full_name} is a Citus table, whose shards' changes do not reach this server's "
+                "stream; use a TTL or tags"
+            )
             return
     usable = []
     for name in wanted:

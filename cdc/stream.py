@@ -13,22 +13,23 @@ import psycopg
 from pycluster.cdc.catalog import PUBLICATION
 from pycluster.cdc.connection import TIMEOUT_S, Connection
 from pycluster.cdc.dsn import Dsn
-from pycluster.cdc.errors import FollowerError
+from pycluster.cdc.errors import FollowerError, QueryError
 
 READ_MESSAGES_MAX: Final = 5_000
 READ_BYTES_MAX: Final = 4 << 20
 
 _SETTINGS: Final = {
-    # These three end the session, and with it the slot, if the follower is suspended or has disappeared.
+    # These two end the session, and with it the slot, if the follower is suspended or has disappeared.
     "wal_sender_timeout": f"{TIMEOUT_S}s",
     "idle_session_timeout": f"{TIMEOUT_S}s",
-    "client_connection_check_interval": "1s",
     # Creating a slot waits for open transactions, and blocks nobody.
     "lock_timeout": "0",
     "statement_timeout": "0",
     # Larger transactions are streamed before their commit, so that they do not delay later commits.
     "logical_decoding_work_mem": "4MB",
 }
+CONNECTION_CHECK_INTERVAL: Final = "1s"
+_INVALID_PARAMETER_VALUE: Final = "22023"
 _POSTGRES_EPOCH_US: Final = 946_684_800_000_000
 _pack_status_update: Final = struct.Struct("!cQQQq?").pack
 
@@ -82,6 +83,7 @@ class ReplicationStream:
         self, connection: Connection, slot_prefix: str, while_waiting: Callable[[str], None]
     ) -> None:
         self._connection, self.is_drained = connection, False
+        _enable_connection_checks(connection)
         # An SQL statement also starts the timer of `client_connection_check_interval`.
         pid = connection.query("SELECT pg_backend_pid()")[0][0]
         self._slot = f"{slot_prefix}_{pid}"
@@ -136,3 +138,15 @@ class ReplicationStream:
         except psycopg.Error as exc:
             raise self._connection.lost(exc) from None
         self.is_drained = False  # libpq may have read input while it was sending
+
+
+def _enable_connection_checks(connection: Connection) -> None:
+    """Make the server abandon the creation of a slot if the follower disappears, unless it runs on Windows.
+
+    A server on Windows rejects this setting, so as a startup option it would prevent the connection.
+    """
+    try:
+        connection.query(f"SET client_connection_check_interval = '{CONNECTION_CHECK_INTERVAL}'")
+    except QueryError as exc:
+        if exc.sqlstate != _INVALID_PARAMETER_VALUE:
+            raise

@@ -13,6 +13,8 @@ from support.followed_database import FollowedDatabase
 from support.forked_commands import ForkedCommand, run_command
 from support.waiting import wait_until
 
+from pycluster.cdc import stream
+from pycluster.cdc.dsn import Dsn
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.cli.commands import follow
 from pycluster.client.patterns.freshness import subscription
@@ -81,6 +83,43 @@ def test_unsupported_tables_and_columns_are_refused_before_anything_is_published
     ):
         assert expected in result.stderr
     assert not database.execute("SELECT 1 FROM pg_publication")
+
+
+def test_table_that_citus_takes_over_is_no_longer_followed(database):
+    trigger = "AFTER TRUNCATE ON orders EXECUTE FUNCTION"
+    database.execute(f"""{ORDERS} CREATE TABLE local (id int PRIMARY KEY);
+        CREATE FUNCTION citus_truncate_trigger() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN END';
+        CREATE FUNCTION other() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN END';
+        CREATE TRIGGER other {trigger} other()""")
+    database.follow(args=("--schema=public",))
+    query = CachedQuery(database).warm()
+    database.execute(f"CREATE TRIGGER truncate_trigger_1 {trigger} citus_truncate_trigger()")
+    assert [query.is_hit(), query.is_hit()] == [False, False]
+    wait_until(lambda: list(database.followed()) == ["public.local"], "the new subscription")
+    result = database.run_follower("orders", args=("--check",))
+    assert (result.returncode, "public.orders is a Citus table" in result.stderr) == (2, True)
+
+
+def test_advice_on_rds_needs_no_superuser(cache_cluster, tmp_path):
+    with (
+        PostgresServer(settings={"wal_level": "replica"}) as server,
+        closing(FollowedDatabase(server, cache_cluster.url, tmp_path)) as database,
+    ):
+        database.execute(f"CREATE ROLE rds_replication; CREATE ROLE app LOGIN; {ORDERS}")
+        advice = database.run_follower("orders", dsn=server.dsn(database.name, "app")).stderr
+    assert "set rds.logical_replication to 1" in advice
+    assert 'GRANT rds_replication TO "app";' in statements_in(advice)
+    assert "ALTER SYSTEM" not in advice
+    assert "ALTER ROLE" not in advice
+
+
+@pytest.mark.parametrize(("interval", "shown"), [("1s", "1s"), ("-1", "0")])
+def test_slot_is_created_even_if_the_server_rejects_connection_checks(database, monkeypatch, interval, shown):
+    """A server on Windows rejects every interval but 0, with the SQLSTATE of an invalid value."""
+    monkeypatch.setattr(stream, "CONNECTION_CHECK_INTERVAL", interval)
+    with stream.connect_for_replication(Dsn.parse(database.dsn, "the primary")) as connection:
+        assert stream.ReplicationStream(connection, "test", lambda _: None).first_lsn
+        assert connection.query("SHOW client_connection_check_interval") == [[shown]]
 
 
 def test_publication_that_omits_changes_is_refused(database):
