@@ -13,6 +13,7 @@ import string
 from typing import Final, NamedTuple, TypeAlias
 
 from pycluster.client.patterns.database.lookups import stored_name
+from pycluster.client.patterns.database.string_literals import ESCAPE_STRING, has_ambiguous_string
 
 MEMOIZED_LENGTH_MAX: Final = 16_384
 MEMOIZED_STATEMENTS_MAX: Final = 1_024
@@ -50,7 +51,7 @@ _FIND_TOKENS: Final = re.compile(
     rf"""
       --[^\n\r]* | /\*(?:(?!/\*).)*?\*/ | %(?:\([^)\s]*\))?[sbt](?![{_LETTER}]) | \$[0-9]+
     | (?:[0-9][0-9_]*\.?|\.[0-9])[0-9_]*(?:[eE][+-]?[0-9]+)?
-    | (?P<string> [eE]'(?:[^'\\]|\\.|'')*+' | '[^']*+'
+    | (?P<string> {ESCAPE_STRING} | '[^']*+'
         | \$(?P<tag>(?:[{_LETTER}][{_LETTER}0-9]*)?)\$.*?\$(?P=tag)\$ )
     | (?P<quoted> "(?:[^"]|"")*+" )
     | (?P<unreadable> /\* | ['"] | [uU]&" )
@@ -73,6 +74,18 @@ _SESSION_WORDS: Final = """
 """
 _SESSION_VALUES: Final = frozenset(_SESSION_WORDS.split())
 """Keywords that read the clock or the session, and types whose values read the catalog."""
+_RESERVED_WORDS: Final = """
+    all analyse analyze and any array as asc asymmetric authorization binary both case cast check collate
+    collation column concurrently constraint create cross current_catalog current_date current_role
+    current_schema current_time current_timestamp current_user default deferrable desc distinct do else end
+    except false fetch for foreign freeze from full grant group having ilike in initially inner intersect into
+    is isnull join lateral leading left like limit localtime localtimestamp natural not notnull null offset on
+    only or order outer overlaps placing primary references returning right select session_user similar some
+    symmetric table tablesample then to trailing true union unique user using variadic verbose when where
+    window with
+"""
+RESERVED: Final = frozenset(_RESERVED_WORDS.split())
+"""The key words that name a relation only with quotes or a schema, in every supported version."""
 _KEYWORD_OPERATORS: Final = {
     "in": ("=", "<>"),
     "between": ("<", "<=", ">", ">="),
@@ -117,10 +130,15 @@ def is_self_contained(condition: str) -> bool:
             or (text, depth) == ("or", 0)
         ):
             return False
-    return not depth
+    return not depth and not has_ambiguous_string(condition)
 
 
 def _find(sql: str) -> References | None:
+    if has_ambiguous_string(sql):
+        return References(
+            doubt="the meaning of its query depends on standard_conforming_strings; "
+            "write a string that has a backslash as E'...'"
+        )
     tokens = [_token(match) for match in _FIND_TOKENS(sql) if match.lastgroup]
     pairs = zip([_SEMICOLON, *tokens], tokens, strict=False)
     starts = [token.text for before, token in pairs if before == _SEMICOLON != token]
@@ -163,7 +181,8 @@ def _find_in_query(tokens: list[_Token]) -> References:
         name = (second.text if before == _DOT else "", token.text)
         if after == _OPEN:
             functions.add(name)
-        if before != _Token("word", "as"):  # else an alias or a type
+        is_reserved = token.kind == "word" and before != _DOT and token.text in RESERVED
+        if not is_reserved and before != _Token("word", "as"):  # else an alias or a type
             relations[name] += 1
         if token.kind == "word" and name[0] in ("", "pg_catalog"):
             operators.update(_KEYWORD_OPERATORS.get(token.text, ()))

@@ -25,26 +25,52 @@ LEVELS_MAX: Final = 16
 _FIRST_USER_OID: Final = 16_384
 
 _CATALOG_SQL: Final = f"""
-WITH wanted AS MATERIALIZED (
+WITH RECURSIVE wanted AS MATERIALIZED (
     SELECT * FROM json_to_record(convert_from(decode('%s', 'hex'), 'UTF8')::json) AS given(
         schemas name[], relations name[], functions name[], operators name[], words name[],
         relation_oids oid[], function_oids oid[])
+), implicit AS (
+    -- `t.f` calls f(t).
+    SELECT p.oid FROM wanted, pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+    WHERE proname = ANY (words) AND nspname = ANY (schemas) AND p.oid >= {_FIRST_USER_OID}
+        AND (SELECT typtype IN ('c', 'p') FROM pg_type WHERE oid = proargtypes[0])
+    UNION ALL
+    SELECT castfunc FROM wanted, pg_cast c JOIN pg_type t ON t.oid = casttarget
+    WHERE c.oid >= {_FIRST_USER_OID} AND (castcontext = 'i' OR typname = ANY (words)
+        OR t.oid < {_FIRST_USER_OID} AND 'cast' = ANY (words))
+), containers (argument, type) AS (
+    -- Their arguments that are an extension's composite types, each with the types and rows that contain it.
+    SELECT proargtypes[0], proargtypes[0] FROM pg_proc
+    WHERE oid = ANY (ARRAY(TABLE implicit)) AND provolatile <> 'i'
+        AND (SELECT typtype = 'c' FROM pg_type WHERE oid = proargtypes[0])
+        AND EXISTS (
+            SELECT FROM pg_depend
+            WHERE classid = 'pg_type'::regclass AND objid = proargtypes[0] AND deptype = 'e')
+    UNION
+    SELECT argument, unnest(ARRAY(
+        SELECT CASE classid WHEN 'pg_type'::regclass THEN objid
+            WHEN 'pg_class'::regclass THEN (SELECT reltype FROM pg_class WHERE oid = objid) END
+        FROM pg_depend WHERE refclassid = 'pg_type'::regclass AND refobjid = type))
+    FROM containers
 ), called AS (
     SELECT unnest(function_oids) AS oid FROM wanted
     UNION
     SELECT p.oid FROM wanted, pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
-    WHERE proname = ANY (functions || words) AND nspname = ANY (schemas) AND (
-        proname = ANY (functions)
-        -- `t.f` calls f(t).
-        OR p.oid >= {_FIRST_USER_OID}
-            AND (SELECT typtype IN ('c', 'p') FROM pg_type WHERE oid = proargtypes[0]))
+    WHERE proname = ANY (functions) AND nspname = ANY (schemas)
     UNION
     SELECT oprcode::oid FROM wanted, pg_operator o
     WHERE o.oid >= {_FIRST_USER_OID} AND oprname = ANY (operators)
     UNION
-    SELECT castfunc FROM wanted, pg_cast c JOIN pg_type t ON t.oid = casttarget
-    WHERE c.oid >= {_FIRST_USER_OID} AND (castcontext = 'i' OR typname = ANY (words)
-        OR t.oid < {_FIRST_USER_OID} AND 'cast' = ANY (words))
+    -- A query has a value of such a type only if it names a container, or a function that returns one.
+    SELECT oid FROM pg_proc WHERE oid = ANY (ARRAY(TABLE implicit)) AND proargtypes[0] <> ALL (ARRAY(
+        SELECT argument FROM containers
+        EXCEPT
+        SELECT argument FROM containers WHERE type = ANY (ARRAY(
+            SELECT oid FROM wanted, pg_type WHERE typname = ANY (words)
+            UNION ALL
+            SELECT unnest(prorettype || proallargtypes) FROM wanted, pg_proc WHERE proname = ANY (words)
+            UNION ALL
+            SELECT oprresult FROM wanted, pg_operator WHERE oprname = ANY (operators)))))
 )
 SELECT json_build_object(
     'relations', ARRAY(

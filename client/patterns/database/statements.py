@@ -8,6 +8,7 @@ import re
 from typing import Any, Final, NamedTuple
 
 from pycluster.client.patterns.database.read_only_names import READ_ONLY_NAMES
+from pycluster.client.patterns.database.string_literals import ESCAPE_STRING, has_ambiguous_string
 
 MEMOIZED_LENGTH_MAX: Final = 8_192
 MEMOIZED_STATEMENTS_MAX: Final = 1_024
@@ -46,9 +47,9 @@ UNKNOWN: Final = Effects(writes=True, commits=True, sets_default=True, sets_path
 _WRITE: Final = Effects(writes=True)
 
 _FIND_TOKENS: Final = re.compile(
-    r"""
+    rf"""
       --[^\n\r]* | /\*(?:(?!/\*).)*?\*/ | %\(\w+\)[sbt]
-    | e'(?:[^'\\]|\\.|'')*+' | '[^']*+' | \$(?P<tag>(?:[^\W\d]\w*)?)\$.*?\$(?P=tag)\$
+    | {ESCAPE_STRING} | '[^']*+' | \$(?P<tag>(?:[^\W\d]\w*)?)\$.*?\$(?P=tag)\$
     | (?P<token> "[^"]*+" | [^\W\d][\w$]*+ | /\* | [^\s\d] )
     """,
     re.VERBOSE | re.DOTALL,
@@ -92,6 +93,8 @@ def classify(sql: object) -> Effects:
 
 def _classify(sql: str) -> Effects:
     target = _MATCH_TARGET(sql) if _MATCH_SIMPLE_WRITE(sql) else None
+    if has_ambiguous_string(sql):
+        return _WRITE if target else UNKNOWN
     text = sql[target.end() if target else 0 :].lower()
     statements: list[list[str]] = [[]]
     for match in _FIND_TOKENS(text):

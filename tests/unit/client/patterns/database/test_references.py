@@ -1,6 +1,7 @@
 import pytest
 
-from pycluster.client.patterns.database.references import References, find_references
+from pycluster.client.patterns.database.references import References, find_references, is_self_contained
+from pycluster.client.patterns.database.statements import classify
 
 
 def references(sql) -> References:
@@ -16,6 +17,10 @@ def references(sql) -> References:
         ('TABLE "Sales" . "Or""ders"', ("Sales", 'Or"ders')),
         ("SELECT 1.FROM shop.public.orders", ("public", "orders")),
         ("SELECT e'\\'', '\\', $a$ ' $a$ FROM/* ' */orders -- '", ("", "orders")),
+        ("SELECT E'a' -- b\n 'c\\'', n FROM orders --'", ("", "orders")),
+        ("SELECT FROM orders WHERE a LIKE b ESCAPE '\\' OR a LIKE c ESCAPE '\\'", ("", "orders")),
+        ('SELECT FROM "order" GROUP BY 1 ORDER BY 1', ("", "order")),
+        ("SELECT FROM public.order ORDER BY 1", ("public", "order")),
         ("SELECT 5 %(SELECT max(id) FROM orders)s", ("", "orders")),
         ("SELECT 1 AS as FROM ONLY(ÄRGER)", ("", "Ärger")),
         (f"SELECT FROM {'x' * 70}", ("", "x" * 63)),
@@ -31,6 +36,16 @@ def test_qualifiers_aliases_and_strings_do_not_repeat_a_table():
     sql = "SELECT orders.*, orders.id AS orders, 'orders' FROM orders WHERE orders.id = %(orders)s"
     assert ("", "orders") not in references(sql).repeated
     assert ("", "orders") in references("SELECT (SELECT 1 FROM orders o) FROM orders").repeated
+
+
+def test_reserved_word_is_not_a_table():
+    assert references("SELECT FROM t ORDER BY 1 LIMIT 1").relations == {("", "t"), ("", "by")}
+
+
+@pytest.mark.parametrize("text", ["'a\\''", "E'a'\n'\\''"])
+def test_escaped_quote_hides_neither_a_write_nor_an_or(text):
+    assert classify(f"SELECT {text}; DELETE FROM t --'").writes
+    assert not is_self_contained(f"a = {text} OR b /*'*/")
 
 
 def test_queries_that_differ_in_their_values_have_one_shape():
@@ -52,6 +67,8 @@ def test_operators_include_those_of_keywords():
         "WITH gone AS (DELETE FROM t RETURNING *) TABLE gone",
         "SELECT 1; TABLE t",
         "SET x = 1; TABLE t",
+        "SELECT 'a\\'', n FROM orders --'",
+        "SET a = 'b\\''; TABLE orders --'",
         "EXECUTE prepared",
         "FETCH ALL FROM c",
         "SHOW TimeZone",
