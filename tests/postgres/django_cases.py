@@ -3,6 +3,7 @@
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import json
 import os
@@ -15,7 +16,8 @@ import django
 import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from django.conf import settings
-from django.core.cache import cache
+from django.core.cache import cache, caches
+from django.core.cache.backends.base import BaseCache
 from django.db import DataError, connection, connections, models, transaction
 from django.test.utils import setup_test_environment, teardown_test_environment
 from django.utils.functional import SimpleLazyObject
@@ -51,7 +53,9 @@ settings.configure(
             "LOCATION": SITE["url"],
             "KEY_PREFIX": SITE["name"],
             "OPTIONS": {"serializer": "pickle", "timeout_s": 60},
-        }
+        },
+        "local": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"},
+        "dummy": {"BACKEND": "django.core.cache.backends.dummy.DummyCache"},
     },
 )
 django.setup()
@@ -440,6 +444,8 @@ def test_time_word_in_a_text_filter_and_empty_filter_log_no_warning(caplog, cond
     [
         (lambda: execute("SELECT 1", alias="sqlite"), "a sqlite database"),
         (lambda: cache.get("any"), "cached value"),
+        (lambda: caches["local"].get_or_set("any", 1), "Django's LocMemCache"),
+        (lambda: async_to_sync(caches["local"].aget_many)(["any"]), "Django's LocMemCache"),
     ],
 )
 def test_automatic_dependencies_are_in_doubt_with_another_source(caplog, read, reason):
@@ -447,3 +453,24 @@ def test_automatic_dependencies_are_in_doubt_with_another_source(caplog, read, r
     cached = cache.cached(600, key=f"other:{next(users)}", depends=db)
     counted.function = cached(lambda: counted.loaded([Order.objects.count(), read()]))
     assert (counted.is_hit(), counted.is_hit(), reason in caplog.text) == (False, False, True)
+
+
+def test_backend_that_a_loader_imports_is_noticed_and_dummy_cache_is_harmless():
+    @functools.cache
+    def backend():
+        class Late(BaseCache):
+            async def aget(self, key):
+                return key
+
+        return Late({})
+
+    for read, is_cached in (
+        (lambda: async_to_sync(backend().aget)("any"), False),
+        (lambda: caches["dummy"].get("any"), True),
+    ):
+        counted = CountedReads()
+        loader = functools.partial(
+            lambda one, extra: one.loaded([Order.objects.count(), extra()]), counted, read
+        )
+        counted.function = cache.cached(600, key=f"late:{next(users)}", depends=db)(loader)
+        assert [counted.is_hit() for _ in range(3)] == [False, is_cached, is_cached]

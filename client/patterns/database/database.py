@@ -9,6 +9,7 @@ import anyio.to_thread
 
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.database import libraries, transactions
+from pycluster.client.patterns.freshness import django_caches
 from pycluster.client.patterns.freshness.rows import Condition, DependencySource, Rows, Selection
 from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker
@@ -143,7 +144,7 @@ class Database(DependencySource, Generic[Done_co]):
         )
 
     def _install_hooks(self) -> int:
-        return libraries.install_hooks()
+        return libraries.install_hooks() + django_caches.watch_backends()
 
     def _is_unused(self) -> bool:
         return not self._cache.enabled or transactions.is_replaced_by_tests(self._tracker.keys.name)
