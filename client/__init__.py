@@ -68,6 +68,7 @@ if TYPE_CHECKING:
         SerializationError,
         StaleCacheError,
         StaleRingWarning,
+        UnpicklableError,
         UnreadableValueError,
         WriteBehindError,
     )
@@ -142,6 +143,7 @@ __all__ = [
     "UnansweredError",
     "UnencodableError",
     "UnexpectedReplyError",
+    "UnpicklableError",
     "UnreadableValueError",
     "UnsupportedCommandError",
     "UsageError",
@@ -175,6 +177,7 @@ _MODULE_BY_NAME: Final = {
     "SerializationError": "patterns.errors",
     "StaleCacheError": "patterns.errors",
     "StaleRingWarning": "patterns.errors",
+    "UnpicklableError": "patterns.errors",
     "UnreadableValueError": "patterns.errors",
     "WriteBehindError": "patterns.errors",
 }

@@ -20,6 +20,7 @@ from pycluster.client.patterns.errors import (
     SerializationError,
     StaleCacheError,
     StaleRingWarning,
+    UnpicklableError,
     UnreadableValueError,
     WriteBehindError,
 )
@@ -96,6 +97,7 @@ __all__ = [
     "StaleCacheError",
     "StaleRingWarning",
     "TokenBucket",
+    "UnpicklableError",
     "UnreadableValueError",
     "WriteBehind",
     "WriteBehindError",

@@ -5,6 +5,7 @@
     ClusterError
     └── PatternError
         ├── SerializationError      the value would not round-trip unchanged; nothing was stored
+        │   └── UnpicklableError    pickle rejects the value (a pickle.PicklingError)
         ├── UnreadableValueError    the key holds foreign data, or data that this cache may not read
         ├── LoadTimeoutError        another caller's load took too long (a TimeoutError)
         ├── LoadFailedError         another caller's loader failed; the caller's own loader is used
@@ -20,6 +21,7 @@
 
 from __future__ import annotations
 
+import pickle
 from collections.abc import Sequence
 from typing import Any
 
@@ -40,6 +42,10 @@ class SerializationError(PatternError):
     def __init__(self, value: object, reason: str) -> None:
         super().__init__(f"{type(value).__name__} cannot be cached: {reason}")
         self.value, self.reason = value, reason
+
+
+class UnpicklableError(SerializationError, pickle.PicklingError):
+    """The pickle serializer cannot serialize a value, so it was not stored."""
 
 
 class UnreadableValueError(PatternError):

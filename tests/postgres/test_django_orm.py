@@ -28,6 +28,7 @@ call_command("migrate", verbosity=0)
 print("migrated", flush=True)
 dsn, insert = input(), input()
 
+from django.core.cache import cache
 from django.db import connection
 from django.test import Client
 from django.test.utils import CaptureQueriesContext
@@ -39,6 +40,7 @@ def is_hit():
         assert Client().get("/orders/7").json() == {"items": []}
     return not queries
 
+cache.set("of another app", {(1, 2)})
 wait_until(is_hit, "a cache hit")
 with psycopg.connect(dsn) as other:
     other.execute(insert)

@@ -23,7 +23,7 @@ from pycluster.client.patterns.cache.single_flight import (
     LoadOutcome,
 )
 from pycluster.client.patterns.cache.tags import TAG_LIST_BYTES_MAX, Tags
-from pycluster.client.patterns.errors import SerializationError
+from pycluster.client.patterns.errors import SerializationError, UnpicklableError
 from pycluster.client.patterns.freshness import schemas
 from pycluster.client.patterns.freshness.checks import is_in_load, is_in_transaction, loading
 from pycluster.client.patterns.freshness.listing import listing_in
@@ -216,7 +216,8 @@ class LoadAndStore(Lookup):
             )
         except SerializationError as exc:
             hint = "" if flags else ", or annotate the function's exact return type, such as `-> list[User]`"
-            raise shape_error or SerializationError(value, exc.reason + hint) from None
+            kind = UnpicklableError if isinstance(exc, UnpicklableError) else SerializationError
+            raise shape_error or kind(value, exc.reason + hint) from None
         return encode, fresh_ms
 
     def _store(

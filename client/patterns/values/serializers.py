@@ -15,9 +15,9 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 
-from pycluster.client.forks import defer_forks
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
+from pycluster.client.forks import defer_forks
+from pycluster.client.patterns.errors import SerializationError, UnpicklableError, UnreadableValueError
 from pycluster.client.patterns.values.times import format_datetime, format_time, parse_datetime
 
 
@@ -46,6 +46,7 @@ class JsonSerializer:
     """
 
     code = b"j"
+    _advice = 'return JSON types only, or create the cache with serializer="msgpack" or "pickle"'
 
     def __init__(self, *, exact: bool = True) -> None:
         self._exact = exact
@@ -58,11 +59,9 @@ class JsonSerializer:
             # not differ.
             round_trips = _preserves_types(value) if self._exact else json.loads(text) == value
         except (TypeError, ValueError, RecursionError) as exc:
-            raise SerializationError(
-                value, f"{_describe_unsupported(value) or exc}; {_JSON_ERROR_HINT}"
-            ) from exc
+            raise SerializationError(value, f"{_describe_unsupported(value) or exc}; {self._advice}") from exc
         if not round_trips:
-            raise SerializationError(value, f"{_describe_unsupported(value)}; {_JSON_ERROR_HINT}")
+            raise SerializationError(value, f"{_describe_unsupported(value)}; {self._advice}")
         return data
 
     def loads(self, data: bytes) -> Any:
@@ -77,7 +76,6 @@ class JsonSerializer:
 
 _scan_json: Final = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
 _JSON_SCALAR_TYPES: Final = frozenset({str, int, float, bool, type(None)})
-_JSON_ERROR_HINT: Final = "return JSON types only, or create the cache with serializer=MSGPACK or PICKLE"
 
 
 def _preserves_types(value: Any) -> bool:
@@ -183,7 +181,7 @@ class PickleSerializer:
         try:
             return pickle.dumps(value, protocol=5)
         except Exception as exc:  # pickling an object can raise any exception
-            raise SerializationError(value, str(exc) or repr(exc)) from exc
+            raise UnpicklableError(value, str(exc) or repr(exc)) from exc
 
     def loads(self, data: bytes) -> Any:
         return pickle.loads(data)

@@ -119,7 +119,7 @@ def shape_of_result(function: Callable[..., Any], native: frozenset[type]) -> Sh
     except _UnsupportedTypeError as exc:
         raise UsageError(
             f"{function} returns {exc}, which cannot be rebuilt from JSON or MessagePack; return a "
-            "dataclass or plain values, or create the cache with serializer=PICKLE"
+            'dataclass or plain values, or set the cache option serializer to "pickle"'
         ) from None
 
 

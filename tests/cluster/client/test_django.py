@@ -152,13 +152,23 @@ def test_async_methods_match_the_sync_methods(cache: ClusterCache) -> None:
 
 def test_arbitrary_objects_require_opting_in_to_pickle(scripted: tuple[str, int]) -> None:
     plain = ClusterCache(url(scripted), {})
-    with pytest.raises(SerializationError, match="PICKLE"):
+    with pytest.raises(SerializationError, match="""add "serializer": "pickle" to the cache's OPTIONS"""):
         plain.set("response", HttpResponse("hello"))
     plain.set("fragment", SafeString("<b>"))
     plain.set("row", OrderedDict(a=1))
     assert [plain.get("fragment"), plain.get("row")] == ["<b>", {"a": 1}]
     with pytest.raises(UsageError, match="json, msgpack, pickle"):
         ClusterCache(url(scripted), {"OPTIONS": {"serializer": "yaml"}})
+
+
+def test_unpicklable_value_raises_a_pickle_error(cache: ClusterCache) -> None:
+    def load() -> Any:
+        return lambda: None
+
+    for store in (lambda: cache.set("a", load()), lambda: cache.add("a", load()), cache.cached(60)(load)):
+        with pytest.raises(pickle.PickleError) as raised:
+            store()
+        assert isinstance(raised.value, SerializationError)
 
 
 def test_sessions_and_cached_pages_work(scripted: tuple[str, int]) -> None:

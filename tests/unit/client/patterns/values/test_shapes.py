@@ -181,7 +181,7 @@ def test_json_native_types_need_no_conversion(hint: Any) -> None:
 
 
 def test_unsupported_return_type_is_rejected_at_decoration() -> None:
-    with pytest.raises(UsageError, match=r"returns starlette.*Response.*serializer=PICKLE"):
+    with pytest.raises(UsageError, match=r'returns starlette.*Response.*serializer to "pickle"'):
         Cache(Cluster()).cached(ttl=1)(returning(list[Response]))
     with pytest.raises(UsageError, match=r"returns collections\.defaultdict"):
         Cache(Cluster()).cached(ttl=1)(returning(defaultdict[str, int]))
