@@ -1,4 +1,4 @@
-# Runs the two tiers of tests as parallel jobs.
+# Runs the two tiers of tests, and the tests of other Python versions, as parallel jobs.
 name: Tests
 
 on:
@@ -41,3 +41,24 @@ jobs:
         with:
           name: junit-tier-${{ matrix.tier }}
           path: build/junit.xml
+
+  python:
+    name: Python (${{ matrix.python }})
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        python: [newest, free-threaded]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      # Builds the extension modules, as for a release.
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - uses: mamba-org/setup-micromamba@v2
+      - run: scripts/tools/try-python ${{ matrix.python }}
+        env:
+          PYCLUSTER_BUILD: quick

@@ -1,6 +1,7 @@
 """Runs a test with each implementation of the client's accelerator."""
 
 import importlib
+import sysconfig
 from collections.abc import Iterator
 from types import ModuleType
 
@@ -14,6 +15,8 @@ IMPLEMENTATIONS = ("native", "pure")
 
 def native_module() -> ModuleType:
     """Return the extension module. Skips the test if the environment variable has disabled it."""
+    if sysconfig.get_config_var("Py_GIL_DISABLED"):
+        pytest.skip("free-threaded Python cannot load abi3 modules")
     native = importlib.import_module("pycluster.client.protocol.accelerator._native")
     if not accelerator.IS_NATIVE:
         pytest.skip("PYCLUSTER_PURE_PYTHON is set")
