@@ -449,6 +449,7 @@ def test_time_word_in_a_text_filter_and_empty_filter_log_no_warning(caplog, cond
     ],
 )
 def test_automatic_dependencies_are_in_doubt_with_another_source(caplog, read, reason):
+    db._tracker._warned_ns.clear()
     counted = CountedReads()
     cached = cache.cached(600, key=f"other:{next(users)}", depends=db)
     counted.function = cached(lambda: counted.loaded([Order.objects.count(), read()]))

@@ -8,11 +8,11 @@ from pycluster.client.patterns.database.references import RESERVED
 # Like postgis_topology: a composite type whose implicit cast and functions read tables.
 EXTENSION_SQL = """
 CREATE TYPE shape AS (id int);
-CREATE FUNCTION area(shape) RETURNS int8 LANGUAGE sql AS 'SELECT count(*) FROM orders';
+CREATE FUNCTION extent(shape) RETURNS int8 LANGUAGE sql AS 'SELECT count(*) FROM orders';
 CREATE FUNCTION new_shape(int) RETURNS shape IMMUTABLE LANGUAGE sql AS 'SELECT $1';
-CREATE CAST (shape AS int8) WITH FUNCTION area AS IMPLICIT;
+CREATE CAST (shape AS int8) WITH FUNCTION extent AS IMPLICIT;
 ALTER EXTENSION citext ADD TYPE shape;
-ALTER EXTENSION citext ADD FUNCTION area;
+ALTER EXTENSION citext ADD FUNCTION extent;
 ALTER EXTENSION citext ADD FUNCTION new_shape;
 CREATE DOMAIN shapes AS shape[];
 CREATE TYPE plan AS (parts shapes);
@@ -49,7 +49,7 @@ def extension(module_shop):
 
 @pytest.mark.usefixtures("extension")
 def test_cast_of_an_extension_does_not_affect_queries_without_its_type(shop):
-    query = "SELECT n::int8 AS area FROM counters"
+    query = "SELECT n::int8 AS extent FROM counters"
     (reads := shop.cached(query)).warm()
     shop.assert_tracks(reads, INCREMENT, lambda: shop.rows(query))
 
@@ -62,8 +62,8 @@ def test_cast_of_an_extension_does_not_affect_queries_without_its_type(shop):
         "SELECT int8abs(outline) FROM outlines",
         "SELECT int8abs((layout).parts[1]) FROM estates",
         "SELECT int8abs(new_shape(n)) FROM counters",
-        "SELECT ('(1)'::shape).area FROM counters",
+        "SELECT ('(1)'::shape).extent FROM counters",
     ],
 )
 def test_cast_of_an_extension_is_in_doubt_if_the_query_can_have_its_type(shop, caplog, query):
-    assert_not_cached(shop.cached(query), caplog, "calls area(), which is not immutable")
+    assert_not_cached(shop.cached(query), caplog, "calls extent(), which is not immutable")
