@@ -71,7 +71,12 @@ class Dsn:
         """Return the name of the database without connecting. Raises ConfigurationError."""
         if self.get("service") and "dbname" not in self.parameters:
             raise ConfigurationError("with a connection service, give the database a name with --name")
-        return self.get("dbname") or self.get("user") or getpass.getuser()
+        try:
+            return self.get("dbname") or self.get("user") or getpass.getuser()
+        except (KeyError, OSError) as exc:
+            raise ConfigurationError(
+                "the current UID has no account, so name the database in the DSN"
+            ) from exc
 
     def updated(self, **parameters: str) -> Dsn:
         """Return a copy with other values for some parameters."""

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import stat
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
@@ -52,7 +53,8 @@ def _access_denied_message(path: Path) -> str:
 
     try:
         name = owner_of(path)
-        if _can_read(path) and (creator := owner_of(path / "cluster.json")) != name:
+        creator = owner_of(path / "cluster.json") if _can_read(path) else name
+        if creator != name or (_can_read(path) and path.stat().st_mode & stat.S_IWGRP):
             command = shlex.join(["sudo", "chown", "-R", str(os.geteuid()), str(path)])
             return (
                 f"cannot access the cluster in {path}, whose files belong to {creator}: run this command as "

@@ -38,6 +38,8 @@ from pycluster.supervisor.errors import InputError, file_error
 # `sun_path` of a Unix socket holds 108 bytes, including the terminating NUL.
 SOCKET_PATH_BYTES_MAX = 107
 BUS_PID_NAME = "bus.pid"
+VOLUME_ENTRY_NAME = "lost+found"
+"""The entry that an empty volume can have."""
 _LONGEST_SOCKET_NAME = "supervisor.sock"
 # A failed first start leaves these files behind; the directory still counts as empty.
 _FAILED_START_LEFTOVERS = frozenset(
@@ -55,23 +57,33 @@ _FAILED_START_LEFTOVERS = frozenset(
 
 # Older versions left these files accessible to other users if the directory was accessible to them. Write
 # access to the lease would let a user keep primaries writable after it expires, and read access to a lock
-# file would let a user hold the lock.
+# file would let a user hold the lock. Kubernetes gives a volume's group access to all files at each mount.
 _PRIVATE_FILES = (
     "nodes",
+    FOLDER_NAME,
+    "backups.json",
     "bus.log",
     "bus.pid",
     "bus.state",
+    "cluster.json",
+    "cluster.view",
+    "follower.json",
+    "follower.log",
     "history.jsonl",
     "history.log",
+    "last-start.json",
     "lease",
     "metrics.log",
     "metrics.pid",
+    "proxy.log",
     "relay.log",
     "relay.pid",
     "restart.log",
     "restarts.jsonl",
+    "secret",
     "supervisor.lock",
     "supervisor.log",
+    "user-history.json",
 )
 
 
@@ -248,7 +260,7 @@ class ClusterDirectory:
         except OSError as exc:
             raise file_error(f"cannot use {self.path}", exc) from exc
         for name in names:
-            if name not in _FAILED_START_LEFTOVERS:
+            if name not in _FAILED_START_LEFTOVERS and name != VOLUME_ENTRY_NAME:
                 raise InputError(
                     f"{self.path} is not empty (it contains {name}) and is not a cluster directory; "
                     "choose another with --dir"
@@ -262,17 +274,20 @@ class ClusterDirectory:
         permissions are removed from the cluster's files.
 
         Raises:
-            SupervisorError: the directory cannot be created.
+            SupervisorError: the directory cannot be created, or a file belongs to another user.
         """
         is_new = not self.path.exists()
         try:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             if is_new:
                 (self.path / ".gitignore").write_text("*\n")
-            for name in _PRIVATE_FILES:
-                make_private(self.path / name)
         except OSError as exc:
             raise file_error(f"cannot create {self.path}", exc) from exc
+        for name in _PRIVATE_FILES:
+            try:
+                make_private(self.path / name)
+            except OSError as exc:
+                raise file_error(f"cannot revoke other users' access to {self.path / name}", exc) from exc
 
     def create_cluster_files(self, config: ClusterConfig) -> None:
         """Write a new cluster's files into the directory created by `make_directory`, with `cluster.json`

@@ -1,4 +1,4 @@
-"""Keeps a cluster directory usable for its owner when root starts the cluster."""
+"""Keeps a cluster directory usable when root, or another user than its owner, starts the cluster."""
 
 import os
 import pwd
@@ -17,6 +17,7 @@ from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.directory.adoption import is_supervised
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.startup.previous_owner import take_over_files
 
 _PR_SET_DUMPABLE = 4
 _FIRST_UNPRIVILEGED_PORT_FILE = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
@@ -75,12 +76,16 @@ def switch_to_owner(directory: ClusterDirectory, needs: StartNeeds | None = None
     whose owner has no account, as on a container's volume. If the owner cannot meet `needs`, it remains root
     for any new cluster, and for any owner without an account.
 
+    Any other user becomes the owner instead, if the files' permissions allow it.
+
     Raises:
-        InputError: the cluster belongs to a user who cannot run this command.
+        InputError: the cluster belongs to a user who cannot run this command, or cannot be taken over.
     """
     path = directory.path
-    if os.geteuid() or not path.is_dir():
+    if not path.is_dir():
         return []
+    if os.geteuid():
+        return take_over_files(directory)
     has_cluster = directory.config_file.exists()
     candidates = (directory.config_file, path) if has_cluster else (path,)
     owner = next((status for status in map(Path.stat, candidates) if status.st_uid), None)

@@ -1,4 +1,4 @@
-"""Commands that root runs in another user's cluster directory."""
+"""Commands that root or an arbitrary UID runs in another user's cluster directory."""
 
 import os
 import pwd
@@ -93,6 +93,68 @@ def test_cluster_runs_as_root_on_a_volume_whose_owner_has_no_account(cluster: Co
         assert f"chown -R {UID_WITHOUT_ACCOUNT}" in started.stderr
         assert redis.Redis(port=port).incr("starts") == count
         cluster.succeed("down")
+
+
+def run_in_group_0(
+    cluster: CommandLine, program: list[str], uid: int, *args: str
+) -> subprocess.CompletedProcess[str]:
+    """Run a command as OpenShift does: in group 0, without an account or a writable home directory."""
+    return subprocess.run(
+        [*program, *args, "--dir", str(cluster.path)],
+        user=uid,
+        group=0,
+        extra_groups=[],
+        env={"PATH": os.environ["PATH"], "HOME": "/"},
+        capture_output=True,
+        text=True,
+        timeout=COMMAND_TIMEOUT_S,
+        check=False,
+    )
+
+
+def mount_with_fs_group(volume: Path) -> None:
+    """Change the permissions as the kubelet does for a pod with an `fsGroup`."""
+    for path in (volume, *volume.rglob("*")):
+        path.chmod(path.stat().st_mode | (0o2770 if path.is_dir() else 0o660))
+
+
+def test_arbitrary_uid_takes_over_a_group_writable_volume(cluster: CommandLine, program: list[str]) -> None:
+    first, second, port = UID_WITHOUT_ACCOUNT, UID_WITHOUT_ACCOUNT + 1, find_free_port_range(2)
+    up = f"up --detach --nodes 1 --replicas 0 --appendonly yes --port {port} --bus-port {port + 1}".split()
+
+    def run(uid: int, *args: str, status: int = 0) -> str:
+        done = run_in_group_0(cluster, program, uid, *args)
+        assert done.returncode == status, done.stderr
+        return done.stderr
+
+    cluster.path.chmod(0o2770)
+    (cluster.path / "lost+found").mkdir(mode=0o700)
+    run(first, *up)
+    assert redis.Redis(port=port).incr("starts") == 1
+    assert f"whose files belong to user {first}" in run(second, *up, status=2)
+    mount_with_fs_group(cluster.path)
+    assert f"user {first} is running the cluster" in run(second, *up, status=2)
+    run(first, "down")
+
+    mount_with_fs_group(cluster.path)
+    node = cluster.path / "nodes" / str(port)
+    node.chmod(0o700)
+    assert f"cannot access {node}, which belongs to user {first}" in run(second, *up, status=2)
+    # An earlier takeover was interrupted after it had moved the node's folder.
+    mount_with_fs_group(cluster.path)
+    (moved := cluster.path / "nodes.takeover").mkdir(mode=0o700)
+    os.chown(moved, second, 0)
+    node.rename(moved / node.name)
+    assert f"took over the files of user {first}" in run(second, *up)
+    assert redis.Redis(port=port).incr("starts") == 2
+    entries = [entry for entry in cluster.path.iterdir() if entry.name != "lost+found"]
+    assert [entry for entry in entries if entry.stat().st_uid != second or entry.stat().st_mode & 0o077] == []
+    run(second, "down")
+
+    mount_with_fs_group(cluster.path)
+    run(second, *up)
+    assert redis.Redis(port=port).incr("starts") == 3
+    assert [name for name in ("cluster.json", "secret") if (cluster.path / name).stat().st_mode & 0o077] == []
 
 
 def test_privileged_port_prevents_the_switch(
