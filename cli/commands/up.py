@@ -44,6 +44,7 @@ from pycluster.supervisor.provisioning.exposure import (
     password_warnings,
 )
 from pycluster.supervisor.provisioning.machine import (
+    budget_notes,
     check_open_file_limit,
     memory_warnings,
 )
@@ -325,6 +326,7 @@ def up(
         notes = [
             *multi_host_warnings(config),
             *memory_warnings(config),
+            *budget_notes(config),
             *exposure_warnings(directory, config),
             *up_options.replicas_warnings(directory),
         ]

@@ -11,7 +11,8 @@ from pycluster.supervisor.diagnostics.remedies import Remedy
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.report.limits import describe_size
 from pycluster.supervisor.settings.memory import (
-    SHARE_BYTES_MIN,
+    RESIDENT_FACTOR,
+    describe_budget_remedy,
     process_overhead_bytes,
     recommended_budget_bytes,
     total_memory_bytes,
@@ -32,24 +33,19 @@ def check_memory_budget(cluster: CheckContext, total_bytes: int) -> Iterator[Fin
     plans = cluster.config.active_nodes
     replies = (reply for plan in plans if (reply := cluster.replies.get(plan.node_id)))
     budget = sum(reply.number("maxmemory_configured") or reply.number("maxmemory") for reply in replies)
-    recommended = recommended_budget_bytes(total_bytes, len(plans))
-    if budget <= recommended:
+    if budget <= recommended_budget_bytes(total_bytes, len(plans)):
         return
-    overhead = process_overhead_bytes(len(plans))
+    overhead = process_overhead_bytes(len(plans)) + int((RESIDENT_FACTOR - 1) * budget)
     fits = budget + overhead <= total_bytes
     effect = (
         "little is left for buffers" if fits else "the OOM killer may terminate a node when they are full"
     )
-    if recommended < len(plans) * SHARE_BYTES_MIN:
-        action = "run fewer nodes on this host"
-    else:
-        action = f"lower --cache, or the sum of the nodes' maxmemory, to {recommended >> 20}mb"
     yield Finding(
         kind="memory-budget",
         where="memory",
         problem=f"the nodes may use {describe_size(budget)} and the processes need about "
         f"{describe_size(overhead)} more, of {describe_size(total_bytes)} in total, so {effect}",
-        remedy=Remedy(f"add memory, or {action}"),
+        remedy=Remedy(describe_budget_remedy(total_bytes, len(plans))),
         is_note=fits,
     )
 

@@ -1,5 +1,6 @@
 """Passes a cluster's configuration to the settings resolver, and divides `--cache` among the nodes."""
 
+import math
 from collections.abc import Mapping
 
 from pycluster.node.settings.layers import Resolved, Source, resolve_node
@@ -12,7 +13,9 @@ from pycluster.supervisor.settings.memory import (
     POLICY_SETTING,
     SHARE_BYTES_MIN,
     cache_bytes,
+    is_cache_policy,
     parse_size,
+    safe_cache_bytes,
 )
 from pycluster.supervisor.settings.port_entries import port_entries
 from pycluster.supervisor.settings.resolver import resolve_shard
@@ -22,18 +25,22 @@ _MIB = 1 << 20
 
 def shard_settings(config: ClusterConfig, plain_port: int) -> Resolved:
     """Return the settings of a plain port's nodes, or of the sharded nodes if `plain_port` is 0."""
-    configured = resolve_shard(
+    share = maxmemory_share(config, plain_port) if config.cache else ""
+    entries = (each for each in port_entries(config.common) if each.port == plain_port)
+    changed_by_clients = {each.setting: config.common[each.name].value for each in entries}
+    return _configured_settings(config, plain_port, share).overridden(Source.CLIENT, changed_by_clients)
+
+
+def _configured_settings(config: ClusterConfig, plain_port: int, cache_share: str) -> Resolved:
+    return resolve_shard(
         config.resolved,
-        cache_share=maxmemory_share(config) if config.cache else "",
+        cache_share=cache_share,
         is_plain=bool(plain_port),
         is_memcached_only=plain_port in config.memcached_only_ports,
         overrides=config.port_settings.get(plain_port, {}),
         is_redis_port=is_redis_shard(config, plain_port),
         cache_policy=received_facts(config).get(CACHE_POLICY, ""),
     )
-    entries = (each for each in port_entries(config.common) if each.port == plain_port)
-    changed_by_clients = {each.setting: config.common[each.name].value for each in entries}
-    return configured.overridden(Source.CLIENT, changed_by_clients)
 
 
 def effective_settings(config: ClusterConfig, plan: NodePlan) -> dict[str, str]:
@@ -68,13 +75,34 @@ def port_overrides(config: ClusterConfig, plan: NodePlan) -> Mapping[str, str]:
     return config.port_settings.get(plan.plain_port, {})
 
 
-def maxmemory_share(config: ClusterConfig) -> str:
-    """Return the `maxmemory` value that `--cache` assigns to each node without an override."""
-    return f"{max(maxmemory_share_bytes(config), SHARE_BYTES_MIN) // _MIB}mb"
+def cache_budget_bytes(config: ClusterConfig) -> int:
+    """Return the sum of the nodes' limits that `--cache` allows."""
+    return safe_cache_bytes(config.cache, len(config.active_nodes), config.supervisor_pid)
+
+
+def maxmemory_share(config: ClusterConfig, plain_port: int = 0) -> str:
+    """Return the `maxmemory` that `--cache` assigns to a port's nodes, unless the port has an override.
+
+    If a percentage is more than the host can hold safely, only the nodes that evict get less. Any other node
+    could already hold more data than the smaller share.
+    """
+    share = maxmemory_share_bytes(config)
+    if excess := cache_bytes(config.cache, config.supervisor_pid) - cache_budget_bytes(config):
+        ports = [plan.plain_port for plan in config.active_nodes]
+        evicting = {port for port in set(ports) if _is_evicting_share(config, port)}
+        if plain_port in evicting:
+            share -= math.ceil(excess / sum(port in evicting for port in ports))
+    return f"{max(share, SHARE_BYTES_MIN) // _MIB}mb"
+
+
+def _is_evicting_share(config: ClusterConfig, plain_port: int) -> bool:
+    settings = _configured_settings(config, plain_port, cache_share=str(SHARE_BYTES_MIN))
+    policy = settings.values.get(POLICY_SETTING, NOEVICTION)
+    return settings.source("maxmemory") is Source.CACHE and is_cache_policy(policy)
 
 
 def maxmemory_share_bytes(config: ClusterConfig) -> int:
-    """Return the bytes of the `--cache` budget left for each node without a `maxmemory` override."""
+    """Return an equal share of the full `--cache` for each node without a `maxmemory` override."""
     overrides = [port_overrides(config, plan).get("maxmemory") for plan in config.active_nodes]
     reserved = sum(parse_size(maxmemory) for maxmemory in overrides if maxmemory)
     return (cache_bytes(config.cache, config.supervisor_pid) - reserved) // max(overrides.count(None), 1)

@@ -7,13 +7,20 @@ from pathlib import Path
 
 from pycluster.runtime.sockets.client_sockets import check_group
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.node_settings import effective_settings
+from pycluster.supervisor.directory.node_settings import (
+    cache_budget_bytes,
+    effective_settings,
+    maxmemory_bytes,
+)
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.settings.memory import (
     BACKLOG_DEFAULT,
     DATA_BYTES_MIN,
     backlog_bytes,
+    cache_bytes,
+    describe_budget_remedy,
     parse_size,
+    recommended_budget_bytes,
     total_memory_bytes,
 )
 
@@ -60,6 +67,23 @@ def memory_warnings(config: ClusterConfig) -> list[str]:
     ]
 
 
+def budget_notes(config: ClusterConfig) -> list[str]:
+    """Report limits that fit but exceed the recommended budget, or a percentage that was reduced to it."""
+    total, count = total_memory_bytes(config.supervisor_pid), len(config.active_nodes)
+    limits = sum(maxmemory_bytes(config, plan.plain_port) for plan in config.active_nodes)
+    if recommended_budget_bytes(total, count) < limits:
+        problem = f"the nodes may use {limits >> 20} of {total >> 20} MiB, which leaves too little spare"
+        return [f"warning: {problem}; {describe_budget_remedy(total, count)}"] if limits <= total else []
+    if config.cache and (budget := cache_budget_bytes(config)) < cache_bytes(
+        config.cache, config.supervisor_pid
+    ):
+        return [
+            f"--cache {config.cache} is {budget >> 20}mb here, the safe size for "
+            f"{count} nodes in {total >> 20} MiB"
+        ]
+    return []
+
+
 def _backlog_warnings(settings: Sequence[Mapping[str, str]]) -> list[str]:
     """Warn about limits that leave too little for data after the replication backlog is subtracted."""
     pairs = {
@@ -84,7 +108,8 @@ def _overcommit_warnings(limits: Sequence[str], supervisor_pid: int | None) -> l
     each = f" with maxmemory {limits[0]}" if len(set(limits)) == 1 else ""
     return [
         f"{len(limits)} nodes{each} may use {_format_gib(total_limit)}, but only "
-        f"{_format_gib(available)} is available, so the OOM killer may terminate some of them"
+        f"{_format_gib(available)} is available, so the OOM killer may terminate some of them; "
+        f"{describe_budget_remedy(available, len(limits))}"
     ]
 
 

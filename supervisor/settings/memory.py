@@ -23,7 +23,14 @@ DATA_BYTES_MIN = 6 << 20
 """The minimum useful memory for data, in addition to the backlog."""
 SHARE_BYTES_MIN = (10 << 20) + DATA_BYTES_MIN
 NODE_OVERHEAD_BYTES, HOST_OVERHEAD_BYTES = 20 << 20, 128 << 20
-"""The memory outside `maxmemory` of each node, and of the host's other processes and the shared pages."""
+"""The memory outside `maxmemory` of each node, and of the host's other processes and the shared pages. It
+includes the buffers that a node or the proxy keeps even if memory is short.
+"""
+RESIDENT_FACTOR = 1.1
+"""The resident memory of a full node above the idle process, as a multiple of `maxmemory`."""
+BUDGET_PERCENT_MAX = 80
+RESERVE_SHARE, RESERVE_BYTES_MAX = 1 / 16, 2 << 30
+"""The memory that the nodes and the proxy keep free by limiting their buffers: see `spare_memory.rs`."""
 _SETTING_SEPARATOR_PATTERN = re.compile(r",(?=[\w-]+=)")
 
 
@@ -41,11 +48,26 @@ def process_overhead_bytes(nodes_count: int) -> int:
 
 
 def recommended_budget_bytes(total_bytes: int, nodes_count: int) -> int:
-    """Return the largest recommended sum of a host's `maxmemory` values.
+    """Return the largest safe sum of a host's `maxmemory` values. All advice on sizes derives from it.
 
-    That is 80 % of the memory, or less if the processes would then leave under 10 % for buffers.
+    That is 80 % of the memory, or less if the full nodes and the processes would then use the reserve.
     """
-    return max(min(int(0.8 * total_bytes), int(0.9 * total_bytes) - process_overhead_bytes(nodes_count)), 0)
+    reserve_bytes = min(RESERVE_SHARE * total_bytes, RESERVE_BYTES_MAX)
+    fitting_bytes = (total_bytes - reserve_bytes - process_overhead_bytes(nodes_count)) / RESIDENT_FACTOR
+    return int(max(min(total_bytes * BUDGET_PERCENT_MAX / 100, fitting_bytes), 0))
+
+
+def describe_budget_remedy(total_bytes: int, nodes_count: int) -> str:
+    """Return the advice for a host whose limits exceed `recommended_budget_bytes`."""
+    recommended = recommended_budget_bytes(total_bytes, nodes_count)
+    if recommended < nodes_count * SHARE_BYTES_MIN:
+        return "add memory, or run fewer nodes on this host"
+    return f"add memory, or lower --cache, or the sum of the nodes' maxmemory, to {recommended >> 20}mb"
+
+
+def is_cache_policy(policy: str) -> bool:
+    """True if a node with this `maxmemory-policy` can evict keys that have no TTL."""
+    return policy.lower().startswith("allkeys-")
 
 
 def parse_size(maxmemory: str) -> int:
@@ -70,6 +92,14 @@ def cache_bytes(cache: str, pid: int | None = None) -> int:
     if not 0 < percent <= 100:
         raise InputError(f"--cache {cache!r}: expected a size or a percentage of memory, such as 8gb or 80%")
     return int(total_memory_bytes(pid) * percent / 100)
+
+
+def safe_cache_bytes(cache: str, nodes_count: int, pid: int | None = None) -> int:
+    """Like `cache_bytes`, but a percentage of up to 80 yields at most `recommended_budget_bytes`."""
+    size = cache_bytes(cache, pid)
+    if not cache.endswith("%") or float(cache[:-1]) > BUDGET_PERCENT_MAX:
+        return size
+    return min(size, recommended_budget_bytes(total_memory_bytes(pid), nodes_count))
 
 
 def parse_cache_size(text: str) -> str:

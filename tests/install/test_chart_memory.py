@@ -33,21 +33,23 @@ def test_maxmemory_is_derived_from_the_limit_unless_it_is_given(
 
 
 @pytest.mark.parametrize("nodes", [2, 4, 7])
-@pytest.mark.parametrize("limit_mib", [512, 1_024, 2_048, 65_536])
-def test_budget_is_the_one_that_doctor_recommends(start: dict[str, Any], limit_mib: int, nodes: int) -> None:
+@pytest.mark.parametrize("limit_mib", [768, 1_024, 2_048, 65_536])
+def test_budget_of_a_cache_is_the_one_that_doctor_recommends(
+    start: dict[str, Any], limit_mib: int, nodes: int
+) -> None:
     assert (
-        start["budget_mib"](limit_mib, nodes, "0.6.0")
+        start["budget_mib"](limit_mib, nodes, "0.7.0", evicts=True)
         == recommended_budget_bytes(limit_mib << 20, nodes) >> 20
     )
 
 
 def test_older_image_keeps_memory_for_two_copies(start: dict[str, Any]) -> None:
-    assert start["budget_mib"](1_024, 2, "0.5.0") == 415
+    assert start["budget_mib"](1_024, 2, "0.5.0", evicts=True) == 415
 
 
-def test_upgrade_never_lowers_the_budget(start: dict[str, Any]) -> None:
+def test_upgrade_never_lowers_the_budget_of_nodes_that_cannot_evict(start: dict[str, Any]) -> None:
     for limit_mib in range(128, 2_048, 32):
         for nodes in range(2, 12):
-            assert start["budget_mib"](limit_mib, nodes, "0.6.0") >= start["budget_mib"](
-                limit_mib, nodes, "0.5.0"
-            )
+            versions = ("0.5.0", "0.6.0", "0.7.0")
+            budgets = [start["budget_mib"](limit_mib, nodes, each, evicts=False) for each in versions]
+            assert budgets == sorted(budgets)

@@ -162,9 +162,11 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
     """Return the memory options for all nodes of this pod, and the option for the standalone port."""
     cluster_enabled = os.environ["CLUSTER_ENABLED"] == "true"
     policy, maxmemory = os.environ["MAXMEMORY_POLICY"], os.environ["MAXMEMORY"]
+    shards_policy = os.environ.get("SHARDS_POLICY") or policy
     if not maxmemory:
         limit_mib = int(os.environ["MEMORY_MIB"])
-        available_mib = budget_mib(limit_mib, nodes, metadata.version("pycluster"))
+        evicts = policy.startswith("allkeys-") and shards_policy.startswith("allkeys-")
+        available_mib = budget_mib(limit_mib, nodes, metadata.version("pycluster"), evicts=evicts)
         maxmemory_mib = (
             available_mib // nodes if cluster_enabled else available_mib - UNUSED_NODE_MIB * (nodes - 1)
         )
@@ -172,7 +174,6 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
             sys.exit(f"resources.limits.memory: {limit_mib} MiB is not enough for the {nodes} nodes of a pod")
         maxmemory = f"{maxmemory_mib}mb"
     # With cluster mode disabled, the cluster nodes get little memory and never evict any keys they do hold.
-    shards_policy = os.environ.get("SHARDS_POLICY") or policy
     shared_options = (maxmemory, shards_policy) if cluster_enabled else (f"{UNUSED_NODE_MIB}mb", "noeviction")
     plain_port = f"{PLAIN_PORT},maxmemory={maxmemory},maxmemory-policy={policy}"
     timeout = os.environ.get("REDIS_PORT_TIMEOUT")
@@ -182,13 +183,22 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
     return ["--maxmemory", shared_options[0], "--maxmemory-policy", shared_options[1]], port_option
 
 
-def budget_mib(limit_mib: int, nodes: int, version: str) -> int:
-    """Return the sum of the nodes' `maxmemory` in a pod whose image has this version of pycluster."""
+def budget_mib(limit_mib: int, nodes: int, version: str, *, evicts: bool) -> int:
+    """Return the sum of the nodes' `maxmemory` in a pod whose image has this version of pycluster.
+
+    Nodes that cannot evict keep the budget of release 0.6, because they may already hold that much data.
+    """
+    release = tuple(map(int, version.split(".")[:2]))
+    if evicts and release >= (0, 7):
+        from pycluster.supervisor.settings.memory import SHARE_BYTES_MIN, recommended_budget_bytes
+
+        if (safe_bytes := recommended_budget_bytes(limit_mib << 20, nodes)) >= nodes * 2 * SHARE_BYTES_MIN:
+            return safe_bytes >> 20
     # Reserve 10 % for buffers.
     usable_mib = 0.9 * limit_mib
     # Before 0.6, a replica holds its old and its new data in memory during a full sync.
     halved_mib = int((usable_mib - OLD_NODE_OVERHEAD_MIB * nodes) / 2)
-    if tuple(map(int, version.split(".")[:2])) < (0, 6):
+    if release < (0, 6):
         return halved_mib
     overhead_mib = HOST_OVERHEAD_MIB + NODE_OVERHEAD_MIB * nodes
     # An upgrade must not lower the limit of a very small pod.

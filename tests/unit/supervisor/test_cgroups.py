@@ -115,19 +115,19 @@ def supervisor_lock(tmp_path: Path) -> Iterator[FileLock]:
 def test_percentage_refers_to_the_cgroup_of_the_running_supervisor(
     system: FakeSystem, supervisor_lock: FileLock
 ) -> None:
-    system.write(V2, "0::/shell", {"shell/memory.max": 800 * MIB})
-    system.write(V2, "0::/service", {"service/memory.max": 400 * MIB}, pid=str(os.getpid()))
+    system.write(V2, "0::/shell", {"shell/memory.max": 8_000 * MIB})
+    system.write(V2, "0::/service", {"service/memory.max": 4_000 * MIB}, pid=str(os.getpid()))
     directory = ClusterDirectory(supervisor_lock.path.parent)
     directory.write_config(make_config(cache="50%"))
     running = directory.load_config()
     assert running is not None
-    assert (maxmemory_share(running), maxmemory_share(running.with_cache_budget("60%"))) == ("50mb", "60mb")
+    assert (maxmemory_share(running), maxmemory_share(running.with_cache_budget("60%"))) == ("500mb", "600mb")
     directory.write_config(running)
     assert "supervisor_pid" not in directory.config_file.read_text()
     supervisor_lock.release()
     stopped = directory.load_config()
     assert stopped is not None
-    assert maxmemory_share(stopped) == "100mb"
+    assert maxmemory_share(stopped) == "1000mb"
 
 
 @pytest.mark.parametrize(

@@ -43,7 +43,7 @@ def space_findings(cluster: CheckContext, free_mib: int) -> list[Finding]:
     return list(check_full_sync_space(ClusterDirectory(Path("/data")), cluster, free_mib * MIB))
 
 
-@pytest.mark.parametrize(("total_mib", "share"), [(65_536, 0.8), (4_096, 0.8), (512, 0.49), (512, 0)])
+@pytest.mark.parametrize(("total_mib", "share"), [(65_536, 0.8), (4_096, 0.8), (512, 0.48), (512, 0)])
 def test_recommended_budget_is_accepted(total_mib: int, share: float) -> None:
     assert budget_findings(total_mib, share) == []
 
@@ -58,8 +58,8 @@ def test_80_percent_of_a_small_container_is_a_problem_that_the_suggested_budget_
     [finding] = budget_findings(512, 0.8)
     assert not finding.is_note
     assert "OOM killer" in finding.problem
-    assert finding.remedy.action.endswith("to 252mb")
-    assert budget_findings(512, 252 / 512) == []
+    assert finding.remedy.action.endswith("to 247mb")
+    assert budget_findings(512, 247 / 512) == []
 
 
 def test_container_that_is_too_small_for_any_budget_needs_fewer_nodes() -> None:
