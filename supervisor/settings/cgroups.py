@@ -32,6 +32,11 @@ def memory_limit_bytes(pid: int | None = None) -> int | None:
     return min(limits, default=None)
 
 
+def memory_cgroup_directories() -> list[Path]:
+    """Return the directory of the calling process's cgroup in each hierarchy that can limit its memory."""
+    return [mount.directory / group for mount, group in _cgroups("memory", None)]
+
+
 def usable_cores_count() -> int:
     """Return the number of cores that the calling process can use, given its affinity and its CPU quotas."""
     quotas = (quota for mount, group in _cgroups("cpu", None) for quota in _cpu_quotas(mount, group))
