@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pycluster.supervisor.state.host import HostState
 
 SUPERVISOR, BUS = "supervisor", "bus"
-PREVIOUS_RELEASE = (0, 5)
+PREVIOUS_RELEASE = (0, 6)
 """The oldest release that this version upgrades online. Releases 0.2.0 and 0.3.0 report version 0.1.0."""
 PORT_PURPOSES_RELEASE = (0, 5)
 """The first release with `--redis-port` and `--cache-port`."""

@@ -65,7 +65,7 @@ def test_switchover_promotes_only_an_in_sync_replica(
 
 def test_node_of_the_previous_release_is_detected_as_another_version(directory: ClusterDirectory) -> None:
     record = directory.node_record_file(PRIMARY)
-    record.write_text(json.dumps(pid_record() | {"version": "0.5.0"}))
+    record.write_text(json.dumps(pid_record() | {"version": "0.6.0"}))
     assert runs_other_version(directory, PRIMARY)
     record.write_text(json.dumps(pid_record()))
     assert not runs_other_version(directory, PRIMARY)
