@@ -49,6 +49,11 @@ impl Document {
         size_of::<Self>() + self.text.capacity() + self.outline.as_deref().map_or(0, Outline::memory_bytes)
     }
 
+    /// Lets `relocate` move the text to another allocation. It must not change the text.
+    pub fn relocate(&mut self, relocate: impl FnOnce(&mut Vec<u8>) -> bool) {
+        relocate(&mut self.text);
+    }
+
     /// Applies a patch that was planned for the current content of this document.
     pub fn apply(&mut self, patch: &Patch) {
         if patch.splices().len() > IN_PLACE_SPLICES_MAX {

@@ -1,31 +1,31 @@
-//! Tracks the number of bytes that the process has allocated on the Rust heap.
+//! The global allocator, which selects a heap for each allocation and counts the allocated bytes.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use super::heap::{self, Purpose, chunk_bytes};
 use super::slab_bytes;
 
-static HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
+/// The bytes that count as heap memory but are in the C library's heap or in the shared slabs.
+static OTHER_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// The system allocator adds one size word to each request, and rounds the sum up to `CHUNK_ALIGN_BYTES`.
-const CHUNK_HEADER_BYTES: usize = 8;
-const CHUNK_ALIGN_BYTES: usize = 16;
-
-/// Returns the bytes currently allocated on the Rust heap, including the system allocator's overhead. Slabs
+/// Returns the bytes currently allocated on the Rust heap, including the allocator's overhead. Slabs
 /// are excluded; see [`SlabAllocator::allocated_bytes`](super::SlabAllocator::allocated_bytes).
+#[inline]
 pub fn heap_bytes() -> u64 {
-    HEAP_BYTES.load(Ordering::Relaxed) as u64
+    heap::allocated_bytes().wrapping_add(OTHER_BYTES.load(Ordering::Relaxed)) as u64
 }
 
 /// Counts slab memory as heap memory. `before` and `after` are a slab allocator's allocated bytes around a
 /// change.
 pub fn record_slab_bytes_change(before: u64, after: u64) {
-    HEAP_BYTES.fetch_add(after.wrapping_sub(before) as usize, Ordering::Relaxed);
+    OTHER_BYTES.fetch_add(after.wrapping_sub(before) as usize, Ordering::Relaxed);
 }
 
-/// Returns unused heap memory to the OS.
+/// Returns all free pages of both heaps and of the shared slabs to the OS. This is not incremental.
 pub fn trim_heap() {
     slab_bytes::release_unused();
+    heap::release_cached_pages(0, u64::MAX);
     #[cfg(target_env = "gnu")]
     // SAFETY: `malloc_trim` has no preconditions and releases only free memory, so live allocations are
     // unaffected.
@@ -34,59 +34,77 @@ pub fn trim_heap() {
     }
 }
 
-/// Makes the allocator merge each small block when it is freed. By default, glibc postpones that and merges
-/// all blocks in one call, which takes 100 to 360 ms after freeing an index of a million documents.
-pub fn disable_deferred_coalescing() {
-    #[cfg(target_env = "gnu")]
-    // SAFETY: `mallopt` has no preconditions, and `M_MXFAST` affects only blocks that are already free.
-    unsafe {
-        libc::mallopt(libc::M_MXFAST, 0);
-    }
-}
-
-/// A wrapper around the system allocator that counts allocated bytes. Install it with `#[global_allocator]`.
-///
-/// The atomic counter is exact with any number of threads and costs about 6 ns per call. That is cheap
-/// enough, because the frequent small allocations come from slabs and bypass this allocator.
+/// Allocates from [our heap](heap) where it serves the layout, and otherwise from the C library's. Install it
+/// with `#[global_allocator]`.
 pub struct CountingAllocator;
 
-/// Returns the heap memory that an allocation of `size` bytes occupies.
-#[inline]
-pub fn chunk_bytes(size: usize) -> usize {
-    (size + CHUNK_HEADER_BYTES).next_multiple_of(CHUNK_ALIGN_BYTES)
-}
-
-// SAFETY: every call is forwarded unchanged to `System`, which upholds the `GlobalAlloc` contract. Updating
-// the counter neither allocates nor unwinds.
+// SAFETY: both heaps return blocks that fit the layout, and a block's address identifies the heap that frees or
+// resizes it. Neither heap allocates through this allocator or unwinds.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        HEAP_BYTES.fetch_add(chunk_bytes(layout.size()), Ordering::Relaxed);
-        // SAFETY: `GlobalAlloc::alloc` requires the caller to pass a layout of non-zero size, and it is
-        // forwarded unchanged.
-        unsafe { System.alloc(layout) }
+        if heap::serves(layout) {
+            return heap::allocate(layout, Purpose::Uninitialised);
+        }
+        // SAFETY: the caller passes a layout of non-zero size.
+        count_system_block(unsafe { System.alloc(layout) }, 0, layout.size())
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        HEAP_BYTES.fetch_add(chunk_bytes(layout.size()), Ordering::Relaxed);
-        // SAFETY: `GlobalAlloc::alloc_zeroed` requires the caller to pass a layout of non-zero size, and it
-        // is forwarded unchanged.
-        unsafe { System.alloc_zeroed(layout) }
+        if heap::serves(layout) {
+            return heap::allocate(layout, Purpose::Zeroed);
+        }
+        // SAFETY: the caller passes a layout of non-zero size.
+        count_system_block(unsafe { System.alloc_zeroed(layout) }, 0, layout.size())
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        HEAP_BYTES.fetch_sub(chunk_bytes(layout.size()), Ordering::Relaxed);
-        // SAFETY: the caller guarantees that this allocator returned `pointer` for `layout`, and all of its
-        // blocks come from `System`.
-        unsafe { System.dealloc(pointer, layout) }
+        // SAFETY: the caller guarantees that this allocator returned `pointer` for `layout`.
+        unsafe {
+            if heap::owns(pointer) {
+                return heap::free(pointer, layout.size());
+            }
+            OTHER_BYTES.fetch_sub(chunk_bytes(layout.size()), Ordering::Relaxed);
+            System.dealloc(pointer, layout);
+        }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        HEAP_BYTES.fetch_add(chunk_bytes(new_size), Ordering::Relaxed);
-        HEAP_BYTES.fetch_sub(chunk_bytes(layout.size()), Ordering::Relaxed);
-        // SAFETY: the caller guarantees that this allocator returned `pointer` for `layout` and that
-        // `new_size` is non-zero and valid for the alignment. All of its blocks come from `System`.
-        unsafe { System.realloc(pointer, layout, new_size) }
+        // SAFETY: the caller guarantees that this allocator returned `pointer` for `layout`, and that `new_size`
+        // is non-zero and valid for the alignment. A new block is distinct from the old one.
+        unsafe {
+            let new_layout = Layout::from_size_align_unchecked(new_size, layout.align());
+            if heap::owns(pointer) {
+                if heap::resize(pointer, layout.size(), new_size) {
+                    return pointer;
+                }
+            } else if !heap::serves(new_layout) {
+                let block = System.realloc(pointer, layout, new_size);
+                return count_system_block(block, chunk_bytes(layout.size()), new_size);
+            }
+            let block = if heap::serves(new_layout) {
+                heap::allocate(new_layout, Purpose::Growth)
+            } else {
+                self.alloc(new_layout)
+            };
+            if !block.is_null() {
+                block.copy_from_nonoverlapping(pointer, layout.size().min(new_size));
+                self.dealloc(pointer, layout);
+            }
+            block
+        }
     }
+}
+
+/// Counts a block of `size` bytes from the C library, which replaces `freed_bytes`, unless it is null.
+#[inline]
+fn count_system_block(block: *mut u8, freed_bytes: usize, size: usize) -> *mut u8 {
+    if !block.is_null() {
+        OTHER_BYTES.fetch_add(chunk_bytes(size).wrapping_sub(freed_bytes), Ordering::Relaxed);
+        if size > heap::REQUEST_BYTES_MAX {
+            heap::make_room(size.saturating_sub(freed_bytes));
+        }
+    }
+    block
 }
 
 #[cfg(test)]

@@ -10,11 +10,9 @@ use super::slab::Slabs;
 /// Alignment of every block.
 const BLOCK_ALIGN_BYTES: usize = 8;
 
-/// Allocates blocks of up to 32 KiB from slabs with fixed size classes, and larger blocks from the system
-/// allocator.
+/// Allocates blocks of up to 32 KiB from slabs with fixed size classes, and larger blocks from the heap.
 ///
-/// Freed memory is returned to the OS one slab at a time, as soon as a slab is empty. The system allocator
-/// would retain freed memory for as long as anything at a higher address is in use.
+/// Freed memory is returned to the OS one slab at a time, once a slab is empty.
 ///
 /// Blocks have no header, so the caller passes the size to `free`. An allocator belongs to one engine and
 /// thread. Dropping it frees all slab blocks, but not the larger blocks.
@@ -57,7 +55,7 @@ impl SlabAllocator {
         } else if size <= MEDIUM_BYTES_MAX {
             usize::from(MediumSlabs::class(MediumSlabs::class_of(size)).block_bytes)
         } else {
-            // The system allocator adds a one-word header and rounds the total up to a multiple of two words.
+            // The heap adds a one-word header and rounds the total up to a multiple of two words.
             (size + 8).next_multiple_of(16) - 8
         }
     }
@@ -69,12 +67,12 @@ impl SlabAllocator {
         self.small.allocated_bytes() + self.medium.allocated_bytes()
     }
 
-    /// Returns the total size of the slabs that hold at least one block.
+    /// Returns the resident memory of the slabs that hold at least one block.
     pub fn slab_bytes(&self) -> u64 {
-        self.small.slab_bytes() + self.medium.slab_bytes()
+        self.small.resident_bytes + self.medium.resident_bytes
     }
 
-    /// Returns the free bytes within the slabs that are in use.
+    /// Returns the free resident bytes within the slabs that are in use.
     pub fn unused_bytes(&self) -> u64 {
         self.slab_bytes().saturating_sub(self.allocated_bytes())
     }
@@ -101,14 +99,9 @@ impl SlabAllocator {
         self.small.end_drain_step() && self.medium.end_drain_step()
     }
 
-    /// Returns the unused bytes that the last round could not reclaim. If it selected no slabs, this is all
-    /// unused bytes.
-    pub fn unreclaimed_bytes(&self) -> u64 {
-        let (small, medium) = (self.small.outcome(), self.medium.outcome());
-        if small.slabs + medium.slabs == 0 {
-            return self.unused_bytes();
-        }
-        small.unreclaimed_bytes + medium.unreclaimed_bytes
+    /// Returns the resident memory that the last round has freed.
+    pub fn reclaimed_bytes(&self) -> u64 {
+        self.small.drain.reclaimed_bytes + self.medium.drain.reclaimed_bytes
     }
 
     /// Resets the relocation budget to about `bytes`.

@@ -3,7 +3,7 @@
 //! A round counts slabs by occupancy and selects the emptiest slabs, as many as the remaining slabs can
 //! absorb. No new blocks are allocated in the selected slabs. Each block in those slabs is relocated by its
 //! owner, and each slab is released as usual once it is empty. Slabs that still hold blocks at the end of the
-//! round return to normal use.
+//! round return to normal use. The round also releases resident memory that a slab's blocks have never reached.
 
 use std::ptr::{self, NonNull};
 
@@ -17,6 +17,8 @@ const OCCUPANCY_BUCKETS: usize = 16;
 const REGIONS_PER_STEP: usize = 4;
 /// Maximum address range that a `SlabSet` covers, in regions (1 TiB).
 const REGIONS_MAX: usize = 1 << 15;
+/// The unused end of a slab is released if at least this much of it is resident.
+const RELEASED_TAIL_BYTES_MIN: usize = 16 << 10;
 const WORD_BITS: usize = u64::BITS as usize;
 
 /// Determines which slabs are drained.
@@ -81,26 +83,13 @@ pub(super) struct Drain {
     region: usize,
     counts: Vec<SizeClassStats>,
     set: SlabSet,
-    outcome: DrainOutcome,
-}
-
-/// The result of the last round.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct DrainOutcome {
-    /// Number of slabs selected.
-    pub slabs: usize,
-    /// Unused bytes in the selected slabs that were not emptied.
-    pub unreclaimed_bytes: u64,
+    /// The resident memory that the current or last round has freed.
+    pub reclaimed_bytes: u64,
 }
 
 impl Drain {
-    pub(crate) const IDLE: Self = Self {
-        stage: Stage::Idle,
-        region: 0,
-        counts: Vec::new(),
-        set: SlabSet::EMPTY,
-        outcome: DrainOutcome { slabs: 0, unreclaimed_bytes: 0 },
-    };
+    pub(crate) const IDLE: Self =
+        Self { stage: Stage::Idle, region: 0, counts: Vec::new(), set: SlabSet::EMPTY, reclaimed_bytes: 0 };
 }
 
 /// Whether a slab is draining. Such a slab is in no list, and is marked by linking to itself.
@@ -121,7 +110,7 @@ impl<S: SlabKind> Slabs<S> {
         let count = if selection == DrainSelection::All { all } else { SizeClassStats::default() };
         let counts = vec![count; S::CLASS_COUNT];
         let set = SlabSet { first_region, words };
-        self.drain = Drain { stage, region: 0, counts, set, outcome: DrainOutcome::default() };
+        self.drain = Drain { stage, region: 0, counts, set, reclaimed_bytes: 0 };
     }
 
     /// Continues selecting slabs to drain. Returns true when the selection is complete.
@@ -154,14 +143,9 @@ impl<S: SlabKind> Slabs<S> {
         }
         let more = self.visit_next_regions(Self::restore_slab);
         if !more {
-            self.drain = Drain { outcome: self.drain.outcome, ..Drain::IDLE };
+            self.drain = Drain { reclaimed_bytes: self.drain.reclaimed_bytes, ..Drain::IDLE };
         }
         !more
-    }
-
-    /// Returns the result of the last finished round.
-    pub(crate) fn outcome(&self) -> DrainOutcome {
-        self.drain.outcome
     }
 
     /// Whether `block` is in a draining slab. Any address is allowed.
@@ -240,7 +224,6 @@ impl<S: SlabKind> Slabs<S> {
         {
             *quota -= 1;
             self.drain.set.words[word] |= bit;
-            self.drain.outcome.slabs += 1;
             self.unlink_partial(slab);
             let itself = ptr::from_mut(slab);
             (slab.next, slab.previous) = (itself, itself);
@@ -249,9 +232,17 @@ impl<S: SlabKind> Slabs<S> {
 
     fn restore_slab(&mut self, slab: &mut Slab) {
         if is_draining(slab) {
-            let SizeClass { block_bytes, blocks } = S::class(usize::from(slab.class));
-            self.drain.outcome.unreclaimed_bytes += u64::from(blocks - slab.live) * u64::from(block_bytes);
             self.link_partial(slab);
+        }
+        let used_bytes =
+            usize::from(slab.high_water) * usize::from(S::class(usize::from(slab.class)).block_bytes);
+        let resident_bytes = slab.resident_bytes();
+        if slab.live > 0 && resident_bytes >= used_bytes + RELEASED_TAIL_BYTES_MIN {
+            // SAFETY: the index names the slab's region, and no block after the high-water mark was ever allocated.
+            unsafe { self.regions[slab.region_index()].release_tail(slab, used_bytes) };
+            let released_bytes = (resident_bytes - slab.resident_bytes()) as u64;
+            self.resident_bytes -= released_bytes;
+            self.drain.reclaimed_bytes += released_bytes;
         }
     }
 
@@ -263,6 +254,7 @@ impl<S: SlabKind> Slabs<S> {
         if let Some((word, bit)) = self.drain.set.bit_position::<S>(slab.base as usize) {
             self.drain.set.words[word] &= !bit;
         }
+        self.drain.reclaimed_bytes += slab.resident_bytes() as u64;
         true
     }
 }

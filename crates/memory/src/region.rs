@@ -4,18 +4,21 @@
 //! descriptor is therefore found by address arithmetic, and adjacent descriptors share cache lines. Headers
 //! at the start of each slab would all map to the same few cache sets.
 //!
-//! A partly released region stops using huge pages until it is empty. Otherwise the next access to the same
-//! huge page would make the released part resident again.
+//! A partly released region stops using huge pages until it is empty. Otherwise the kernel would make the released
+//! part resident again, on the next access to the same huge page or in the background.
 
 use std::ptr::{self, NonNull};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
+use rustix::mm::{Advice, madvise, munmap};
 
+use super::mapping::map_aligned;
 use super::poison::unpoison;
 
 /// Size and alignment of a region. Only pages that are touched become resident.
 pub(crate) const REGION_BYTES: usize = 32 << 20;
+/// The unit in which the resident part of a slab is counted.
+pub(crate) const PAGE_BYTES: usize = 4 << 10;
 
 /// Sentinel that terminates a slab's free list.
 pub(crate) const NO_BLOCK: u16 = u16::MAX;
@@ -23,7 +26,7 @@ pub(crate) const NO_BLOCK: u16 = u16::MAX;
 /// The `huge-pages` setting. It is process-wide because some slabs are shared by the whole process.
 static HUGE_PAGES: AtomicBool = AtomicBool::new(true);
 
-/// Sets whether regions mapped from now on may use huge pages. Huge pages make key access faster, but the
+/// Sets whether regions that are empty now may use huge pages. Huge pages make key access faster, but the
 /// first command to touch a huge page waits until the kernel has provided the whole page.
 pub fn use_huge_pages(enabled: bool) {
     HUGE_PAGES.store(enabled, Ordering::Relaxed);
@@ -49,70 +52,62 @@ pub(crate) struct Slab {
     /// Head of the free list, as an offset from `base` in steps, or [`NO_BLOCK`]. The first two bytes of each
     /// free block link to the next.
     pub(crate) free_head: u16,
-    /// Number of blocks that have ever been allocated. The memory after them is untouched and not resident.
+    /// Number of blocks that have been allocated since the slab was empty. The memory after them is unused.
     pub(crate) high_water: u16,
     /// Number of blocks in use.
     pub live: u16,
     /// Index of the slab's size class.
-    pub class: u16,
+    pub class: u8,
+    /// The length of the slab's resident part, in units of [`PAGE_BYTES`].
+    pub resident_pages: u8,
+}
+
+impl Slab {
+    #[inline]
+    pub(crate) fn resident_bytes(&self) -> usize {
+        usize::from(self.resident_pages) * PAGE_BYTES
+    }
+
+    /// Returns the index that the slab's region was created with.
+    pub(crate) fn region_index(&self) -> usize {
+        // SAFETY: a descriptor exists only in a mapped region that has handed out a slab, and `Region::start`
+        // has then written the index at the region's aligned base.
+        unsafe { self.base.sub(self.base.addr() % REGION_BYTES).cast::<usize>().read() }
+    }
 }
 
 /// A mapped region, from which slabs are taken one at a time.
 pub(crate) struct Region {
     base: NonNull<u8>,
+    index: usize,
+    slab_bytes: usize,
+    /// The number of slabs with a descriptor, including slab 0, which holds the descriptors. It is 0 while the
+    /// region is empty.
     slabs_taken: usize,
+    /// The number of slabs that were taken and not given back.
+    slabs_held: usize,
+    /// The list of slabs that were given back.
+    released: *mut Slab,
+    /// Whether new pages are huge, and whether any may have been since the region was empty.
+    is_huge: bool,
+    was_huge: bool,
 }
 
 impl Region {
-    /// Maps a new region, or returns `None` if the address space is exhausted.
-    ///
-    /// Every region except an allocator's first uses huge pages, if they are available and
-    /// [enabled](use_huge_pages). The kernel frees huge pages about eight times faster, so a killed node's
-    /// next incarnation soon has memory for the same data. The first region is exempt because huge pages
-    /// would only inflate a node with little data. With [`PageSize::Regular`], the region uses no
-    /// huge pages until it is empty again.
-    pub(crate) fn map(is_first: bool, page_size: PageSize) -> Option<Region> {
-        let mapping_bytes = REGION_BYTES * 2;
-        let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;
-        // SAFETY: the address is null and `MAP_FIXED` is not set, so the kernel creates a new mapping that
-        // overlaps no existing memory.
-        let mapped = unsafe {
-            mmap_anonymous(ptr::null_mut(), mapping_bytes, ProtFlags::READ | ProtFlags::WRITE, flags)
-        };
-        let start = mapped.ok()?.cast::<u8>();
-        let head_bytes = start.align_offset(REGION_BYTES);
-        let base = start.wrapping_add(head_bytes);
-        let tail_bytes = REGION_BYTES - head_bytes;
-        // SAFETY: both ranges are page-aligned, unused parts of the mapping just created, and lie outside the
-        // aligned region that is kept.
-        unsafe {
-            if head_bytes > 0 {
-                munmap(start.cast(), head_bytes).ok()?;
-            }
-            if tail_bytes > 0 {
-                munmap(base.wrapping_add(REGION_BYTES).cast(), tail_bytes).ok()?;
-            }
-        }
-        let huge_pages_enabled = HUGE_PAGES.load(Ordering::Relaxed);
-        let huge = huge_pages_enabled && !is_first;
-        let huge_pages_disabled = !huge_pages_enabled || page_size == PageSize::Regular;
-        if huge || huge_pages_disabled {
-            let advice = if huge_pages_disabled { Advice::LinuxNoHugepage } else { Advice::LinuxHugepage };
-            // SAFETY: the range is the region just mapped, and this advice does not change its contents. A
-            // kernel without huge pages returns an error and uses normal pages.
-            let _ = unsafe { madvise(base.cast(), REGION_BYTES, advice) };
-        }
-        let region = Region { base: NonNull::new(base)?, slabs_taken: 1 };
-        // Slab 0 holds the descriptors, and its own descriptor slot holds the region's header.
-        // SAFETY: `base` is aligned and writable, and nothing refers to the newly mapped region yet.
-        unsafe {
-            region.base.cast::<RegionHeader>().write(RegionHeader {
-                slabs_in_use: 0,
-                huge,
-                huge_pages_disabled,
-            })
-        };
-        Some(region)
+    /// Maps an allocator's region number `index`, or returns `None` if the address space is exhausted.
+    pub(crate) fn map(index: usize, slab_bytes: usize) -> Option<Region> {
+        assert!(size_of::<Slab>() * (REGION_BYTES / slab_bytes) <= slab_bytes);
+        let (base, released) = (map_aligned(REGION_BYTES)?, ptr::null_mut());
+        Some(Region {
+            base,
+            index,
+            slab_bytes,
+            slabs_taken: 0,
+            slabs_held: 0,
+            released,
+            is_huge: false,
+            was_huge: false,
+        })
     }
 
     /// Returns the start address of the region.
@@ -126,31 +121,123 @@ impl Region {
         (1..self.slabs_taken).map(move |index| first.wrapping_add(index))
     }
 
-    /// Takes the next unused slab, or returns `None` if the region is exhausted. `slab_bytes` must be the
-    /// same on every call.
-    pub(crate) fn take_slab(&mut self, slab_bytes: usize) -> Option<NonNull<Slab>> {
-        assert!(size_of::<Slab>() * (REGION_BYTES / slab_bytes) <= slab_bytes);
-        if self.slabs_taken == REGION_BYTES / slab_bytes {
-            return None;
+    /// Takes an unused slab, or returns `None` if the region is exhausted.
+    pub(crate) fn take_slab(&mut self, page_size: PageSize) -> Option<NonNull<Slab>> {
+        if self.slabs_taken == 0 {
+            self.start(page_size);
         }
+        let slab = if let Some(slab) = NonNull::new(self.released) {
+            // SAFETY: the list holds initialised descriptors of this region, which nothing else refers to.
+            self.released = unsafe { slab.as_ref().next };
+            slab
+        } else if self.slabs_taken < REGION_BYTES / self.slab_bytes {
+            if page_size == PageSize::Regular {
+                self.disable_huge_pages();
+            }
+            self.describe_next_slab()
+        } else {
+            return None;
+        };
+        self.slabs_held += 1;
+        Some(slab)
+    }
+
+    /// Takes a slab back, and returns its memory to the OS.
+    ///
+    /// # Safety
+    /// `slab` must have been taken from this region, must have no live blocks, and must not be used afterwards.
+    pub(crate) unsafe fn release_slab(&mut self, slab: NonNull<Slab>) {
+        self.slabs_held -= 1;
+        if self.slabs_held == 0 {
+            // SAFETY: the region holds no data, and its descriptors are written again before their next use.
+            let _ = unsafe { madvise(self.base.as_ptr().cast(), REGION_BYTES, Advice::LinuxDontNeed) };
+            (self.slabs_taken, self.released) = (0, ptr::null_mut());
+            return;
+        }
+        // SAFETY: the caller gives up the descriptor, and guarantees that the slab holds no data.
+        unsafe {
+            self.release_tail(&mut *slab.as_ptr(), 0);
+            (*slab.as_ptr()).next = std::mem::replace(&mut self.released, slab.as_ptr());
+        }
+    }
+
+    /// Returns the pages of a slab after its first `kept_bytes` to the OS.
+    ///
+    /// # Safety
+    /// `slab` must belong to this region, and must hold no block or free-list link after `kept_bytes`.
+    pub(crate) unsafe fn release_tail(&mut self, slab: &mut Slab, kept_bytes: usize) {
+        let kept_bytes = kept_bytes.next_multiple_of(rustix::param::page_size());
+        self.disable_huge_pages();
+        // SAFETY: the range consists of whole pages of the slab that hold no data. A failure only leaves the
+        // memory resident.
+        unsafe {
+            let (start, bytes) = (slab.base.add(kept_bytes).cast(), self.slab_bytes - kept_bytes);
+            if self.was_huge {
+                // This splits a huge page. Otherwise a cgroup is charged for all of it until memory runs out.
+                let _ = madvise(start, bytes, Advice::LinuxCold);
+            }
+            let _ = madvise(start, bytes, Advice::LinuxDontNeed);
+        }
+        slab.resident_pages = slab.resident_pages.min((kept_bytes / PAGE_BYTES) as u8);
+    }
+
+    /// Prepares an empty region.
+    ///
+    /// Every region except an allocator's first uses huge pages, if they are available and
+    /// [enabled](use_huge_pages). The kernel frees huge pages about eight times faster, so a killed node's
+    /// next incarnation soon has memory for the same data. The first region is exempt because huge pages
+    /// would only inflate a node with little data.
+    fn start(&mut self, page_size: PageSize) {
+        let is_huge = self.index > 0 && page_size == PageSize::Any && HUGE_PAGES.load(Ordering::Relaxed);
+        self.advise(is_huge);
+        (self.slabs_taken, self.was_huge) = (1, self.is_huge);
+        // SAFETY: the descriptor slot of slab 0 is aligned, mapped and otherwise unused.
+        unsafe { self.base.cast::<usize>().write(self.index) };
+    }
+
+    fn describe_next_slab(&mut self) -> NonNull<Slab> {
         let index = self.slabs_taken;
         self.slabs_taken += 1;
         // SAFETY: `index` is less than the number of slabs, so the slab is inside the region and, by the
-        // assertion above, its descriptor is inside slab 0. The descriptor is aligned because the region is.
-        // Each index is taken only once, so nothing else refers to it.
+        // assertion in `map`, its descriptor is inside slab 0. The descriptor is aligned because the region is.
+        // Each index is taken only once until the region is empty, so nothing else refers to it.
         unsafe {
             let slab = self.base.cast::<Slab>().add(index);
             slab.write(Slab {
                 next: ptr::null_mut(),
                 previous: ptr::null_mut(),
-                base: self.base.as_ptr().add(index * slab_bytes),
+                base: self.base.as_ptr().add(index * self.slab_bytes),
                 free_head: NO_BLOCK,
                 high_water: 0,
                 live: 0,
                 class: 0,
+                resident_pages: if self.is_huge { (self.slab_bytes / PAGE_BYTES) as u8 } else { 0 },
             });
-            Some(slab)
+            slab
         }
+    }
+
+    /// Stops using huge pages, and releases the part of the last one that no slab has taken.
+    fn disable_huge_pages(&mut self) {
+        if self.is_huge {
+            self.advise(false);
+            let taken_bytes = self.slabs_taken * self.slab_bytes;
+            // SAFETY: the range is the end of this region, and holds no data.
+            let _ = unsafe {
+                madvise(
+                    self.base.as_ptr().add(taken_bytes).cast(),
+                    REGION_BYTES - taken_bytes,
+                    Advice::LinuxDontNeed,
+                )
+            };
+        }
+    }
+
+    fn advise(&mut self, is_huge: bool) {
+        let advice = if is_huge { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage };
+        // SAFETY: the range is exactly this mapped region, and the advice does not change its contents. A kernel
+        // without huge pages returns an error and uses regular pages.
+        self.is_huge = unsafe { madvise(self.base.as_ptr().cast(), REGION_BYTES, advice) }.is_ok() && is_huge;
     }
 }
 
@@ -164,75 +251,6 @@ impl Drop for Region {
     }
 }
 
-/// Per-region state, stored in the descriptor slot of slab 0.
-#[repr(C, align(32))]
-struct RegionHeader {
-    slabs_in_use: u32,
-    /// Whether the region uses huge pages unless `huge_pages_disabled` is set.
-    huge: bool,
-    /// Whether huge pages are disabled until the region is empty, because a slab was taken with
-    /// [`PageSize::Regular`] or released by defragmentation. With huge pages, the kernel would make a
-    /// released slab resident again, on the next access to the rest of the page or in the background.
-    huge_pages_disabled: bool,
-}
-
-const _: () = assert!(size_of::<RegionHeader>() == size_of::<Slab>());
-
-/// Returns the header and base address of the region that contains `slab`.
-///
-/// # Safety
-/// `slab` must belong to a mapped region, and no other reference to that region's header may exist during
-/// `'a`.
-unsafe fn region_header<'a>(slab: &Slab) -> (&'a mut RegionHeader, *mut u8) {
-    let base = slab.base.wrapping_sub(slab.base as usize & (REGION_BYTES - 1));
-    // SAFETY: regions are aligned to their size, so `base` is the start of the slab's region, where
-    // `Region::map` wrote the header. The caller guarantees that the region is mapped and that the access is
-    // exclusive.
-    (unsafe { &mut *base.cast() }, base)
-}
-
-/// Increments the region's count of slabs in use.
-///
-/// # Safety
-/// `slab` must belong to a mapped region to which the caller has exclusive access.
-pub(crate) unsafe fn mark_slab_used(slab: &Slab) {
-    // SAFETY: the caller guarantees that the region is mapped. Its allocator belongs to one thread or is
-    // behind a lock, and the reference ends with this statement, so it is exclusive.
-    unsafe { region_header(slab) }.0.slabs_in_use += 1;
-}
-
-/// Decrements the region's count of slabs in use. When it reaches zero, huge pages are re-enabled if the
-/// region originally had them.
-///
-/// # Safety
-/// The requirements of [`mark_slab_used`] apply, and it must have been called for this slab.
-pub(crate) unsafe fn mark_slab_unused(slab: &Slab) {
-    // SAFETY: the caller guarantees exclusive access to a mapped region, and the reference does not outlive
-    // this function.
-    let (header, base) = unsafe { region_header(slab) };
-    header.slabs_in_use -= 1;
-    if header.slabs_in_use == 0 && header.huge_pages_disabled && header.huge {
-        header.huge_pages_disabled = false;
-        // SAFETY: the range is exactly this mapped region, and the advice does not change its contents.
-        let _ = unsafe { madvise(base.cast(), REGION_BYTES, Advice::LinuxHugepage) };
-    }
-}
-
-/// Disables huge pages for the region of `slab`, unless the region is empty.
-///
-/// # Safety
-/// The requirements of [`mark_slab_used`] apply.
-pub(crate) unsafe fn disable_huge_pages(slab: &Slab) {
-    // SAFETY: the caller guarantees exclusive access to a mapped region, and the reference does not outlive
-    // this function.
-    let (header, base) = unsafe { region_header(slab) };
-    if !header.huge_pages_disabled && header.slabs_in_use > 0 {
-        header.huge_pages_disabled = true;
-        // SAFETY: the range is exactly this mapped region, and the advice does not change its contents.
-        let _ = unsafe { madvise(base.cast(), REGION_BYTES, Advice::LinuxNoHugepage) };
-    }
-}
-
 /// Returns the descriptor of the slab that contains `block`.
 ///
 /// # Safety
@@ -243,14 +261,4 @@ pub(crate) unsafe fn slab_of(block: NonNull<u8>, slab_bytes: usize) -> NonNull<S
     // SAFETY: the region is aligned to its size, so subtracting `offset` gives its base. The descriptor array
     // starts there and has one element per slab, so the index is in bounds.
     unsafe { block.sub(offset).cast::<Slab>().add(offset / slab_bytes) }
-}
-
-/// Returns the memory of an empty slab to the OS. Its address range stays mapped.
-///
-/// # Safety
-/// The slab must have no live blocks and must be `slab_bytes` long.
-pub(crate) unsafe fn release_memory(slab: &mut Slab, slab_bytes: usize) {
-    // SAFETY: the slab consists of whole pages of a mapped region, and the caller guarantees that it has no
-    // live blocks, so its contents can be discarded. A failure only leaves the memory resident.
-    let _ = unsafe { madvise(slab.base.cast(), slab_bytes, Advice::LinuxDontNeed) };
 }

@@ -4,25 +4,25 @@ use std::alloc::{Layout, handle_alloc_error};
 use std::ptr::{self, NonNull};
 
 use super::drain::Drain;
+use super::heap;
 use super::poison::{poison, unpoison};
-use super::region::{self, NO_BLOCK, PageSize, REGION_BYTES, Region, Slab, release_memory, slab_of};
+use super::region::{NO_BLOCK, PAGE_BYTES, PageSize, REGION_BYTES, Region, Slab, slab_of};
+use super::residency::slab_cache_limit_bytes;
 use super::size_classes::{SizeClass, SlabKind};
-
-/// Maximum total size of the empty slabs that stay resident for reuse. Any further empty slabs are returned
-/// to the OS.
-const CACHED_EMPTY_BYTES_MAX: usize = 4 << 20;
 
 /// All slabs of one slab size, covering its size classes. Dropping this frees all blocks.
 pub(crate) struct Slabs<S: SlabKind> {
     /// For each class, the list of slabs with free blocks. Allocation uses the first.
     partial: S::Lists,
-    /// Lists of empty slabs: `warm` slabs are still resident, and `cold` slabs have been returned to the OS.
+    /// The list of empty slabs that are still resident.
     warm: *mut Slab,
     warm_count: usize,
-    cold: *mut Slab,
     pub(super) regions: Vec<Region>,
+    /// The regions before this index have no slab left.
+    first_open_region: usize,
     allocated_bytes: u64,
-    slabs_in_use: usize,
+    /// The resident memory of the slabs that hold at least one block.
+    pub(super) resident_bytes: u64,
     pub(super) drain: Drain,
 }
 
@@ -37,10 +37,10 @@ impl<S: SlabKind> Slabs<S> {
             partial: S::EMPTY_LISTS,
             warm: ptr::null_mut(),
             warm_count: 0,
-            cold: ptr::null_mut(),
             regions: Vec::new(),
+            first_open_region: 0,
             allocated_bytes: 0,
-            slabs_in_use: 0,
+            resident_bytes: 0,
             drain: Drain::IDLE,
         }
     }
@@ -51,25 +51,9 @@ impl<S: SlabKind> Slabs<S> {
         self.allocated_bytes
     }
 
-    /// Returns the total size of the slabs that hold at least one block.
-    pub(crate) fn slab_bytes(&self) -> u64 {
-        (self.slabs_in_use * S::SLAB_BYTES) as u64
-    }
-
     /// Returns the memory of empty slabs to the OS.
     pub(crate) fn release_unused(&mut self) {
-        while !self.warm.is_null() {
-            // SAFETY: `warm` is non-null and points to the initialised descriptor of a mapped slab with no
-            // live blocks. `&mut self` makes the access exclusive.
-            unsafe {
-                let slab = &mut *self.warm;
-                self.warm = slab.next;
-                release_memory(slab, S::SLAB_BYTES);
-                slab.next = self.cold;
-                self.cold = slab;
-            }
-        }
-        self.warm_count = 0;
+        while self.release_warm_slab() {}
     }
 
     /// Allocates an uninitialised block of at least `size` bytes, which must be in the range that these slabs
@@ -91,6 +75,11 @@ impl<S: SlabKind> Slabs<S> {
             let offset = if slab.free_head == NO_BLOCK {
                 let offset = usize::from(slab.high_water) * usize::from(block_bytes);
                 slab.high_water += 1;
+                let end = offset + usize::from(block_bytes);
+                if end > slab.resident_bytes() {
+                    self.resident_bytes += (end.next_multiple_of(PAGE_BYTES) - slab.resident_bytes()) as u64;
+                    slab.resident_pages = end.div_ceil(PAGE_BYTES) as u8;
+                }
                 unpoison(slab.base.add(offset), usize::from(block_bytes));
                 offset
             } else {
@@ -143,7 +132,7 @@ impl<S: SlabKind> Slabs<S> {
                 self.link_partial(slab);
             }
             if slab.live == 0 {
-                self.retire_empty_slab(slab);
+                self.retire_empty_slab(NonNull::from(slab));
             }
         }
     }
@@ -177,81 +166,74 @@ impl<S: SlabKind> Slabs<S> {
         }
     }
 
-    /// Moves an empty slab to the pool of empty slabs, unless it is the only partial slab of its class. The
-    /// exception keeps repeated allocation and freeing of one block from cycling its slab through the pool.
-    fn retire_empty_slab(&mut self, slab: &mut Slab) {
-        let was_drained = self.remove_from_drain_set(slab);
-        if !was_drained {
-            if slab.previous.is_null() && slab.next.is_null() {
-                return;
-            }
-            self.unlink_partial(slab);
+    /// Moves a slab that has just become empty to the pool of empty slabs.
+    fn retire_empty_slab(&mut self, mut slab: NonNull<Slab>) {
+        // SAFETY: the caller passes a descriptor of these slabs, and `&mut self` rules out other references.
+        let descriptor = unsafe { slab.as_mut() };
+        if !self.remove_from_drain_set(descriptor) {
+            self.unlink_partial(descriptor);
         }
-        self.slabs_in_use -= 1;
-        // SAFETY: the slab belongs to one of `self.regions`, which are mapped and exclusively borrowed, and
-        // `add_slab` called `region::mark_slab_used` for it.
+        self.resident_bytes -= descriptor.resident_bytes() as u64;
+        // One slab always stays, so that repeatedly allocating and freeing a block makes no system calls.
+        let count_max = (slab_cache_limit_bytes() / S::SLAB_BYTES).max(1);
+        // Releasing two makes the pool follow a lowered limit.
+        for _ in 0..2 {
+            if self.warm_count >= count_max {
+                self.release_warm_slab();
+            }
+        }
+        descriptor.next = std::mem::replace(&mut self.warm, slab.as_ptr());
+        self.warm_count += 1;
+    }
+
+    /// Returns the memory of an empty slab to the OS. Returns false if none is resident.
+    fn release_warm_slab(&mut self) -> bool {
+        let Some(slab) = self.pop_warm_slab() else { return false };
+        // SAFETY: the slab has no live blocks and is in no list, and its index names the region that it came from.
         unsafe {
-            region::mark_slab_unused(slab);
-            if was_drained {
-                region::disable_huge_pages(slab);
-            }
+            let index = slab.as_ref().region_index();
+            self.regions[index].release_slab(slab);
+            self.first_open_region = self.first_open_region.min(index);
         }
-        if self.warm_count < CACHED_EMPTY_BYTES_MAX / S::SLAB_BYTES {
-            slab.next = self.warm;
-            self.warm = slab;
-            self.warm_count += 1;
-        } else {
-            // SAFETY: `retire_empty_slab` is called only for a slab without live blocks, and all slabs here
-            // are `S::SLAB_BYTES` long.
-            unsafe { release_memory(slab, S::SLAB_BYTES) };
-            slab.next = self.cold;
-            self.cold = slab;
-        }
+        true
+    }
+
+    fn pop_warm_slab(&mut self) -> Option<NonNull<Slab>> {
+        let slab = NonNull::new(self.warm)?;
+        // SAFETY: the list holds initialised descriptors in mapped regions.
+        self.warm = unsafe { slab.as_ref().next };
+        self.warm_count -= 1;
+        Some(slab)
     }
 
     #[cold]
     fn add_slab(&mut self, class: usize, page_size: PageSize) -> *mut Slab {
-        // SAFETY: the non-null heads of `warm` and `cold`, and the result of `new_slab`, are initialised
-        // descriptors in mapped regions. `&mut self` rules out other references to them.
-        let slab = unsafe {
-            if !self.warm.is_null() {
-                let slab = &mut *self.warm;
-                self.warm = slab.next;
-                self.warm_count -= 1;
-                slab
-            } else if !self.cold.is_null() {
-                let slab = &mut *self.cold;
-                self.cold = slab.next;
-                slab
-            } else {
-                self.new_slab(page_size).as_mut()
-            }
-        };
+        let mut slab = self.pop_warm_slab().unwrap_or_else(|| self.new_slab(page_size));
+        // SAFETY: both sources return an initialised descriptor in a mapped region that is in no list.
+        let slab = unsafe { slab.as_mut() };
         poison(slab.base, S::SLAB_BYTES);
-        slab.class = class as u16;
+        slab.class = class as u8;
         slab.free_head = NO_BLOCK;
         slab.high_water = 0;
         slab.live = 0;
-        self.slabs_in_use += 1;
-        // SAFETY: the slab belongs to one of `self.regions`, which are mapped and exclusively borrowed.
-        unsafe {
-            region::mark_slab_used(slab);
-            if page_size == PageSize::Regular {
-                region::disable_huge_pages(slab);
-            }
-        }
+        self.resident_bytes += slab.resident_bytes() as u64;
         self.link_partial(slab);
         slab
     }
 
+    /// Takes a slab from the first region that has one, which gives the later regions time to empty.
     fn new_slab(&mut self, page_size: PageSize) -> NonNull<Slab> {
-        if let Some(slab) = self.regions.last_mut().and_then(|region| region.take_slab(S::SLAB_BYTES)) {
-            return slab;
+        heap::make_room(S::SLAB_BYTES);
+        loop {
+            if self.first_open_region == self.regions.len() {
+                let region = Region::map(self.regions.len(), S::SLAB_BYTES);
+                self.regions
+                    .push(region.unwrap_or_else(|| handle_alloc_error(Layout::new::<[u8; REGION_BYTES]>())));
+            }
+            match self.regions[self.first_open_region].take_slab(page_size) {
+                Some(slab) => return slab,
+                None => self.first_open_region += 1,
+            }
         }
-        let slab = Region::map(self.regions.is_empty(), page_size).and_then(|region| {
-            self.regions.push(region);
-            self.regions.last_mut().and_then(|region| region.take_slab(S::SLAB_BYTES))
-        });
-        slab.unwrap_or_else(|| handle_alloc_error(Layout::new::<[u8; REGION_BYTES]>()))
     }
 }

@@ -22,6 +22,7 @@ impl Reactor {
     /// Finishes a batch: answers clients whose wait has ended, sends the output produced for other clients,
     /// and arms the timer for the next deadline.
     pub(super) fn finish_batch(&mut self, core: &mut Core) -> io::Result<()> {
+        core.reclaim_if_grown();
         core.server.dispatch_changes(&mut core.keyspace);
         core.server.advance_subscription_moves(&mut core.keyspace);
         core.server.release_deferred_replies();

@@ -5,7 +5,6 @@ use std::os::fd::OwnedFd;
 use pycluster_commands::dispatch::evict_for_input;
 use pycluster_server::Core;
 use pycluster_server::clients::{Client, SessionFlags, WaitReason};
-use pycluster_system::heap::retain_large_blocks;
 use pycluster_tls::{TLS_REQUIRED_ERROR, Transport};
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
@@ -64,7 +63,6 @@ impl Reactor {
                     .receive(&client.socket, capacity, &mut |chunk| large.extend_from_slice(chunk))
             }
             Some((large, missing)) if missing > 0 => {
-                retain_large_blocks();
                 let spare = large.spare_capacity_mut();
                 let capacity = spare.len().min(missing);
                 let result = net::recv(&client.socket, &mut spare[..capacity], RecvFlags::DONTWAIT)

@@ -13,7 +13,6 @@ use pycluster_server::replication::{
 };
 use pycluster_store::keyspace::ExpiryMode;
 use pycluster_system::clock::Now;
-use pycluster_system::heap::retain_large_blocks;
 use pycluster_tls::Transport;
 
 use super::connection::ConnectionClosed;
@@ -283,7 +282,6 @@ impl Reactor {
             };
             // Growing by doubling would copy a large value several times.
             if let Some(end) = client.parser.buffered_bulk_end().filter(|end| RESERVED_BYTES.contains(end)) {
-                retain_large_blocks();
                 client
                     .input
                     .reserve_exact((end as usize + READ_BYTES_MAX).saturating_sub(client.input.len()));

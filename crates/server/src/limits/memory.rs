@@ -148,9 +148,15 @@ fn transient_bytes(server: &Server) -> u64 {
 pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
     let limit_bytes = server.config.maxmemory;
     limit_bytes > 0
-        && charged_bytes(keyspace, server) > limit_bytes.saturating_add(server.memory.pressure.read_overhead_bytes)
-        // A replica leaves eviction to its primary, and a paused node must not change data.
-        && !server.ownership.topology.is_replica()
+        && charged_bytes(keyspace, server)
+            > limit_bytes.saturating_add(server.memory.pressure.read_overhead_bytes)
+        && may_evict(server)
+}
+
+/// A replica leaves eviction to its primary, and a paused node must not change data.
+#[inline]
+fn may_evict(server: &Server) -> bool {
+    !server.ownership.topology.is_replica()
         && !server.replication.is_replica()
         && !server.waiting.pauses.freezes_keys()
         && !server.scripting.scripts.is_busy()
@@ -268,7 +274,7 @@ pub fn import_free_bytes(keyspace: &Keyspace, server: &Server, client: ClientKey
 }
 
 /// Returns the bytes in use that count towards the limit.
-pub(super) fn counted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
+pub(crate) fn counted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
     let uncounted_bytes = uncounted_bytes(keyspace, server);
     keyspace.used_bytes().saturating_sub(uncounted_bytes)
 }
@@ -344,14 +350,7 @@ pub fn enforce_limit(
             });
         }
         steps += 1;
-        // Free already deleted data before evicting anything.
-        if keyspace.has_lazy_free_pending() {
-            keyspace.free_step(LAZY_FREES_PER_STEP);
-        } else if server.ownership.imports.has_slots_to_purge() {
-            // Slots that have just migrated away, or that a snapshot from before their migration contained.
-            server.purge_foreign_batch(keyspace);
-        } else if evictor.evict_one(keyspace, &mut server.rng).is_err() && !evict_by_search(keyspace, policy)
-        {
+        if !free_some(keyspace, server, evictor) && !evict_by_search(keyspace, policy) {
             break if over_bytes == 0 { Ok(EvictionOutcome::WithinLimit) } else { Err(NoCandidate) };
         }
     };
@@ -365,6 +364,44 @@ pub fn enforce_limit(
     server.monitoring.stats.eviction.record(result != Ok(EvictionOutcome::WithinLimit), server.now);
     server.record_latency(LatencyEvent::EvictionCycle, elapsed_us);
     result
+}
+
+/// Evicts about `bytes` although usage is within the limit, for at most the eviction time of a batch of requests.
+/// It leaves half of the limit in use. A lack of evictable keys is not an error, because the data still fits.
+pub(crate) fn evict_early(
+    keyspace: &mut Keyspace,
+    server: &mut Server,
+    evictor: &mut dyn Evictor,
+    bytes: u64,
+) {
+    let config = &server.config;
+    if !may_evict(server) || config.maxmemory_policy == Policy::NoEviction {
+        return;
+    }
+    evictor.configure(config.maxmemory_policy, usize::try_from(config.maxmemory_samples).unwrap_or(1));
+    let budget_us = time_budget_us(u32::try_from(config.maxmemory_eviction_tenacity).unwrap_or_default());
+    let target_bytes = counted_bytes(keyspace, server).saturating_sub(bytes).max(config.maxmemory / 2);
+    let (start_us, evicted_before) = (monotonic_us(), keyspace.stats.evicted);
+    while counted_bytes(keyspace, server) > target_bytes
+        && budget_us.is_none_or(|budget_us| monotonic_us() - start_us <= budget_us * BATCH_TIME_BUDGET_FACTOR)
+        && free_some(keyspace, server, evictor)
+    {}
+    server.monitoring.stats.keys_evicted_early += keyspace.stats.evicted - evicted_before;
+    server.record_latency(LatencyEvent::EvictionCycle, monotonic_us() - start_us);
+}
+
+/// Frees a batch of deleted data, or evicts one key if there is none. Returns false if the evictor found no key.
+#[inline]
+fn free_some(keyspace: &mut Keyspace, server: &mut Server, evictor: &mut dyn Evictor) -> bool {
+    if keyspace.has_lazy_free_pending() {
+        keyspace.free_step(LAZY_FREES_PER_STEP);
+    } else if server.ownership.imports.has_slots_to_purge() {
+        // Slots that have just migrated away, or that a snapshot from before their migration contained.
+        server.purge_foreign_batch(keyspace);
+    } else {
+        return evictor.evict_one(keyspace, &mut server.rng).is_ok();
+    }
+    true
 }
 
 /// Whether the excess over the limit is small and was not caused by a write. If so, eviction is deferred to

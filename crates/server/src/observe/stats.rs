@@ -51,6 +51,8 @@ pub struct Stats {
     pub clients_paused_for_output: u64,
     /// Clients disconnected because the total client memory exceeded its limit.
     pub clients_evicted: u64,
+    /// Keys that were evicted below `maxmemory`, because fragmentation made the process grow beyond it.
+    pub(crate) keys_evicted_early: u64,
     pub query_buffer_limit_disconnections: u64,
     pub output_buffer_limit_disconnections: u64,
     pub memcached: MemcachedStats,

@@ -92,7 +92,7 @@ impl Core {
             coordination_limit::run_slice(&mut self.keyspace, &self.server.config, self.server.now.unix_us),
             compression::run_slice(&mut self.keyspace, &mut self.server, is_idle),
             self.run_eviction_slice(),
-            self.defragment_slice(is_idle),
+            self.run_reclaim_slice(is_idle),
             self.run_advisor_slice(),
             self.remove_foreign_keys_step(),
             self.run_peer_cleanup_slice(),

@@ -6,8 +6,8 @@ use pycluster_store::evict::Advisor;
 use pycluster_system::clock::Now;
 
 use super::clients::DeferredClients;
-use super::defragmentation::DefragmentationPace;
 use super::loading::Loading;
+use super::reclaim::DefragmentationPace;
 use crate::changes::{BlockedClients, Watches};
 use crate::clients::{CachedTransaction, ClientKey, ClientMemory, ControlQueue, Pauses, SleepingClients};
 use crate::cluster::export::Export;

@@ -95,7 +95,8 @@ pub trait ExtensionValue: Any + Debug + Send {
         true
     }
 
-    /// Defragments the next parts by calling `SlabBytes::relocate`. Returns `None` after the last part. The
+    /// Defragments the next parts by calling `SlabBytes::relocate` or `relocate_vec`.
+    /// Returns `None` after the last part. The
     /// value may have been modified or replaced since the previous call, so any cursor must be accepted.
     fn relocate_step(&mut self, _cursor: u64) -> Option<u64> {
         None

@@ -86,6 +86,11 @@ impl Listpack {
         self.0.capacity()
     }
 
+    /// Moves the buffer if that reduces fragmentation.
+    pub(crate) fn relocate(&mut self) {
+        pycluster_memory::relocate_vec(&mut self.0);
+    }
+
     /// Appends the elements that `write` emits, then updates the header.
     #[inline]
     pub(crate) fn append(&mut self, write: impl FnOnce(&mut Appender<'_>)) {

@@ -60,6 +60,11 @@ impl ExtensionValue for Document {
         (end < text.len()).then_some(end as u64)
     }
 
+    fn relocate_step(&mut self, _cursor: u64) -> Option<u64> {
+        self.relocate(pycluster_memory::relocate_vec);
+        None
+    }
+
     fn pack(&self, out: &mut Vec<u8>) -> bool {
         let text = self.root().as_json();
         let fits = text.len() < PACKED_BYTES_MAX;

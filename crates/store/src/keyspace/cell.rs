@@ -6,7 +6,7 @@ const POINTER_BITS: u32 = 48;
 const FLAG_MASK: u64 = 0b111;
 const POINTER_MASK: u64 = ((1 << POINTER_BITS) - 1) & !FLAG_MASK;
 const FLAG_VOLATILE: u64 = 0b001;
-const FLAG_OBJECT: u64 = 0b010;
+const FLAG_EXTERNAL: u64 = 0b010;
 
 /// Number of hash bits that define a table's order. The upper 24 select the segment, and the lower 16 are the
 /// cell's tag.
@@ -68,16 +68,16 @@ impl Cell {
         Self(self.0 & !FLAG_VOLATILE | (u64::from(volatile) * FLAG_VOLATILE))
     }
 
-    /// Whether the record is a keyspace entry whose value is an `Object`, which has allocations of its own.
+    /// Whether the record is a keyspace entry whose value has allocations of its own.
     #[inline]
-    pub(crate) fn has_object(self) -> bool {
-        self.0 & FLAG_OBJECT != 0
+    pub(crate) fn has_external_value(self) -> bool {
+        self.0 & FLAG_EXTERNAL != 0
     }
 
-    /// Returns this cell with the object flag set or cleared.
+    /// Returns this cell with the flag for an external value set or cleared.
     #[inline]
-    pub(crate) fn with_object(self, object: bool) -> Self {
-        Self(self.0 & !FLAG_OBJECT | (u64::from(object) * FLAG_OBJECT))
+    pub(crate) fn with_external_value(self, external: bool) -> Self {
+        Self(self.0 & !FLAG_EXTERNAL | (u64::from(external) * FLAG_EXTERNAL))
     }
 
     #[inline]

@@ -1,20 +1,18 @@
-//! Incremental defragmentation: moves keys and values out of nearly empty slabs. See [`pycluster_memory`].
+//! Incremental defragmentation: moves keys and values out of nearly empty slabs, and into the gaps of the
+//! heap. See [`pycluster_memory`].
 //!
 //! A cell contains its entry's address, so entries that are not moved are never read.
 
-use pycluster_memory::{DrainSelection, shared_slabs};
+use pycluster_memory::{DrainSelection, heap_usage, shared_slabs};
 use pycluster_resp::slot::{SLOT_COUNT, SlotIndex};
 
-use super::defragment_state::{Defragmentation, DefragmentationStats, Stage};
+use super::defragment_state::{Defragmentation, DefragmentationStats, Fragmentation, Stage};
 use super::space::Keyspace;
 
 /// Bytes moved between two checks of the time budget.
 const BATCH_BYTES: usize = 64 << 10;
 /// Empty slots skipped between two checks of the time budget.
 const BATCH_SLOTS: usize = 256;
-/// If a round could not reclaim some fragmentation, another round starts only after that fragmentation has
-/// grown by `1 / RETRY_GROWTH_DIVISOR`.
-const RETRY_GROWTH_DIVISOR: u64 = 8;
 
 impl Keyspace {
     /// Returns the allocated and the unused bytes of all slabs in use, including those that hold streams.
@@ -23,18 +21,12 @@ impl Keyspace {
         (own.allocated_bytes() + shared.allocated_bytes(), own.unused_bytes() + shared.unused_bytes())
     }
 
-    /// Whether a defragmentation round is worthwhile: the unused bytes must exceed both `ignored_bytes` and
-    /// `percent_min` percent of the allocated bytes. Bytes that the previous round could not reclaim are not
-    /// counted.
-    #[inline]
-    pub fn is_fragmented(&mut self, ignored_bytes: u64, percent_min: u64) -> bool {
-        let (used, unused) = self.slab_usage();
-        let unreclaimed = self.defragmentation.unreclaimed_bytes.min(unused);
-        self.defragmentation.unreclaimed_bytes = unreclaimed;
-        let reclaimable = unused - unreclaimed;
-        reclaimable > ignored_bytes
-            && reclaimable * 100 > used * percent_min
-            && reclaimable > unreclaimed / RETRY_GROWTH_DIVISOR
+    /// Measures the fragmentation of the slabs and the heap.
+    pub fn fragmentation(&mut self) -> Fragmentation {
+        let bytes = self.slab_usage().1 + heap_usage().fragmented_bytes;
+        let unreclaimed_bytes = &mut self.defragmentation.unreclaimed_bytes;
+        *unreclaimed_bytes = bytes.min(*unreclaimed_bytes);
+        Fragmentation { bytes, unreclaimed_bytes: *unreclaimed_bytes }
     }
 
     /// Whether a defragmentation round is in progress.
@@ -53,8 +45,8 @@ impl Keyspace {
             self.store.slabs.begin_drain(selection);
             shared_slabs().begin_drain(selection);
             self.defragmentation.stage = Some(Stage::SelectSlabs);
-            self.defragmentation.hits_before = self.defragmentation.stats.hits;
-            self.defragmentation.unused_before = self.slab_usage().1;
+            self.defragmentation.slab_unused_before = self.slab_usage().1;
+            self.defragmentation.heap_before = heap_usage();
             self.defragmentation.position = (0, 0, 0);
         }
     }
@@ -69,14 +61,8 @@ impl Keyspace {
     }
 
     /// Continues the round until `should_continue` returns false. Returns true if work remains.
-    ///
-    /// Nothing is moved during a snapshot, because the snapshot may hold a pointer to a partially written
-    /// value.
     pub fn defragment_step(&mut self, mut should_continue: impl FnMut() -> bool) -> bool {
         while let Some(stage) = self.defragmentation.stage {
-            if self.has_snapshot() {
-                return false;
-            }
             let is_done = match stage {
                 Stage::SelectSlabs => {
                     self.store.slabs.drain_selection_step() && shared_slabs().drain_selection_step()
@@ -102,14 +88,14 @@ impl Keyspace {
         false
     }
 
-    /// Returns the unused bytes that another round could not reclaim either: all unused bytes if this round
-    /// moved nothing. Bytes that became unused after the round started are excluded.
+    /// Returns the unused bytes that another round could not reclaim either. Bytes that became unused after the
+    /// round started are excluded. Moving a heap block is assumed to reclaim its size.
     fn unreclaimed_after_round(&self) -> u64 {
-        let Defragmentation { stats, hits_before, unused_before, .. } = self.defragmentation;
-        if stats.hits == hits_before {
-            return self.slab_usage().1.min(unused_before);
-        }
-        (self.store.slabs.unreclaimed_bytes() + shared_slabs().unreclaimed_bytes()).min(unused_before)
+        let Defragmentation { slab_unused_before, heap_before, .. } = self.defragmentation;
+        let slab_bytes = self.store.slabs.reclaimed_bytes() + shared_slabs().reclaimed_bytes();
+        let heap_bytes = heap_usage().moved_bytes - heap_before.moved_bytes;
+        slab_unused_before.saturating_sub(slab_bytes)
+            + heap_before.fragmented_bytes.saturating_sub(heap_bytes)
     }
 
     /// Moves one batch of blocks out of the draining slabs. Returns true once the whole keyspace has been
@@ -142,15 +128,15 @@ impl Keyspace {
         self.defragmentation.position == (0, 0, 0)
     }
 
-    /// Moves one batch of a large collection's blocks, and requeues the collection if it is unfinished.
+    /// Moves one batch of an external value's blocks, and requeues the value if it is unfinished.
     fn move_collection_batch(&mut self, key: Box<[u8]>) {
         let cursor = std::mem::take(&mut self.defragmentation.collection_cursor);
         let hashed = self.hasher.hash_key(&key);
         let table = self.databases[self.defragmentation.position.0].table_mut(hashed.slot);
-        let Some(object) = table.and_then(|table| table.object_for_relocation(&hashed)) else { return };
-        let slabs = &mut self.store.slabs;
-        let before = slabs.relocated_count() + shared_slabs().relocated_count();
-        let next = object.relocate(slabs, cursor);
+        let Some(table) = table else { return };
+        let before = self.store.slabs.relocated_count() + shared_slabs().relocated_count();
+        let next = table.relocate_value(&mut self.store, &hashed, cursor);
+        let slabs = &self.store.slabs;
         let shared = shared_slabs();
         self.defragmentation.stats.hits += slabs.relocated_count() + shared.relocated_count() - before;
         let budget_exhausted = slabs.relocation_budget_exhausted() || shared.relocation_budget_exhausted();

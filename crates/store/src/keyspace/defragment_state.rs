@@ -1,5 +1,23 @@
 //! The progress and counters of defragmentation.
 
+use pycluster_memory::HeapUsage;
+
+/// Resident memory that is free but cannot be released, because it shares slabs or pages with live blocks.
+#[derive(Clone, Copy, Debug)]
+pub struct Fragmentation {
+    pub bytes: u64,
+    /// The part of `bytes` that the last round of defragmentation could not reclaim.
+    pub unreclaimed_bytes: u64,
+}
+
+impl Fragmentation {
+    /// Whether a round could reclaim more than `bytes_min`. If the last round left some fragmentation, another
+    /// round is worthwhile only after that has grown by an eighth.
+    pub fn is_reclaimable(self, bytes_min: u64) -> bool {
+        self.bytes - self.unreclaimed_bytes > bytes_min.max(self.unreclaimed_bytes / 8)
+    }
+}
+
 /// Defragmentation counters since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DefragmentationStats {
@@ -24,15 +42,14 @@ pub(super) struct Defragmentation {
     pub stage: Option<Stage>,
     /// Where to resume: database, slot and position in the slot's table.
     pub position: (usize, usize, u64),
-    /// Large collections from the last segment whose blocks still have to be checked. `collection_cursor` is
-    /// the cursor within the last of these collections.
+    /// The keys of the last segment's external values, whose blocks still have to be checked. `collection_cursor`
+    /// is the cursor within the last of these values.
     pub collections: Vec<Box<[u8]>>,
     pub(crate) collection_cursor: u128,
     /// Unused bytes that the previous round could not reclaim.
     pub(crate) unreclaimed_bytes: u64,
-    /// Value of `stats.hits` when the current round started. `unused_before` is the unused bytes at that
-    /// time.
-    pub(crate) hits_before: u64,
-    pub(crate) unused_before: u64,
+    /// The unused bytes of the slabs, and the state of the heap, when the current round started.
+    pub(crate) slab_unused_before: u64,
+    pub(crate) heap_before: HeapUsage,
     pub stats: DefragmentationStats,
 }

@@ -225,6 +225,12 @@ impl<'a> EntryRef<'a> {
         self.header().encoding() == Encoding::Object
     }
 
+    /// Whether the value has allocations of its own: it is an `Object` or a large string.
+    #[inline]
+    pub(super) fn has_external_value(self) -> bool {
+        matches!(self.header().encoding(), Encoding::Large | Encoding::Object)
+    }
+
     /// Whether the value is an object that is slow to serialize or copy.
     #[inline]
     pub fn is_large(self) -> bool {

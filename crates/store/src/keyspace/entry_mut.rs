@@ -3,7 +3,7 @@
 use std::ptr::NonNull;
 use std::sync::Arc;
 
-use pycluster_memory::SlabAllocator;
+use pycluster_memory::{SlabAllocator, relocate_vec};
 
 use super::entry::{EntryRef, Layout, item_offset};
 use super::entry_builder::EntryBuilder;
@@ -448,13 +448,24 @@ impl<'a> EntryMut<'a> {
     /// that are still being sent.
     pub(crate) fn large_value_mut(&mut self) -> Option<&mut Vec<u8>> {
         self.clear_cas();
+        self.shared_value_mut().map(Arc::make_mut)
+    }
+
+    /// Defragments a batch of the value's own allocations; see [`Object::relocate`].
+    pub(super) fn relocate_value(mut self, slabs: &mut SlabAllocator, cursor: u128) -> Option<u128> {
+        if let Some(bytes) = self.shared_value_mut().and_then(Arc::get_mut) {
+            relocate_vec(bytes);
+        }
+        self.into_object()?.relocate(slabs, cursor)
+    }
+
+    fn shared_value_mut(&mut self) -> Option<&mut Arc<Vec<u8>>> {
         if self.0.header().encoding() != Encoding::Large {
             return None;
         }
         let Layout { value_start, .. } = self.0.layout();
         // SAFETY: the encoding is `Large`, so an initialised, aligned `Arc` is at `value_start`. The result
         // borrows `self` mutably, so the access is exclusive.
-        let value = unsafe { self.1.add(value_start).cast::<Arc<Vec<u8>>>().as_mut() };
-        Some(Arc::make_mut(value))
+        Some(unsafe { self.1.add(value_start).cast::<Arc<Vec<u8>>>().as_mut() })
     }
 }

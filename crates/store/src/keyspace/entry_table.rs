@@ -14,7 +14,6 @@ use super::prefetch::{CACHE_LINE_BYTES, prefetch};
 use super::store::Store;
 use super::table::Table;
 use super::value::{HashedKey, NewExpiry, NewValue};
-use crate::collections::Object;
 
 /// Number of an entry's cache lines to prefetch. The hardware prefetcher detects longer sequential reads by
 /// itself.
@@ -127,8 +126,8 @@ impl EntryTable {
             // SAFETY: the cell's entry is live. Ownership passes to `modify`, and the cell is overwritten
             // with the returned entry before it is dereferenced again.
             let entry = modify(unsafe { EntryBox::from_pointer(cell.pointer()) });
-            let (volatile, object) = (entry.get().header().has_expiry(), entry.get().is_object());
-            cell.with_pointer(entry.into_pointer()).with_volatile(volatile).with_object(object)
+            let (volatile, external) = (entry.get().header().has_expiry(), entry.get().has_external_value());
+            cell.with_pointer(entry.into_pointer()).with_volatile(volatile).with_external_value(external)
         });
         updated.is_some()
     }
@@ -189,8 +188,8 @@ impl EntryTable {
 
     /// Inserts an entry whose key must not be in the table.
     pub(super) fn insert(&mut self, store: &mut Store, hasher: &KeyHasher, hash: u64, entry: EntryBox) {
-        let (volatile, object) = (entry.get().header().has_expiry(), entry.get().is_object());
-        let cell = Cell::new(hash, entry.into_pointer(), volatile).with_object(object);
+        let (volatile, external) = (entry.get().header().has_expiry(), entry.get().has_external_value());
+        let cell = Cell::new(hash, entry.into_pointer(), volatile).with_external_value(external);
         self.0.insert(&mut store.slabs, hash, cell, |cell| hasher.hash(entry_of(&cell).key()));
     }
 
@@ -235,8 +234,7 @@ impl EntryTable {
     }
 
     /// Moves the entries of the segment at position `from` out of draining slabs; see [`Table::relocate`].
-    /// Appends the keys of large collections to `collections`, because their blocks may need to move too.
-    /// Must not be called during a snapshot.
+    /// Appends the keys of external values to `collections`, because their blocks may need to move too.
     pub(crate) fn relocate(
         &mut self,
         store: &mut Store,
@@ -244,16 +242,19 @@ impl EntryTable {
         stats: &mut DefragmentationStats,
         collections: &mut Vec<Box<[u8]>>,
     ) -> Option<u64> {
-        debug_assert!(store.snapshot.is_none());
+        let pinned = store.pinned_entry();
         let next = self.0.relocate(&mut store.slabs, from, &mut |slabs, cell| {
+            if pinned == Some(cell.pointer()) {
+                return cell;
+            }
             let mut new = cell;
-            // SAFETY: the entry is a live block from `slabs`. No snapshot is in progress, so its cell holds
+            // SAFETY: the entry is a live block from `slabs`. It is not pinned by a snapshot, so its cell holds
             // the only pointer to it, and the callback updates that cell.
             let moved = unsafe { slabs.relocate(cell.pointer(), |block| new = cell.with_pointer(block)) };
             stats.hits += u64::from(moved);
             stats.key_hits += u64::from(moved);
             stats.key_misses += u64::from(!moved);
-            if new.has_object() {
+            if new.has_external_value() {
                 collections.push(entry_of(&new).key().into());
             }
             new
@@ -266,12 +267,18 @@ impl EntryTable {
         next
     }
 
-    /// Returns the object at `key` without triggering a snapshot copy-on-write. Use it only to relocate the
-    /// object's blocks.
-    pub(crate) fn object_for_relocation(&mut self, key: &HashedKey<'_>) -> Option<&mut Object> {
-        // SAFETY: the cell points to a live entry that the table owns, and the result borrows `self` mutably,
-        // so the access is exclusive.
-        self.pointer(key).and_then(|pointer| unsafe { EntryMut::from_pointer(pointer) }.into_object())
+    /// Defragments a batch of the external value at `key`, without triggering a snapshot's copy-on-write. Returns
+    /// the cursor of the next batch, if any.
+    pub(crate) fn relocate_value(
+        &mut self,
+        store: &mut Store,
+        key: &HashedKey<'_>,
+        cursor: u128,
+    ) -> Option<u128> {
+        let pointer = self.pointer(key).filter(|pointer| store.pinned_entry() != Some(*pointer))?;
+        // SAFETY: the cell points to a live entry that the table owns, and `self` is borrowed mutably. The entry
+        // is not pinned by a snapshot, so the access is exclusive.
+        unsafe { EntryMut::from_pointer(pointer) }.relocate_value(&mut store.slabs, cursor)
     }
 
     /// Visits up to `remaining` entries in table order, starting at `rank`, and subtracts the number visited

@@ -55,6 +55,7 @@ pub use compression::{CompressionStatus, bulk_compression_us};
 pub use compression_state::CompressionEstimate;
 pub use database::{Database, KeyPosition};
 pub use databases::describe_database_limit;
+pub use defragment_state::Fragmentation;
 pub use edit::{CollectionEdit, PackedCollection, Representation};
 pub use effects::Effect;
 pub use entry::EntryRef;

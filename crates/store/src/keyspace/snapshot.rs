@@ -99,6 +99,11 @@ impl Store {
         entry.header().epoch() == self.epoch
     }
 
+    /// Returns the entry that a snapshot is writing in slices. Neither the entry nor its value may move.
+    pub(super) fn pinned_entry(&self) -> Option<NonNull<u8>> {
+        Some(self.snapshot.as_ref()?.partial.as_ref()?.pointer)
+    }
+
     /// Copy-on-write hook: runs before an entry is modified. Writes the entry to the snapshot, if one is in
     /// progress, and gives the entry the current epoch.
     #[cold]

@@ -214,8 +214,7 @@ impl Keyspace {
         let entry = self.snapshot_database(db).and_then(|database| database.find(&key));
         if let Some(entry) = entry.filter(|entry| !self.store.is_snapshotted(*entry)) {
             // SAFETY: the entry is live and has an old epoch, so every modification or removal first calls
-            // the store's snapshot hooks. Defragmentation is paused during a snapshot, so the entry does not
-            // move.
+            // the store's snapshot hooks. Defragmentation skips the entry until it is written.
             unsafe { snapshot.begin_large_value(db, entry.pointer(), false) };
         }
     }

@@ -112,6 +112,7 @@ impl Keyspace {
     /// Creates a keyspace with `databases` empty databases. `seeds` key the hash function and should be
     /// random.
     pub fn new(seeds: [u64; 4], databases: usize) -> Self {
+        pycluster_memory::enable_heap();
         Self {
             hasher: KeyHasher::new(seeds),
             databases: Databases::new(databases),
@@ -280,7 +281,7 @@ impl Keyspace {
         self.store.slabs.allocated_bytes()
     }
 
-    /// Returns the total size of the slabs in use, including their free blocks.
+    /// Returns the resident memory of the slabs in use, including their free blocks.
     pub fn slab_resident_bytes(&self) -> u64 {
         self.store.slabs.slab_bytes()
     }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use pycluster_memory::disable_deferred_coalescing;
 use pycluster_resp::slot::SLOT_COUNT;
 use pycluster_search::{Definition, Document, Index, IndexStats};
 use pycluster_system::log_lines;
@@ -47,7 +46,6 @@ pub struct LiveIndex {
 
 impl LiveIndex {
     pub(super) fn new(name: &[u8], definition: Arc<Definition>, cause: BackfillCause) -> Self {
-        disable_deferred_coalescing();
         let is_skipped = definition.skips_initial_scan && cause == BackfillCause::NewDefinition;
         let backfill = (!is_skipped).then(|| Backfill::new(cause, None));
         Self { name: name.to_vec(), index: Index::new(definition), backfill }

@@ -46,7 +46,7 @@ fn deletions_during_a_defrag_pass_trigger_another_pass() {
     (0..20).for_each(|_| assert!(keyspace.defragment_step(|| false)));
     delete_most_keys(&mut node, 40_000);
     while node.core.keyspace.defragment_step(|| true) {}
-    assert!(node.core.keyspace.is_fragmented(1 << 20, 10));
+    assert!(node.core.keyspace.fragmentation().is_reclaimable(1 << 20));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use pycluster_commands::testing::Node;
 use pycluster_hashing::Rng;
+use pycluster_memory::DrainSelection;
 use pycluster_server::clients::WaitReason;
 use pycluster_server::server::NextTick;
 use pycluster_store::evict::Policy;
@@ -246,8 +247,12 @@ impl Harness {
         self.keyspace().begin_snapshot_walk(encoder, Policy::NoEviction);
     }
 
-    /// Advances the snapshot, if there is one.
+    /// Advances the snapshot, if there is one. Sometimes every movable block is relocated first.
     fn step(&mut self) {
+        if self.bytes.len() % 4 == 0 {
+            self.keyspace().begin_defragmentation(DrainSelection::All);
+            while self.keyspace().defragment_step(|| true) {}
+        }
         let budget_bytes = 1 << self.random_below(18);
         let progress = self.keyspace().snapshot_step(budget_bytes as usize);
         let pieces = if progress.complete {

@@ -1,5 +1,6 @@
 //! A breakdown of memory usage.
 
+use pycluster_memory::heap_usage;
 use pycluster_store::keyspace::Keyspace;
 
 use crate::clients::Client;
@@ -25,8 +26,10 @@ pub struct MemoryUsage {
     pub tables: u64,
     /// The output of snapshots and migrations, and the working memory of value compression.
     pub background: u64,
-    /// Memory obtained from the OS: `used` plus free space inside slabs.
+    /// `used` plus the free memory that shares slabs or pages with it.
     pub active: u64,
+    /// `active` plus the heap's cached pages.
+    pub allocator_resident: u64,
     /// The RSS of the process, including Python's memory.
     pub resident: u64,
 }
@@ -41,6 +44,8 @@ impl MemoryUsage {
         let is_shared = !replication.replicas.is_empty();
         let backlog = if is_shared { stream.min(server.config.backlog_bytes()) } else { stream };
         let databases = keyspace.database_numbers().map(|index| keyspace.database(index));
+        let heap = heap_usage();
+        let active = used + keyspace.slab_usage().1 + heap.fragmented_bytes;
         Self {
             used,
             peak: server.monitoring.stats.memory_peak_bytes.max(used),
@@ -53,7 +58,8 @@ impl MemoryUsage {
                 + server.persistence.snapshots.pending_bytes()
                 + server.pending_export_bytes()
                 + keyspace.compression_status().working_bytes,
-            active: used + keyspace.slab_usage().1,
+            active,
+            allocator_resident: active + heap.cached_bytes,
             resident: process::resident_bytes(),
         }
     }

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use pycluster_config::format_memory;
-use pycluster_memory::heap_bytes;
+use pycluster_memory::{heap_bytes, heap_usage};
 use pycluster_store::keyspace::Keyspace;
 
 use super::MemoryUsage;
@@ -70,6 +70,8 @@ pub fn malloc_stats_report(keyspace: &Keyspace) -> String {
         ("slabs: allocated blocks", keyspace.slab_bytes()),
         ("slabs: non-empty slabs", keyspace.slab_resident_bytes()),
         ("heap: in use", heap_bytes()),
+        ("heap: fragmented", heap_usage().fragmented_bytes),
+        ("heap: cached pages", heap_usage().cached_bytes),
     ] {
         let _ = writeln!(text, "{label}: {bytes} bytes ({})", format_memory(bytes));
     }

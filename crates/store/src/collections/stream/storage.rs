@@ -5,7 +5,7 @@ use pycluster_memory::SlabBytes;
 use crate::collections::listpack::{self, Listpack};
 
 /// A block's listpack. While entries are being appended, it is a growable buffer. Once sealed, it is stored
-/// in a slab, so that deleting the stream returns the memory to the OS.
+/// in a slab, without spare capacity.
 #[derive(Clone, Debug)]
 pub(super) enum BlockStorage {
     Open(Listpack),
@@ -37,10 +37,11 @@ impl BlockStorage {
         }
     }
 
-    /// Moves the listpack if its slab is being drained.
+    /// Moves the listpack if that reduces fragmentation.
     pub(crate) fn relocate(&mut self) {
-        if let Self::Sealed(bytes) = self {
-            bytes.relocate();
+        match self {
+            Self::Open(pack) => pack.relocate(),
+            Self::Sealed(bytes) => bytes.relocate(),
         }
     }
 

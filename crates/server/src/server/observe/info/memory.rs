@@ -29,7 +29,8 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
         memory.used - memory.startup.min(memory.used),
     );
     fields.add("allocator_allocated", memory.used);
-    fields.add_all(&["allocator_active", "allocator_resident"], memory.active);
+    fields.add("allocator_active", memory.active);
+    fields.add("allocator_resident", memory.allocator_resident);
     fields.add("allocator_muzzy", 0);
     fields.add_bytes("total_system_memory", process::system_memory_bytes());
     add_script_memory(fields, server);
@@ -43,10 +44,10 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("maxmemory_policy", server.config.maxmemory_policy);
     fields.add_ratio("allocator_frag_ratio", ratio(memory.active, memory.used));
     fields.add("allocator_frag_bytes", difference(memory.active, memory.used));
-    fields.add_ratio("allocator_rss_ratio", 1.0);
-    fields.add("allocator_rss_bytes", 0);
-    fields.add_ratio("rss_overhead_ratio", ratio(memory.resident, memory.active));
-    fields.add("rss_overhead_bytes", difference(memory.resident, memory.active));
+    fields.add_ratio("allocator_rss_ratio", ratio(memory.allocator_resident, memory.active));
+    fields.add("allocator_rss_bytes", difference(memory.allocator_resident, memory.active));
+    fields.add_ratio("rss_overhead_ratio", ratio(memory.resident, memory.allocator_resident));
+    fields.add("rss_overhead_bytes", difference(memory.resident, memory.allocator_resident));
     fields.add_ratio("mem_fragmentation_ratio", ratio(memory.resident, memory.used));
     fields.add("mem_fragmentation_bytes", difference(memory.resident, memory.used));
     fields.add("mem_not_counted_for_evict", uncounted_bytes(subject.keyspace, server));
@@ -56,9 +57,9 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("mem_clients_normal", memory.clients);
     fields.add("mem_cluster_links", subject.server.peers.total_queue_bytes());
     fields.add_all(&["mem_cluster_slot_import", "mem_cluster_slot_export", "mem_aof_buffer"], 0);
-    fields.add("mem_allocator", "slabs+libc");
+    fields.add("mem_allocator", "slabs+heap");
     fields.add("mem_overhead_db_hashtable_rehashing", 0);
-    fields.add("active_defrag_running", server.memory.defragmentation.percent);
+    fields.add("active_defrag_running", server.memory.defragmentation.round.percent);
     fields.add("lazyfree_pending_objects", subject.keyspace.lazy_free_pending());
     fields.add("lazyfreed_objects", subject.keyspace.stats.freed_lazily);
     let coordination = subject.keyspace.coordination_usage();

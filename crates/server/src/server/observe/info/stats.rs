@@ -38,6 +38,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("expired_time_cap_reached_count", stats.expiry.time_cap_reached);
     fields.add("expire_cycle_cpu_milliseconds", stats.expiry.used_us / 1_000);
     fields.add("evicted_keys", keys.evicted);
+    fields.add("evicted_keys_early", stats.keys_evicted_early);
     fields.add("evicted_clients", stats.clients_evicted);
     fields.add("evicted_scripts", subject.server.scripting.scripts.evicted);
     fields.add("total_eviction_exceeded_time", stats.eviction.total_exceeded_ms(subject.server.now));
@@ -59,7 +60,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add_all(&["active_defrag_misses", "active_defrag_key_misses"], moved.key_misses);
     fields.add("active_defrag_key_hits", moved.key_hits);
     fields.add("total_active_defrag_time", pace.used_us / 1_000);
-    let begun_us = pace.started_us.unwrap_or(now_us);
+    let begun_us = pace.round.started_us.unwrap_or(now_us);
     fields.add("current_active_defrag_time", now_us.saturating_sub(begun_us) / 1_000);
     let tracking = &subject.server.tracking;
     fields.add("tracking_total_keys", tracking.key_count());

@@ -1,0 +1,194 @@
+//! The layout of a heap block, and the lists that hold free blocks.
+//!
+//! A block starts with one word that holds its size and two flags. The payload follows, aligned to 16 bytes. A
+//! free block also holds list links, and repeats its size in its last word so that the next block can find it.
+//! Two free blocks are never adjacent.
+
+use std::ops::Range;
+use std::ptr;
+
+pub(super) const HEADER_BYTES: usize = 8;
+pub(super) const ALIGN_BYTES: usize = 16;
+/// The header, the links of a bin and the last word.
+pub(super) const BLOCK_BYTES_MIN: usize = 32;
+
+pub(super) const FREE: usize = 1;
+pub(super) const PREVIOUS_FREE: usize = 2;
+
+/// The words of a block. Only a free block that spans a page has those from `Older` on.
+#[derive(Clone, Copy)]
+pub(super) enum Word {
+    Header,
+    /// The links of a bin.
+    Next,
+    Previous,
+    /// The links of the list of blocks with cached pages.
+    Older,
+    Newer,
+    /// The number of the block's spare pages that are resident.
+    CachedPages,
+}
+
+/// The address of a block's header, or 0 for the end of a list.
+///
+/// The unsafe methods require a block in a mapped segment that has the accessed word, and the lock of its arena.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Block(pub usize);
+
+impl Block {
+    pub(super) const NONE: Self = Self(0);
+
+    #[inline]
+    pub(super) fn from_payload(payload: *const u8) -> Self {
+        Self(payload.addr() - HEADER_BYTES)
+    }
+
+    #[inline]
+    pub(super) fn payload(self) -> *mut u8 {
+        ptr::with_exposed_provenance_mut(self.0 + HEADER_BYTES)
+    }
+
+    #[inline]
+    pub(super) fn after(self, bytes: usize) -> Self {
+        Self(self.0 + bytes)
+    }
+
+    /// Returns the addresses that this block does not use if it is free and has `size` bytes.
+    #[inline]
+    pub(super) fn spare_addresses(self, size: usize) -> Range<usize> {
+        self.0 + (Word::CachedPages as usize + 1) * HEADER_BYTES..self.0 + size - HEADER_BYTES
+    }
+
+    #[inline]
+    pub(super) unsafe fn get(self, word: Word) -> usize {
+        // SAFETY: the caller guarantees that the block has this word. Blocks are aligned to 8 bytes.
+        unsafe { ptr::with_exposed_provenance::<usize>(self.0).add(word as usize).read() }
+    }
+
+    #[inline]
+    pub(super) unsafe fn set(self, word: Word, value: usize) {
+        // SAFETY: as in `get`, and the arena's lock makes the access exclusive.
+        unsafe { ptr::with_exposed_provenance_mut::<usize>(self.0).add(word as usize).write(value) }
+    }
+
+    #[inline]
+    pub(super) unsafe fn size(self) -> usize {
+        // SAFETY: every block has a header.
+        unsafe { self.get(Word::Header) & !(FREE | PREVIOUS_FREE) }
+    }
+
+    /// Changes the size of an allocated block.
+    #[inline]
+    pub(super) unsafe fn set_size(self, size: usize) {
+        // SAFETY: every block has a header.
+        unsafe { self.set(Word::Header, size | self.get(Word::Header) & PREVIOUS_FREE) }
+    }
+
+    /// Returns the sizes of the free blocks before and after this allocated block, with 0 for an allocated one.
+    #[inline]
+    pub(super) unsafe fn free_neighbour_bytes(self) -> (usize, usize) {
+        // SAFETY: with `PREVIOUS_FREE`, the preceding word is the size of a free block. Every block is followed
+        // by a header, because a segment ends with an allocated block of size 0.
+        unsafe {
+            let is_previous_free = self.get(Word::Header) & PREVIOUS_FREE != 0;
+            let before = if is_previous_free { Self(self.0 - HEADER_BYTES).get(Word::Header) } else { 0 };
+            let next = self.after(self.size());
+            (before, if next.get(Word::Header) & FREE != 0 { next.size() } else { 0 })
+        }
+    }
+}
+
+/// Sizes below this have one bin each. Each higher power of two is divided into `1 << STEP_BITS` bins.
+const EXACT_BYTES: usize = 1 << 10;
+const STEP_BITS: u32 = 5;
+const BIN_COUNT: usize = bin_of(super::pages::SEGMENT_BYTES);
+const WORD_BITS: usize = u64::BITS as usize;
+/// The number of blocks that are checked in a bin whose blocks may be too small.
+const CANDIDATES_MAX: usize = 4;
+
+/// The free blocks of an arena, in doubly linked lists by size.
+pub(super) struct Bins {
+    heads: [Block; BIN_COUNT],
+    /// One bit for each bin that is not empty.
+    occupied: [u64; BIN_COUNT.div_ceil(WORD_BITS)],
+}
+
+impl Bins {
+    pub(super) const EMPTY: Self =
+        Self { heads: [Block::NONE; BIN_COUNT], occupied: [0; BIN_COUNT.div_ceil(WORD_BITS)] };
+
+    /// Returns a block of at least `size` bytes from the smallest bin that has one.
+    #[inline]
+    pub(super) fn find(&self, size: usize) -> Option<Block> {
+        let bin = bin_of(size);
+        let mut block = self.heads[bin];
+        for _ in 0..CANDIDATES_MAX {
+            if block == Block::NONE {
+                break;
+            }
+            // SAFETY: `insert` requires every listed block to be a free block of this arena.
+            unsafe {
+                if block.size() >= size {
+                    return Some(block);
+                }
+                block = Block(block.get(Word::Next));
+            }
+        }
+        let mut mask = (u64::MAX << (bin % WORD_BITS)) << 1;
+        for index in bin / WORD_BITS..self.occupied.len() {
+            let bits = self.occupied[index] & mask;
+            if bits != 0 {
+                return Some(self.heads[index * WORD_BITS + bits.trailing_zeros() as usize]);
+            }
+            mask = u64::MAX;
+        }
+        None
+    }
+
+    /// # Safety
+    /// `block` must be a free block of `size` bytes that is in no bin, and must stay so until it is removed.
+    #[inline]
+    pub(super) unsafe fn insert(&mut self, block: Block, size: usize) {
+        let bin = bin_of(size);
+        let next = std::mem::replace(&mut self.heads[bin], block);
+        self.occupied[bin / WORD_BITS] |= 1 << (bin % WORD_BITS);
+        // SAFETY: `block` and the former head are free, so both have the links of a bin.
+        unsafe {
+            block.set(Word::Next, next.0);
+            block.set(Word::Previous, Block::NONE.0);
+            if next != Block::NONE {
+                next.set(Word::Previous, block.0);
+            }
+        }
+    }
+
+    /// # Safety
+    /// `block` must have been inserted with this `size`.
+    #[inline]
+    pub(super) unsafe fn remove(&mut self, block: Block, size: usize) {
+        // SAFETY: `block` is listed, so it and its neighbours in the list have valid links.
+        unsafe {
+            let (next, previous) = (Block(block.get(Word::Next)), Block(block.get(Word::Previous)));
+            if next != Block::NONE {
+                next.set(Word::Previous, previous.0);
+            }
+            if previous != Block::NONE {
+                return previous.set(Word::Next, next.0);
+            }
+            let bin = bin_of(size);
+            self.heads[bin] = next;
+            if next == Block::NONE {
+                self.occupied[bin / WORD_BITS] &= !(1 << (bin % WORD_BITS));
+            }
+        }
+    }
+}
+
+#[inline]
+const fn bin_of(size: usize) -> usize {
+    if size < EXACT_BYTES {
+        return size / ALIGN_BYTES;
+    }
+    let step = (size >> (size.ilog2() - STEP_BITS)) - (1 << STEP_BITS);
+    EXACT_BYTES / ALIGN_BYTES + (((size.ilog2() - EXACT_BYTES.ilog2()) as usize) << STEP_BITS) + step
+}
