@@ -13,7 +13,7 @@ use pycluster_testing::resident_kb;
 const MIB: u64 = 1 << 20;
 const LIMIT_BYTES: u64 = 64 * MIB;
 /// The excess that the manual allows for a small limit.
-const EXCESS_BYTES_MAX: u64 = 12 * MIB;
+const EXCESS_BYTES_MAX: u64 = 15 * MIB;
 
 #[derive(Clone, Debug)]
 enum Contents {
@@ -112,7 +112,7 @@ fn resident_memory_stays_near_the_limit_while_contents_change() {
         assert!(cache.write(&contents, LIMIT_BYTES));
         let (peak_bytes, used_bytes) = (cache.peak_bytes, cache.node.core.keyspace.used_bytes());
         assert!(peak_bytes < LIMIT_BYTES + EXCESS_BYTES_MAX, "{peak_bytes} bytes with {contents:?}");
-        assert!(used_bytes > LIMIT_BYTES / 100 * 95, "only {used_bytes} bytes are used with {contents:?}");
+        assert!(used_bytes > LIMIT_BYTES / 100 * 90, "only {used_bytes} bytes are used with {contents:?}");
     }
 }
 

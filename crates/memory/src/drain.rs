@@ -19,6 +19,8 @@ const REGIONS_PER_STEP: usize = 4;
 const REGIONS_MAX: usize = 1 << 15;
 /// The unused end of a slab is released if at least this much of it is resident.
 const RELEASED_TAIL_BYTES_MIN: usize = 16 << 10;
+/// [`DrainSelection::Compact`] applies to a class whose gaps add up to this fraction of a slab.
+const COMPACTED_GAPS_DIVISOR: u64 = 8;
 const WORD_BITS: usize = u64::BITS as usize;
 
 /// Determines which slabs are drained.
@@ -26,6 +28,9 @@ const WORD_BITS: usize = u64::BITS as usize;
 pub enum DrainSelection {
     /// The emptiest slabs, as many as the remaining slabs can absorb.
     Emptiest,
+    /// One more slab of each class with many gaps. Its blocks fill the last gaps and the start of a new slab, whose
+    /// end need not be resident. This moves more per byte, but frees up to a slab per class.
+    Compact,
     /// Every slab with a free block, to move as many blocks as possible.
     All,
 }
@@ -63,6 +68,8 @@ struct SizeClassStats {
     /// Number of slabs per occupancy bucket. After the selection, the number still to be drained.
     slabs: [u32; OCCUPANCY_BUCKETS],
     free_blocks: u64,
+    /// The free blocks that lie between allocated ones, and are therefore resident.
+    gaps: u64,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -79,6 +86,7 @@ enum Stage {
 #[derive(Default)]
 pub(super) struct Drain {
     stage: Stage,
+    is_compact: bool,
     /// Index of the region at which the current stage resumes.
     region: usize,
     counts: Vec<SizeClassStats>,
@@ -88,8 +96,14 @@ pub(super) struct Drain {
 }
 
 impl Drain {
-    pub(crate) const IDLE: Self =
-        Self { stage: Stage::Idle, region: 0, counts: Vec::new(), set: SlabSet::EMPTY, reclaimed_bytes: 0 };
+    pub(crate) const IDLE: Self = Self {
+        stage: Stage::Idle,
+        is_compact: false,
+        region: 0,
+        counts: Vec::new(),
+        set: SlabSet::EMPTY,
+        reclaimed_bytes: 0,
+    };
 }
 
 /// Whether a slab is draining. Such a slab is in no list, and is marked by linking to itself.
@@ -106,11 +120,12 @@ impl<S: SlabKind> Slabs<S> {
         let span = numbers().max().map_or(0, |last| last + 1 - first_region).min(REGIONS_MAX);
         let words = vec![0; span * (REGION_BYTES / S::SLAB_BYTES / WORD_BITS)];
         let stage = if selection == DrainSelection::All { Stage::Select } else { Stage::Count };
-        let all = SizeClassStats { slabs: [u32::MAX; OCCUPANCY_BUCKETS], free_blocks: 0 };
+        let all = SizeClassStats { slabs: [u32::MAX; OCCUPANCY_BUCKETS], free_blocks: 0, gaps: 0 };
         let count = if selection == DrainSelection::All { all } else { SizeClassStats::default() };
         let counts = vec![count; S::CLASS_COUNT];
         let set = SlabSet { first_region, words };
-        self.drain = Drain { stage, region: 0, counts, set, reclaimed_bytes: 0 };
+        let is_compact = selection == DrainSelection::Compact;
+        self.drain = Drain { stage, is_compact, region: 0, counts, set, reclaimed_bytes: 0 };
     }
 
     /// Continues selecting slabs to drain. Returns true when the selection is complete.
@@ -203,12 +218,17 @@ impl<S: SlabKind> Slabs<S> {
             let count = &mut self.drain.counts[usize::from(slab.class)];
             count.slabs[bucket] += 1;
             count.free_blocks += free;
+            count.gaps += u64::from(slab.high_water - slab.live);
         }
     }
 
     fn compute_drain_quotas(&mut self) {
         for (class, count) in self.drain.counts.iter_mut().enumerate() {
-            let mut quota = (count.free_blocks / u64::from(S::class(class).blocks)) as u32;
+            let blocks = u64::from(S::class(class).blocks);
+            let is_compact = self.drain.is_compact && count.gaps * COMPACTED_GAPS_DIVISOR >= blocks;
+            let mut quota =
+                if is_compact { count.free_blocks.div_ceil(blocks) } else { count.free_blocks / blocks }
+                    as u32;
             for slabs in &mut count.slabs {
                 *slabs = quota.min(*slabs);
                 quota -= *slabs;

@@ -135,6 +135,7 @@ impl Core {
             footprint.excess_bytes(footprint.fragmentation.unreclaimed_bytes, &EARLY_EVICTION_EXCESS);
         if pinned_bytes > 0 {
             let bytes = pinned_bytes.min(growth_bytes) * EARLY_EVICTION_FACTOR;
+            let bytes = bytes.min(growth_bytes.max(ROUND_GAIN.bytes(footprint.limit_bytes)));
             memory_limit::evict_early(&mut self.keyspace, &mut self.server, self.evictor.as_mut(), bytes);
         }
         let excess_bytes = footprint.excess_bytes(footprint.fragmentation.bytes, &TOLERATED_EXCESS);
@@ -203,7 +204,13 @@ impl Core {
             || footprint.excess_bytes(fragmentation.bytes, &TOLERATED_EXCESS) > 0
                 && fragmentation.is_reclaimable(ROUND_GAIN.bytes(limit_bytes));
         if settings.active && is_due {
-            self.keyspace.begin_defragmentation(DrainSelection::Emptiest);
+            // Keys are evicted early only for fragmentation that even the most thorough round has left.
+            let is_severe = fragmentation.bytes > EARLY_EVICTION_EXCESS.bytes(limit_bytes);
+            self.keyspace.begin_defragmentation(if is_severe {
+                DrainSelection::Compact
+            } else {
+                DrainSelection::Emptiest
+            });
         }
         self.keyspace.is_defragmenting()
     }
