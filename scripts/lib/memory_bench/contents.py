@@ -24,7 +24,7 @@ class Content(NamedTuple):
     """A kind of key. `setup` runs once before the first key is written."""
 
     commands: Commands
-    setup: tuple[Command, ...] = ()
+    setup: tuple[tuple[str, ...], ...] = ()
 
 
 class Request(NamedTuple):

@@ -136,7 +136,7 @@ class _Writer:
                 self._removable[-1] += [(request.key, key_bytes) for request in batch]
                 self._remove_excess()
             if self._scenario.has_replica:
-                self._connection.run([("WAIT", 1, 0)])
+                self._connection.run([("WAIT", "1", "0")])
 
     def _write_batch(self, kind: str, source: Iterator[Request], key_bytes: int) -> list[Request]:
         batch, batch_bytes = [], 0

@@ -62,7 +62,7 @@ class Soak:
 
     def slow_readers(self) -> None:
         """Request 20 MB on each of many connections, and read none of it."""
-        execute(self.cache_port, ("SET", "{b}report", os.urandom(10_000)))
+        execute(self.cache_port, ("SET", "{b}report", os.urandom(5_000).hex()))
         ports = [node["port"] for node in self._cache_primaries()]
         with ExitStack() as stack:
             for number in range(SLOW_READER_COUNT):
