@@ -366,21 +366,23 @@ pub fn enforce_limit(
     result
 }
 
-/// Evicts about `bytes` although usage is within the limit, for at most the eviction time of a batch of requests.
-/// It leaves half of the limit in use. A lack of evictable keys is not an error, because the data still fits.
+/// Evicts down to `target_bytes`, which is below the limit, for at most the eviction time of a batch of requests.
+/// A lack of evictable keys is not an error, because the data still fits.
 pub(crate) fn evict_early(
     keyspace: &mut Keyspace,
     server: &mut Server,
     evictor: &mut dyn Evictor,
-    bytes: u64,
+    target_bytes: u64,
 ) {
     let config = &server.config;
-    if !may_evict(server) || config.maxmemory_policy == Policy::NoEviction {
+    if !may_evict(server)
+        || config.maxmemory_policy == Policy::NoEviction
+        || counted_bytes(keyspace, server) <= target_bytes
+    {
         return;
     }
     evictor.configure(config.maxmemory_policy, usize::try_from(config.maxmemory_samples).unwrap_or(1));
     let budget_us = time_budget_us(u32::try_from(config.maxmemory_eviction_tenacity).unwrap_or_default());
-    let target_bytes = counted_bytes(keyspace, server).saturating_sub(bytes).max(config.maxmemory / 2);
     let (start_us, evicted_before) = (monotonic_us(), keyspace.stats.evicted);
     while counted_bytes(keyspace, server) > target_bytes
         && budget_us.is_none_or(|budget_us| monotonic_us() - start_us <= budget_us * BATCH_TIME_BUDGET_FACTOR)

@@ -35,7 +35,7 @@ const EARNED_SLICE_DIVISOR: u64 = 4;
 const EARNED_SLICE_US_MAX: u64 = 5_000;
 /// The excess that defragmentation may leave before keys are evicted early.
 const EARLY_EVICTION_EXCESS: Margin = Margin { divisor: 16, bytes_min: 8 << 20 };
-/// Evicted bytes per byte of growth. Scattered keys free a page only once most of their neighbours are gone too.
+/// The reserve rises by this many bytes per byte of growth. Scattered keys free a page only once most of their neighbours are gone too.
 const EARLY_EVICTION_FACTOR: u64 = 16;
 
 /// A fraction of `maxmemory` with a lower bound.
@@ -67,6 +67,19 @@ impl Footprint {
         bytes.saturating_sub(self.limit_bytes).saturating_sub(margin.bytes(self.limit_bytes))
     }
 
+    /// Returns the part of the limit that a cache leaves unused, to make up for immovable fragmentation. It rises
+    /// only while the process grows, because evicting immovable data merely turns it into more fragmentation.
+    fn reserve_bytes(&self, mut reserve_bytes: u64, growth_bytes: u64) -> u64 {
+        let (limit_bytes, pinned_bytes) = (self.limit_bytes, self.fragmentation.unreclaimed_bytes);
+        if growth_bytes > 0 && self.excess_bytes(pinned_bytes, &EARLY_EVICTION_EXCESS) > 0 {
+            let free_bytes = limit_bytes.saturating_sub(self.counted_bytes);
+            reserve_bytes = reserve_bytes.max(free_bytes) + growth_bytes * EARLY_EVICTION_FACTOR;
+        }
+        reserve_bytes
+            .min(pinned_bytes.saturating_sub(EARLY_EVICTION_EXCESS.bytes(limit_bytes)))
+            .min(limit_bytes / 2)
+    }
+
     fn cache_limit_bytes(&self) -> u64 {
         let ceiling_bytes = self.limit_bytes.saturating_add(CACHED_EXCESS.bytes(self.limit_bytes));
         let free_bytes = ceiling_bytes.saturating_sub(self.counted_bytes + self.fragmentation.bytes);
@@ -83,6 +96,8 @@ pub struct DefragmentationPace {
     grown_bytes: u64,
     /// The time of the last tick that followed a command.
     active_us: u64,
+    /// The part of `maxmemory` that early eviction keeps free.
+    reserve_bytes: u64,
     pub(crate) round: Round,
 }
 
@@ -112,7 +127,10 @@ impl Core {
     #[inline]
     pub fn reclaim_if_grown(&mut self) {
         let pace = &self.server.memory.defragmentation;
-        if grown_bytes() - pace.grown_bytes >= GROWTH_STEP_BYTES || pace.round.earned_us > 0 {
+        if grown_bytes() - pace.grown_bytes >= GROWTH_STEP_BYTES
+            || pace.round.earned_us > 0
+            || pace.reserve_bytes > 0
+        {
             self.reclaim_for_growth();
         }
     }
@@ -131,12 +149,16 @@ impl Core {
             self.server.memory.defragmentation.round.earned_us = 0;
             return;
         }
-        let pinned_bytes =
-            footprint.excess_bytes(footprint.fragmentation.unreclaimed_bytes, &EARLY_EVICTION_EXCESS);
-        if pinned_bytes > 0 {
-            let bytes = pinned_bytes.min(growth_bytes) * EARLY_EVICTION_FACTOR;
-            let bytes = bytes.min(growth_bytes.max(ROUND_GAIN.bytes(footprint.limit_bytes)));
-            memory_limit::evict_early(&mut self.keyspace, &mut self.server, self.evictor.as_mut(), bytes);
+        let reserve_bytes = &mut self.server.memory.defragmentation.reserve_bytes;
+        *reserve_bytes = footprint.reserve_bytes(*reserve_bytes, growth_bytes);
+        if *reserve_bytes > 0 {
+            let target_bytes = footprint.limit_bytes - *reserve_bytes;
+            memory_limit::evict_early(
+                &mut self.keyspace,
+                &mut self.server,
+                self.evictor.as_mut(),
+                target_bytes,
+            );
         }
         let excess_bytes = footprint.excess_bytes(footprint.fragmentation.bytes, &TOLERATED_EXCESS);
         if excess_bytes == 0 || !self.continue_or_begin_round(footprint) {
@@ -146,6 +168,9 @@ impl Core {
         let round = &mut self.server.memory.defragmentation.round;
         round.earned_us +=
             growth_bytes / GROWTH_BYTES_PER_US * (1 + 100 * excess_bytes / footprint.limit_bytes);
+        if round.earned_us == 0 {
+            return;
+        }
         let limit_us = (round.earned_us / EARNED_SLICE_DIVISOR).min(EARNED_SLICE_US_MAX);
         self.defragment_for(limit_us.max(settings.cycle_us.unsigned_abs()));
     }
@@ -202,7 +227,7 @@ impl Core {
         let threshold_bytes = counted_bytes.saturating_mul(settings.threshold_lower.unsigned_abs()) / 100;
         let is_due = fragmentation.is_reclaimable(settings.ignore_bytes.max(threshold_bytes))
             || footprint.excess_bytes(fragmentation.bytes, &TOLERATED_EXCESS) > 0
-                && fragmentation.is_reclaimable(ROUND_GAIN.bytes(limit_bytes));
+                && fragmentation.bytes - fragmentation.unreclaimed_bytes > ROUND_GAIN.bytes(limit_bytes);
         if settings.active && is_due {
             // Keys are evicted early only for fragmentation that even the most thorough round has left.
             let is_severe = fragmentation.bytes > EARLY_EVICTION_EXCESS.bytes(limit_bytes);
