@@ -8,16 +8,24 @@ from support.followed_database import FollowedDatabase
 from support.followed_shop import Shop
 
 from pycluster.chaos.postgres import PostgresError, PostgresServer, find_programs
+from pycluster.client.patterns.database import installation
+from pycluster.client.patterns.freshness.tracker import Feature
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
 @pytest.fixture(scope="package")
-def postgres() -> Iterator[PostgresServer]:
-    """A server shared by all tests. Each test must use its own database or tables."""
+def postgres_programs() -> None:
+    """Skip the test if PostgreSQL is not installed."""
     try:
         find_programs()
     except PostgresError as exc:
         pytest.skip(str(exc))
+
+
+@pytest.fixture(scope="package")
+def postgres(postgres_programs: None) -> Iterator[PostgresServer]:
+    """A server shared by all tests. Each test must use its own database or tables."""
+    installation.install(Feature.THREADS)  # a later installation could cost some test an additional load
     with PostgresServer() as server:
         yield server
 

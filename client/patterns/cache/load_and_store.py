@@ -30,7 +30,7 @@ from pycluster.client.patterns.freshness.listing import listing_in
 from pycluster.client.patterns.freshness.loads import Load
 from pycluster.client.patterns.freshness.recording import Recording
 from pycluster.client.patterns.freshness.rows import Dependency
-from pycluster.client.patterns.freshness.tracker import TransactionState
+from pycluster.client.patterns.freshness.tracker import Feature, TransactionState
 from pycluster.client.patterns.steps.runners import Runner
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, Steps
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED
@@ -134,7 +134,7 @@ class LoadAndStore(Lookup):
                 self._remember_listing(request, listing_in(found))
                 return result, self.values.with_tags(request.key, encode, tags + found), fresh_ms
             if recording.problem:
-                tracker.warn_once(f"not caching the result of {name}, because {recording.problem}")
+                recording.warn(tracker, request.key)
             return result, encode, fresh_ms
         finally:
             flight.is_private = found is None
@@ -149,6 +149,7 @@ class LoadAndStore(Lookup):
         step = CallLoader(request.key, request.policy.cancel_after_ms, renewal)
         if not request.databases:
             return (yield step)
+        next(iter(request.databases)).install_hooks(Feature.LOADS)
         # Inner calls wait for the follower only if the value ends up in the cache, here or in an outer load.
         flight.has_stale_inputs = renewal is None and not is_in_load()
         # A call without checks may lack them because it does not know yet which tables the names mean.
@@ -171,8 +172,7 @@ class LoadAndStore(Lookup):
             if not load.problem:
                 flight.is_private = is_in_transaction(request.databases, TransactionState.WRITING)
             elif renewal is not None:
-                tracker = next(iter(request.databases))
-                tracker.warn_once(f"not caching the result of {load.name}, because {load.problem}")
+                load.warn(next(iter(request.databases)), request.key)
 
     def _verify_tables(
         self, request: CacheRequest, dependencies: Sequence[Dependency], load: Load, flight: InFlightLoad

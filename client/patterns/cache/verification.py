@@ -21,7 +21,7 @@ from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult, Res
 from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.freshness.checks import is_in_transaction, loading
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
-from pycluster.client.patterns.freshness.tracker import Barrier, TransactionState
+from pycluster.client.patterns.freshness.tracker import Barrier, Feature, TransactionState
 from pycluster.client.patterns.steps.compare_and_set import Swap
 from pycluster.client.patterns.steps.steps import CallLoader, Steps
 from pycluster.client.patterns.values.comparison import has_same_content
@@ -122,6 +122,8 @@ class HitVerifier:
         """Run the loader. Raises _InconclusiveError if it may not have read the latest committed state."""
         if request.source is not None:
             request.source._install_hooks()
+        for tracker in request.databases:
+            tracker.install_hooks(Feature.LOADS)
         running = _VerifyingLoad(name=request.loader_name)
         with running_loader(), contextlib.ExitStack() as stack:
             if request.databases:

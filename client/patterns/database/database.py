@@ -8,11 +8,11 @@ from typing import Any, Final, Generic, Protocol, TypeVar, cast
 import anyio.to_thread
 
 from pycluster.client.errors import ClusterError, UsageError
-from pycluster.client.patterns.database import libraries, transactions
+from pycluster.client.patterns.database import installation, libraries, transactions
 from pycluster.client.patterns.freshness import django_caches
 from pycluster.client.patterns.freshness.rows import Condition, DependencySource, Rows, Selection
 from pycluster.client.patterns.freshness.subscription import DatabaseKeys
-from pycluster.client.patterns.freshness.tracker import Barrier, FreshnessTracker
+from pycluster.client.patterns.freshness.tracker import Barrier, Feature, FreshnessTracker
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Sleep, Steps
 from pycluster.client.routing.circuit_breaker import is_outage
@@ -70,8 +70,9 @@ class Database(DependencySource, Generic[Done_co]):
             )
         self._cache, self._tracker = cache, FreshnessTracker(DatabaseKeys(name), max_lag_ms)
         self._is_async = inspect.iscoroutinefunction(cache.run)
+        self._tracker.install_hooks = installation.install
         transactions.register(self._tracker)
-        libraries.install_hooks()
+        installation.install(Feature.DATABASE)
 
     def rows(self, table: object, /, **equal: Any) -> Rows:
         """Return a dependency on a table, or on its rows whose columns equal the given values.
@@ -86,7 +87,7 @@ class Database(DependencySource, Generic[Done_co]):
         Raises:
             UsageError: the model has no such column, or the lookup is not an equality.
         """
-        libraries.install_hooks()
+        installation.install(Feature.DATABASE)
         if not isinstance(table, str):
             return Rows(self._tracker, libraries.model_selections(table, equal))
         if not table:
@@ -144,7 +145,7 @@ class Database(DependencySource, Generic[Done_co]):
         )
 
     def _install_hooks(self) -> int:
-        return libraries.install_hooks() + django_caches.watch_backends()
+        return installation.install(Feature.AUTOMATIC) + django_caches.watch_backends()
 
     def _is_unused(self) -> bool:
         return not self._cache.enabled or transactions.is_replaced_by_tests(self._tracker.keys.name)

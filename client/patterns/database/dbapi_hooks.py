@@ -3,27 +3,25 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any, Final
 
 from pycluster.client.patterns.database import statement_hooks
-from pycluster.client.patterns.database.statement_tracking import CacheCall, track
-from pycluster.client.patterns.database.statements import Effects, classify, is_query
-from pycluster.client.patterns.database.transactions import (
-    WatchedConnection,
-    is_snapshot_level,
-)
+from pycluster.client.patterns.database.statement_hooks import Statement
+from pycluster.client.patterns.database.statement_tracking import CacheCall
+from pycluster.client.patterns.database.statements import Effects
+from pycluster.client.patterns.database.transactions import WatchedConnection, is_snapshot_level
 
-_PSYCOPG2_SNAPSHOT_LEVELS: Final = (2, 3)
-_PSYCOPG2_BUSY: Final = (1, 2, 3)
 _STATEMENTS: Final = {"callproc": "CALL", "copy_expert": "COPY", "copy_from": "COPY", "copy_to": "COPY"}
 SENDING_METHODS: Final = frozenset({"execute", "executemany", *_STATEMENTS})
 
 is_recorded: ContextVar[bool] = ContextVar("is_recorded", default=False)
 """Whether the caller is sending a statement that the driver's own hooks must ignore."""
-_watched: weakref.WeakValueDictionary[int, DbapiConnection] = weakref.WeakValueDictionary()
+watched_by_id: Final[dict[int, weakref.ref[DbapiConnection]]] = {}
+"""The state for the ``id`` of a driver's connection, which that state keeps alive."""
 
 
 def is_psycopg(connection: object) -> bool:
@@ -31,15 +29,16 @@ def is_psycopg(connection: object) -> bool:
     return hasattr(connection, "pgconn")
 
 
+def unwrap(connection: Any) -> Any:
+    """Return the driver's connection behind the proxies of tracing agents."""
+    while hasattr(connection, "__wrapped__"):
+        connection = connection.__wrapped__
+    return connection
+
+
 def find_watched(driver: object) -> DbapiConnection | None:
     """Return the state of a driver's connection, if it is watched."""
-    watched = _watched.get(_address(driver))
-    return None if watched is None or watched.is_closed() else watched
-
-
-def _address(driver: object) -> int:
-    # A tracing library can give the ORM a proxy of psycopg2's connection, whose `id` differs.
-    return getattr(driver, "pgconn_ptr", None) or id(driver)
+    return None if (reference := watched_by_id.get(id(driver))) is None else reference()
 
 
 @contextlib.contextmanager
@@ -52,36 +51,30 @@ def _recorded() -> Iterator[None]:
 
 
 class DbapiConnection(WatchedConnection):
-    """The state of a psycopg2, asyncpg or pg8000 connection.
+    """The state of a DB-API connection, such as one of asyncpg or pg8000.
 
     Args:
         connection: The DB-API connection.
         driver: The driver's own connection. It differs if SQLAlchemy adapts an async driver.
-
-    Attributes:
-        has_driver_hooks: Whether the driver's hooks record all statements, so that the ORM's must not.
     """
 
+    has_driver_hooks = False
+
     def __init__(self, connection: Any, driver: Any) -> None:
-        self.connection, self._driver = connection, driver
-        self._is_psycopg2, self._is_asyncpg = hasattr(driver, "closed"), hasattr(driver, "is_closed")
-        self.has_driver_hooks = hasattr(driver, "pgconn_ptr")
-        self._queried_name: str | None = None
-        _watched[_address(driver)] = self
+        self.connection, self._driver, self._is_asyncpg = connection, driver, hasattr(driver, "is_closed")
         super().__init__()
+        watched_by_id[id(driver)] = weakref.ref(self, functools.partial(watched_by_id.pop, id(driver)))
 
     def is_closed(self) -> bool:
-        if self._is_asyncpg:
-            return bool(self._driver.is_closed())
-        return bool(self._driver.closed) if self._is_psycopg2 else getattr(self._driver, "_sock", 0) is None
+        return (
+            bool(self._driver.is_closed()) if self._is_asyncpg else getattr(self._driver, "_sock", 0) is None
+        )
 
     def in_transaction(self) -> bool:
         if self.is_closed():
             return False
         if self._is_asyncpg:
             return bool(self._driver.is_in_transaction())
-        if self._is_psycopg2:
-            return self._driver.info.transaction_status in _PSYCOPG2_BUSY
         return bool(getattr(self._driver, "_in_transaction", True))
 
     def is_standby(self) -> bool:
@@ -89,65 +82,59 @@ class DbapiConnection(WatchedConnection):
             return False
         if self._is_asyncpg:
             return getattr(self._driver.get_settings(), "in_hot_standby", None) == "on"
-        if self._is_psycopg2:
-            return bool(self._driver.get_parameter_status("in_hot_standby") == "on")
         return dict(getattr(self._driver, "parameter_statuses", ())).get("in_hot_standby") == "on"
 
     def database_name(self) -> str | None:
-        if self._is_psycopg2 and not self.is_closed():
-            return str(self._driver.info.dbname)
-        return getattr(getattr(self._driver, "_params", None), "database", self._queried_name)  # asyncpg
+        return getattr(getattr(self._driver, "_params", None), "database", self._name)  # asyncpg
+
+    def can_query(self, effects: Effects | None = None) -> bool:
+        # In a failed transaction, a probe would fail like a query, but ROLLBACK TO must succeed.
+        return effects is None or bool(effects.reads or effects.table)
 
     def is_autocommit(self) -> bool:
         return bool(getattr(self.connection, "autocommit", False))
 
     def driver_uses_snapshot(self) -> bool | None:
         level = getattr(self.connection, "isolation_level", None)
-        if isinstance(level, int):
-            return level in _PSYCOPG2_SNAPSHOT_LEVELS
         return None if level in (None, "autocommit") else is_snapshot_level(level)
 
     def query_value(self, sql: str) -> Any:
-        """Return the single value, if any, of a statement that the hooks do not see."""
         with _recorded(), contextlib.closing(self.connection.cursor()) as cursor:
             cursor.execute(sql)
             return cursor.fetchone()[0] if cursor.description else None
 
-    @contextlib.contextmanager
-    def statement(self, effects: Effects, cursor: Any, sql: object, parameters: object) -> Iterator[None]:
-        """Record the statement that the block sends through ``cursor``."""
-        self.observe()
-        # In a failed transaction, a probe would fail like a query, but ROLLBACK TO must succeed.
-        while (effects.reads or effects.table) and (probe := self.next_probe(effects)):
-            self.learn(probe, self.query_value(probe), effects.table)
-        tracking: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
-        if statement_hooks.is_tracked():
-            if is_query(effects) and self.database_name() is None:
-                self._queried_name = self.query_value("SELECT pg_catalog.current_database()")
-            actions = track(self, sql, parameters, can_query=True)
-            tracking = statement_hooks.performing(actions, self.query_value, self._call_cache)
-        with tracking:
-            self.start(effects)
-            if getattr(cursor, "name", None) or getattr(cursor, "server_side", False):
-                self.open_cursor(effects)
-            try:
-                with _recorded():
-                    yield
-                for sql, learn in self.checks(effects):
-                    learn(self.query_value(sql))
-            finally:
-                self.finish(effects)
+    def statement_text(self, cursor: Any, query: object) -> object:
+        """Return the text of a query that was passed to a cursor."""
+        return query
 
-    def call(
-        self, cursor: Any, method: str, args: tuple[Any, ...]
-    ) -> contextlib.AbstractContextManager[None]:
-        """Like :meth:`statement`, for a call of one of a cursor's ``SENDING_METHODS``."""
-        if method in _STATEMENTS:
-            effects = Effects(reads=method == "copy_to", writes=method != "copy_to")
-            return self.statement(effects, cursor, _STATEMENTS[method], None)
-        if not args:
-            return self.statement(Effects(writes=True), cursor, None, None)
-        return self.statement(classify(args[0]), cursor, args[0], args[1] if len(args) > 1 else None)
+    def send(
+        self,
+        cursor: Any,
+        name: str,
+        method: Callable[..., Any],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+    ) -> Any:
+        """Call ``method`` in place of one of the ``SENDING_METHODS``. ``args`` starts with the cursor."""
+        is_plain = len(args) > 1 and name not in _STATEMENTS and not _is_server_side(cursor)
+        if is_plain and (finish := self.start_untracked(args[1])) is not None:
+            token = is_recorded.set(True)
+            try:
+                return method(*args, **kwargs)
+            finally:
+                is_recorded.reset(token)
+                finish()
+        actions = statement_hooks.around(self, functools.partial(self._describe, cursor, name, args, kwargs))
+        with statement_hooks.performing(actions, self.query_value, self._call_cache), _recorded():
+            return method(*args, **kwargs)
+
+    def _describe(self, cursor: Any, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Statement:
+        if name in _STATEMENTS:
+            return Statement(
+                _STATEMENTS[name], None, Effects(reads=name == "copy_to", writes=name != "copy_to")
+            )
+        sql = self.statement_text(cursor, args[1] if len(args) > 1 else kwargs.get("query"))
+        return Statement(sql, args[2] if len(args) > 2 else kwargs.get("vars"), None, _is_server_side(cursor))
 
     def _call_cache(self, call: CacheCall) -> Any:
         if not self._is_asyncpg:
@@ -155,6 +142,10 @@ class DbapiConnection(WatchedConnection):
         from sqlalchemy.util import await_only
 
         return await_only(call.runner.run_async(call.steps))
+
+
+def _is_server_side(cursor: Any) -> bool:
+    return bool(getattr(cursor, "name", None) or getattr(cursor, "server_side", False))
 
 
 class WatchedCursor:
@@ -168,11 +159,10 @@ class WatchedCursor:
         if name not in SENDING_METHODS:
             return found
 
-        def send(*args: Any, **kwargs: Any) -> Any:
-            with self._watched.call(self._cursor, name, args):
-                return found(*args, **kwargs)
+        def send(_cursor: Any, /, *args: Any, **kwargs: Any) -> Any:
+            return found(*args, **kwargs)
 
-        return send
+        return lambda *args, **kwargs: self._watched.send(self._cursor, name, send, (None, *args), kwargs)
 
     def __setattr__(self, name: str, value: Any) -> None:
         setattr(self._cursor, name, value)

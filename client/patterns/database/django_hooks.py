@@ -1,4 +1,4 @@
-"""Watches Django's PostgreSQL connections in all threads. Importing this module installs the hooks.
+"""Watches Django's PostgreSQL connections in all threads.
 
 ``execute_wrapper`` applies to one thread's connection and misses COPY, ``callproc`` and commits, so this
 module wraps methods of the base class of all connections.
@@ -23,8 +23,15 @@ from pycluster.client.patterns.database import (
     statement_hooks,
     transactions,
 )
-from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, WatchedCursor, is_psycopg
-from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, WatchedConnection
+from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, WatchedCursor
+from pycluster.client.patterns.database.transactions import (
+    CURRENT,
+    SNAPSHOT,
+    WatchedConnection,
+    contained,
+    hook_failed,
+)
+from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import recordings
 from pycluster.client.patterns.freshness.tracker import TransactionState
 
@@ -46,24 +53,22 @@ def has_uncommitted_writes(wrapper: Any) -> bool:
 
 
 def _watch(wrapper: Any) -> WatchedConnection | None:
-    connection = wrapper.connection
-    if connection is None or wrapper.vendor != "postgresql":
+    if (connection := wrapper.connection) is None or wrapper.vendor != "postgresql":
         return None
-    if is_psycopg(connection):  # it stores its own state, which outlives the wrapper if Django has a pool
-        return drivers.watch(connection, connection)
-    watched: WatchedConnection | None = getattr(wrapper, _ATTRIBUTE, None)
-    if not isinstance(watched, DbapiConnection) or watched.connection is not connection:
-        setattr(wrapper, _ATTRIBUTE, watched := drivers.watch(connection, connection))
+    # psycopg's connection stores its own state, which outlives the wrapper if Django has a pool.
+    watched: WatchedConnection | None = getattr(connection, _ATTRIBUTE, None)
+    if watched is None:
+        known, watched = getattr(wrapper, _ATTRIBUTE, (None, None))
+        if known is not connection:
+            watched = drivers.watch(connection, connection)
+            if isinstance(watched, DbapiConnection):
+                setattr(wrapper, _ATTRIBUTE, (connection, watched))
     return watched
 
 
 def _query_value(wrapper: Any, watched: WatchedConnection, sql: str) -> Any:
     with wrapper.wrap_database_errors:
-        if isinstance(watched, DbapiConnection):
-            return watched.query_value(sql)
-        from pycluster.client.patterns.database import psycopg_hooks
-
-        return psycopg_hooks.query_value(wrapper.connection, sql)
+        return watched.query_value(sql)
 
 
 def _report_block(reference: weakref.ref[Any], watched: WatchedConnection) -> TransactionState | None:
@@ -84,7 +89,8 @@ def _find_conditions(compiler: Any) -> equalities.Conditions:
     return equalities.Conditions(django_queries.selections(compiler), django_queries.texts(compiler))
 
 
-def _wrap_compiler() -> None:
+def install_for_recordings() -> None:
+    """Pass the filters of queries to the hooks that see their statements."""
     as_sql = SQLCompiler.as_sql
 
     @functools.wraps(as_sql)
@@ -95,46 +101,87 @@ def _wrap_compiler() -> None:
             for recording in recordings():
                 recording.has_skipped_query = True
             raise
-        if recordings():
+        if process_loads and recordings():
             equalities.announce(sql, parameters, functools.partial(_find_conditions, self))
         return compiled
 
     SQLCompiler.as_sql = compile_and_announce
 
 
-def _install() -> None:
-    _wrap_compiler()
+def install_for_loads() -> None:
+    """Exclude the queries that set up a connection from the loader that opens it."""
+    BaseDatabaseWrapper.connect = statement_hooks.untracked(BaseDatabaseWrapper.connect)
+
+
+@contained
+@functools.cache
+def _use_psycopg2_factory(backend: Any) -> None:
+    if getattr(backend.Database, "__name__", "") != "psycopg2" or (hooks := drivers.psycopg2_hooks()) is None:
+        return
+    get_new_connection = backend.get_new_connection
+
+    @functools.wraps(get_new_connection)
+    def get_hooked_connection(self: Any, conn_params: Any) -> Any:
+        hooks.add_factory(options := dict(conn_params))
+        return get_new_connection(self, options)
+
+    backend.get_new_connection = get_hooked_connection
+
+
+@contained
+def _before_transaction(wrapper: Any) -> WatchedConnection | None:
+    watched = _watch(wrapper)
+    return watched if watched and watched.is_autocommit() and not watched.in_transaction() else None
+
+
+@contained
+def _after_autocommit(wrapper: Any, autocommit: bool) -> None:
+    _detect_tests(wrapper)
+    if (watched := _watch(wrapper)) is not None and not autocommit:
+        transactions.join(watched, functools.partial(_report_block, weakref.ref(wrapper), watched))
+
+
+def install() -> None:
+    """Wrap the methods that open connections and cursors, and that begin and end transactions."""
     base = BaseDatabaseWrapper
-    base.connect = statement_hooks.untracked(base.connect)
-    prepare_cursor, set_autocommit = base._prepare_cursor, base.set_autocommit
+    connect, prepare_cursor, set_autocommit = base.connect, base._prepare_cursor, base.set_autocommit
+    watch = contained(_watch)
+
+    @functools.wraps(connect)
+    def connect_with_hooks(self: Any) -> Any:
+        if self.vendor == "postgresql":
+            backend: Any = type(self)
+            _use_psycopg2_factory(backend)
+        return connect(self)
 
     @functools.wraps(prepare_cursor)
     def prepare_watched_cursor(self: Any, cursor: Any) -> Any:
-        _detect_tests(self)
-        if (watched := _watch(self)) is None:
-            statement_hooks.note_unwatched(f"a {self.vendor} database")
-        elif isinstance(watched, DbapiConnection) and not watched.has_driver_hooks:
-            cursor = WatchedCursor(cursor, watched)
+        try:
+            if "django.test.utils" in sys.modules:
+                _detect_tests(self)
+            if (watched := getattr(self.connection, _ATTRIBUTE, None) or _watch(self)) is None:
+                statement_hooks.note_unwatched(f"a {self.vendor} database")
+            elif not watched.has_driver_hooks:
+                cursor = WatchedCursor(cursor, watched)  # type: ignore[arg-type]
+        except Exception:
+            hook_failed()
         return prepare_cursor(self, cursor)
 
     @functools.wraps(set_autocommit)
     def set_watched_autocommit(self: Any, autocommit: bool, *args: Any, **kwargs: Any) -> None:
-        _detect_tests(self)
         if not autocommit and not self.in_atomic_block:
             self.close_if_health_check_failed()
             self.ensure_connection()
-            watched = _watch(self)
-            is_idle = watched is not None and watched.is_autocommit() and not watched.in_transaction()
-            if watched is not None and is_idle and (probe := watched.default_probe()):
-                watched.learn(probe, _query_value(self, watched, probe))
+            if (watched := _before_transaction(self)) is not None and (probe := watched.default_probe()):
+                with watched.containing():
+                    watched.learn(probe, _query_value(self, watched, probe))
         set_autocommit(self, autocommit, *args, **kwargs)  # also called for each new connection
-        if (watched := _watch(self)) is not None and not autocommit:
-            transactions.join(watched, functools.partial(_report_block, weakref.ref(self), watched))
+        _after_autocommit(self, autocommit)
 
     def observing(method: Any) -> Any:
         @functools.wraps(method)
         def end_transaction(self: Any) -> Any:
-            watched = _watch(self)
+            watched = watch(self)
             try:
                 return method(self)
             finally:
@@ -143,6 +190,7 @@ def _install() -> None:
 
         return end_transaction
 
+    base.connect = connect_with_hooks
     base._prepare_cursor, base.set_autocommit = prepare_watched_cursor, set_watched_autocommit
     base.commit, base.rollback = observing(base.commit), observing(base.rollback)
     classes = [base]
@@ -154,6 +202,3 @@ def _install() -> None:
         if hasattr(wrapper, "connection") and (existing := _watch(wrapper)) is not None:
             existing.adopt()
             transactions.record_commit()
-
-
-_install()

@@ -1,26 +1,36 @@
-"""Selects the hooks for a connection that an ORM has opened, and imports only those of its driver."""
+"""Selects the hooks for a connection that an ORM has opened, and installs only those of its driver."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg
+from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg, unwrap
+from pycluster.client.patterns.database.installation import require
 from pycluster.client.patterns.database.transactions import WatchedConnection
 
 
-def watch(connection: Any, driver: Any) -> WatchedConnection:
+def watch(connection: Any, driver: Any) -> WatchedConnection | None:
     """Start watching a connection. The caller must keep the result for as long as the connection.
+
+    Return None if the driver is not supported.
 
     Args:
         connection: The DB-API connection.
         driver: The driver's own connection. It differs if SQLAlchemy adapts an async driver.
     """
-    if is_psycopg(driver):
-        from pycluster.client.patterns.database import psycopg_hooks
+    watched: WatchedConnection | None
+    if is_psycopg(driver := unwrap(driver)):
+        watched = (hooks := require("psycopg", "psycopg_hooks.install")) and hooks.watch(driver)
+    elif hasattr(driver, "pgconn_ptr"):
+        watched = (hooks := psycopg2_hooks()) and hooks.watch(driver)
+    else:
+        name = type(driver).__module__.partition(".")[0]
+        if name in ("asyncpg", "pg8000") and not require(name, f"raw_statements.install_for_{name}"):
+            return None
+        watched = DbapiConnection(connection, driver)
+    return watched
 
-        return psycopg_hooks.watch(driver)
-    if hasattr(driver, "pgconn_ptr"):
-        from pycluster.client.patterns.database.psycopg2_hooks import Psycopg2Connection
 
-        return Psycopg2Connection(connection, driver)
-    return DbapiConnection(connection, driver)
+def psycopg2_hooks() -> Any:
+    """Return the module for psycopg2 without patching anything, or None if that driver is unwatched."""
+    return require("psycopg2", "psycopg2_hooks.install")

@@ -13,22 +13,35 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, Final
 
 import psycopg
+from psycopg.cursor import Cursor  # a tracing agent can replace `psycopg.Cursor` with a proxy
+from psycopg.cursor_async import AsyncCursor
 from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 from psycopg.sql import Composable
 
 from pycluster.client.patterns.database import statement_hooks
-from pycluster.client.patterns.database.statement_tracking import Actions, track
-from pycluster.client.patterns.database.statements import Effects, classify
-from pycluster.client.patterns.database.transactions import HAS_WRITTEN_SQL, WatchedConnection
+from pycluster.client.patterns.database.dbapi_hooks import unwrap
+from pycluster.client.patterns.database.statement_hooks import Statement, around
+from pycluster.client.patterns.database.statements import Effects
+from pycluster.client.patterns.database.transactions import (
+    HAS_WRITTEN_SQL,
+    READ,
+    WatchedConnection,
+    contained,
+    joined_transactions,
+    plain_reads,
+)
+from pycluster.client.patterns.freshness.loads import process_loads
+from pycluster.client.patterns.freshness.tracker import known_servers
 
 _ATTRIBUTE: Final = "_pycluster_watched"
+_IDLE, _INTRANS = int(TransactionStatus.IDLE), int(TransactionStatus.INTRANS)  # an enum is slow to look up
 _BUSY: Final = frozenset({TransactionStatus.ACTIVE, TransactionStatus.INTRANS, TransactionStatus.INERROR})
 _USABLE: Final = frozenset({TransactionStatus.IDLE, TransactionStatus.INTRANS})
 _SERVER_CURSORS: Final = (psycopg.ServerCursor, psycopg.AsyncServerCursor)
-_UNTRACKED: Final = contextlib.nullcontext()
-_execute: Final[Any] = psycopg.Cursor.execute
-_execute_async: Final[Any] = psycopg.AsyncCursor.execute
+_UNWATCHED: Final = contextlib.nullcontext()
+_execute: Final[Any] = Cursor.execute
+_execute_async: Final[Any] = AsyncCursor.execute
 
 
 class PsycopgConnection(WatchedConnection):
@@ -47,9 +60,15 @@ class PsycopgConnection(WatchedConnection):
             return False
         # In pipeline mode, statements stay uncommitted until the next synchronization point.
         status = connection.pgconn.transaction_status
-        return status in _BUSY or (
-            status == TransactionStatus.IDLE and bool(connection.pgconn.pipeline_status)
-        )
+        return connection.pgconn.pipeline_status != 0 if status == _IDLE else status in _BUSY
+
+    def can_query(self, effects: Effects | None = None) -> bool:
+        if (connection := self._connection()) is None:
+            return False
+        return connection.pgconn.transaction_status in _USABLE and not connection.pgconn.pipeline_status
+
+    def query_value(self, sql: str) -> Any:
+        return query_value(self._connection(), sql)
 
     def is_standby(self) -> bool:
         return (connection := self._connection()) is not None and _is_standby(connection)
@@ -71,6 +90,7 @@ def watch(connection: psycopg.BaseConnection[Any]) -> WatchedConnection:
     """Start watching a connection, unless it is watched, and return its state."""
     watched: WatchedConnection | None = getattr(connection, _ATTRIBUTE, None)
     if watched is None:
+        connection = unwrap(connection)
         watched = vars(connection).setdefault(_ATTRIBUTE, PsycopgConnection(connection))
     return watched
 
@@ -79,14 +99,14 @@ def watch_pool(pool: Any) -> None:
     """Watch every connection that a psycopg_pool pool hands out from now on."""
     if vars(pool).get(_ATTRIBUTE):
         return
-    getconn = pool.getconn
+    getconn, join = pool.getconn, contained(lambda connection: watch(connection).join())
 
     def get(*args: Any, **kwargs: Any) -> Any:
-        watch(connection := getconn(*args, **kwargs)).join()
+        join(connection := getconn(*args, **kwargs))
         return connection
 
     async def get_async(*args: Any, **kwargs: Any) -> Any:
-        watch(connection := await getconn(*args, **kwargs)).join()
+        join(connection := await getconn(*args, **kwargs))
         return connection
 
     pool.getconn = get_async if inspect.iscoroutinefunction(getconn) else get
@@ -107,14 +127,14 @@ async def has_uncommitted_writes_async(connection: psycopg.AsyncConnection[Any])
     return bool(await _query_value_async(connection, HAS_WRITTEN_SQL))
 
 
-def query_value(connection: psycopg.Connection[Any], sql: str) -> Any:
+def query_value(connection: Any, sql: str) -> Any:
     """Return the single value, if any, of a statement that the hooks do not see."""
-    with psycopg.Cursor(connection, row_factory=tuple_row) as cursor:
+    with Cursor(unwrap(connection), row_factory=tuple_row) as cursor:
         return _decode(cursor.fetchall()[0][0]) if _execute(cursor, sql, prepare=False).description else None
 
 
 async def _query_value_async(connection: psycopg.AsyncConnection[Any], sql: str) -> Any:
-    async with psycopg.AsyncCursor(connection, row_factory=tuple_row) as cursor:
+    async with AsyncCursor(unwrap(connection), row_factory=tuple_row) as cursor:
         await _execute_async(cursor, sql, prepare=False)
         return _decode((await cursor.fetchall())[0][0]) if cursor.description else None
 
@@ -127,96 +147,82 @@ def _is_standby(connection: Any) -> bool:
     return not connection.closed and connection.pgconn.parameter_status(b"in_hot_standby") == b"on"
 
 
+@contained
 def _note_unwatched(connection: Any) -> None:
     description = "a psycopg connection that was not passed to `db.watch`"
     statement_hooks.note_unwatched(description, _is_standby(connection))
 
 
-def _next_probe(connection: Any, watched: WatchedConnection, effects: Effects) -> str | None:
-    probe = watched.next_probe(effects)
-    return probe if probe and _can_query(connection) else None
-
-
-def _can_query(connection: Any) -> bool:
-    return connection.pgconn.transaction_status in _USABLE and not connection.pgconn.pipeline_status
-
-
-def _text(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> object:
-    query = args[0] if args else kwargs.get("query", kwargs.get("statement"))
+def _describe(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Statement:
+    sql = args[0] if args else kwargs.get("query", kwargs.get("statement"))
+    parameters = args[1] if len(args) > 1 else kwargs.get("params")
     try:
-        return query.as_bytes(cursor) if isinstance(query, Composable) else query
+        if isinstance(sql, Composable):
+            sql = sql.as_bytes(cursor)
+        elif hasattr(sql, "interpolations"):
+            sql, parameters = _split_template(sql, cursor)
     except Exception:  # psycopg raises the same error when it converts the query
-        return None
+        sql = None
+    is_server_side = isinstance(cursor, _SERVER_CURSORS)
+    return Statement(sql, parameters, None, is_server_side, cursor.name if is_server_side else None)
 
 
-def _track(
-    connection: Any, watched: WatchedConnection, sql: object, args: tuple[Any, ...], kwargs: dict[str, Any]
-) -> Actions[None]:
-    return track(watched, sql, args[1] if len(args) > 1 else kwargs.get("params"), _can_query(connection))
+def _split_template(template: Any, cursor: Any) -> tuple[str, list[object]]:
+    """Return the text and the parameters of a template string."""
+    parts, parameters = list[str](), list[object]()
+    for item in template:
+        if isinstance(item, str):
+            parts.append(item)
+        elif item.format_spec in ("i", "l", "q"):  # an identifier, a literal or SQL
+            parts.append(psycopg.sql.as_string(type(template)(item), cursor))
+        else:
+            parts.append("$1")
+            parameters.append(item.value)
+    return "".join(parts), parameters
 
 
-@contextlib.contextmanager
-def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Iterator[None]:
-    connection = cursor.connection
-    if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
-        _note_unwatched(connection)
-        yield
-        return
-    effects = classify(text := _text(cursor, args, kwargs))
-    while probe := _next_probe(connection, watched, effects):
-        watched.learn(probe, query_value(connection, probe), effects.table)
-    tracking: contextlib.AbstractContextManager[None] = _UNTRACKED
-    if statement_hooks.is_tracked():
-        actions = _track(connection, watched, text, args, kwargs)
-        tracking = statement_hooks.performing(actions, functools.partial(query_value, connection))
-    with tracking:
-        watched.start(effects)
-        if isinstance(cursor, _SERVER_CURSORS):
-            watched.open_cursor(effects, cursor.name)
-        try:
-            yield
-            for sql, learn in watched.checks(effects) if _can_query(connection) else ():
-                learn(query_value(connection, sql))
-        finally:
-            watched.finish(effects)
+def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    """Return the blocking or async context manager that records a statement."""
+    if (watched := getattr(connection := cursor.connection, _ATTRIBUTE, None)) is None:
+        if process_loads:
+            _note_unwatched(connection)
+        return _UNWATCHED
+    actions = around(watched, functools.partial(_describe, cursor, args, kwargs))
+    if isinstance(cursor, AsyncCursor):
+        return statement_hooks.performing_async(actions, functools.partial(_query_value_async, connection))
+    return statement_hooks.performing(actions, functools.partial(query_value, connection))
 
 
-@contextlib.asynccontextmanager
-async def _statement_async(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> AsyncIterator[None]:
-    connection = cursor.connection
-    if (watched := getattr(connection, _ATTRIBUTE, None)) is None:
-        _note_unwatched(connection)
-        yield
-        return
-    effects = classify(text := _text(cursor, args, kwargs))
-    while probe := _next_probe(connection, watched, effects):
-        watched.learn(probe, await _query_value_async(connection, probe), effects.table)
-    tracking: contextlib.AbstractAsyncContextManager[None] = _UNTRACKED
-    if statement_hooks.is_tracked():
-        actions = _track(connection, watched, text, args, kwargs)
-        tracking = statement_hooks.performing_async(
-            actions, functools.partial(_query_value_async, connection)
-        )
-    async with tracking:
-        watched.start(effects)
-        if isinstance(cursor, _SERVER_CURSORS):
-            watched.open_cursor(effects, cursor.name)
-        try:
-            yield
-            for sql, learn in watched.checks(effects) if _can_query(connection) else ():
-                learn(await _query_value_async(connection, sql))
-        finally:
-            watched.finish(effects)
-
-
-def _wrap_execute(method: Any) -> Any:
+def _wrap_execute(method: Any, is_plain: bool = True) -> Any:
     def execute(self: Any, *args: Any, **kwargs: Any) -> Any:
-        with _statement(self, args, kwargs):
+        watched, sql = getattr(self._conn, _ATTRIBUTE, None), args[0] if args and is_plain else None
+        if not process_loads and (
+            watched is None
+            or (
+                type(sql) is str
+                and sql in plain_reads  # `wait` notices if it begins a transaction
+                and watched._name in known_servers
+                and (watched._default_is_snapshot is not None or self._conn._autocommit)
+            )
+        ):
             return method(self, *args, **kwargs)
+        if not (watched and (finish := watched.start_untracked(sql))):
+            with _statement(self, args, kwargs):
+                return method(self, *args, **kwargs)
+        try:
+            return method(self, *args, **kwargs)
+        finally:
+            finish()
 
     async def execute_async(self: Any, *args: Any, **kwargs: Any) -> Any:
-        async with _statement_async(self, args, kwargs):
+        watched = getattr(self._conn, _ATTRIBUTE, None)
+        if not (watched and args and is_plain and (finish := watched.start_untracked(args[0]))):
+            async with _statement(self, args, kwargs):
+                return await method(self, *args, **kwargs)
+        try:
             return await method(self, *args, **kwargs)
+        finally:
+            finish()
 
     return execute, execute_async
 
@@ -227,7 +233,7 @@ def _wrap_copy(method: Any) -> Any:
             yield operation
 
     async def copy_async(self: Any, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
-        async with _statement_async(self, args, kwargs), method(self, *args, **kwargs) as operation:
+        async with _statement(self, args, kwargs), method(self, *args, **kwargs) as operation:
             yield operation
 
     return contextlib.contextmanager(copy), contextlib.asynccontextmanager(copy_async)
@@ -240,7 +246,7 @@ def _wrap_stream(method: Any) -> Any:
 
     async def stream_async(self: Any, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
         async with (
-            _statement_async(self, args, kwargs),
+            _statement(self, args, kwargs),
             contextlib.aclosing(method(self, *args, **kwargs)) as rows,
         ):
             async for row in rows:
@@ -252,37 +258,49 @@ def _wrap_stream(method: Any) -> Any:
 def _wrap_close(method: Any) -> Any:
     """Wrap a server-side cursor's ``close``, to verify that fetching its rows has not written."""
 
+    @contained
     def to_verify(cursor: Any) -> WatchedConnection | None:
         watched: WatchedConnection | None = getattr(cursor.connection, _ATTRIBUTE, None)
-        is_needed = watched is not None and not cursor.closed and watched.should_verify(Effects(reads=True))
-        return watched if is_needed and _can_query(cursor.connection) else None
+        is_needed = watched is not None and not cursor.closed and watched.should_verify(READ)
+        return watched if watched is not None and is_needed and watched.can_query() else None
 
     def close(self: Any) -> None:
         if (watched := to_verify(self)) is not None:
-            watched.learn_written(query_value(self.connection, HAS_WRITTEN_SQL))
-            watched.close_cursor(self.name)
+            with watched.containing():
+                watched.learn_written(query_value(self.connection, HAS_WRITTEN_SQL))
+                watched.close_cursor(self.name)
         method(self)
 
     async def close_async(self: Any) -> None:
         if (watched := to_verify(self)) is not None:
-            watched.learn_written(await _query_value_async(self.connection, HAS_WRITTEN_SQL))
-            watched.close_cursor(self.name)
+            with watched.containing():
+                watched.learn_written(await _query_value_async(self.connection, HAS_WRITTEN_SQL))
+                watched.close_cursor(self.name)
         await method(self)
 
     return close, close_async
 
 
+def _observe(connection: Any) -> None:
+    # Most exchanges leave the transaction as it was.
+    if (watched := getattr(connection, _ATTRIBUTE, None)) is not None and (
+        connection.pgconn.transaction_status != (_INTRANS if watched._is_open else _IDLE)
+        or connection.pgconn.pipeline_status
+        or (watched._is_open and (watched, watched._number) not in joined_transactions.get())
+    ):
+        watched.observe()
+
+
+@contained
+def _record(effects: Effects, owner: Any) -> None:
+    if (watched := getattr(getattr(owner, "_conn", owner), _ATTRIBUTE, None)) is not None:
+        watched.start(effects)
+        watched.finish(effects)
+
+
 def _wrap_control(method: Any, effects: Effects | None = None) -> Any:
     """Wrap a method of a connection or a pipeline that can begin or end a transaction."""
-
-    def report(owner: Any) -> None:
-        if (watched := getattr(getattr(owner, "_conn", owner), _ATTRIBUTE, None)) is None:
-            return
-        if effects is None:
-            watched.observe()
-        else:
-            watched.start(effects)
-            watched.finish(effects)
+    report = _observe if effects is None else functools.partial(_record, effects)
 
     def control(self: Any, *args: Any, **kwargs: Any) -> Any:
         try:
@@ -299,28 +317,27 @@ def _wrap_control(method: Any, effects: Effects | None = None) -> Any:
     return control, control_async
 
 
-def _install() -> None:
-    cursors, connections = (
-        (psycopg.Cursor, psycopg.AsyncCursor),
-        (psycopg.Connection, psycopg.AsyncConnection),
-    )
+def install() -> None:
+    """Wrap the methods that send statements and end transactions."""
+    cursors, connections = (Cursor, AsyncCursor), (psycopg.Connection, psycopg.AsyncConnection)
     wrappers: list[tuple[tuple[type, type], str, Callable[[Any], Any]]] = [
         (cursors, "execute", _wrap_execute),
         (cursors, "executemany", _wrap_execute),
         (cursors, "copy", _wrap_copy),
         (cursors, "stream", _wrap_stream),
-        (_SERVER_CURSORS, "execute", _wrap_execute),
+        (_SERVER_CURSORS, "execute", functools.partial(_wrap_execute, is_plain=False)),
         (_SERVER_CURSORS, "close", _wrap_close),
         (connections, "wait", _wrap_control),  # every exchange with the server passes through it
         (connections, "commit", functools.partial(_wrap_control, effects=Effects(commits=True))),
         (connections, "tpc_commit", functools.partial(_wrap_control, effects=Effects(writes=True))),
-        ((psycopg.Pipeline, psycopg.AsyncPipeline), "__exit__", _wrap_control),
+        (
+            (psycopg.Pipeline, psycopg.AsyncPipeline),
+            "__exit__",
+            functools.partial(_wrap_control, effects=Effects()),
+        ),
     ]
     for classes, name, wrap in wrappers:
         for is_async, owner in enumerate(classes):
             attribute = name.replace("__exit__", "__aexit__") if is_async else name
             method = getattr(owner, attribute)
             setattr(owner, attribute, functools.wraps(method)(wrap(method)[is_async]))
-
-
-_install()

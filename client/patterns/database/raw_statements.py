@@ -12,6 +12,7 @@ from pycluster.client.patterns.database import statement_hooks
 from pycluster.client.patterns.database.dbapi_hooks import find_watched, is_recorded
 from pycluster.client.patterns.database.references import find_references
 from pycluster.client.patterns.database.statements import classify
+from pycluster.client.patterns.database.transactions import contained
 from pycluster.client.patterns.freshness.loads import process_loads
 
 _ASYNCPG_METHODS: Final = (
@@ -21,7 +22,6 @@ _ASYNCPG_METHODS: Final = (
 _ENDS_TRANSACTION: Final = re.compile(r"\s*(?:commit|rollback)\s*;?\s*\Z", re.IGNORECASE).match
 
 
-@functools.cache
 def install_for_asyncpg() -> None:
     """Wrap the methods of asyncpg's connections and prepared statements."""
     from asyncpg import Connection
@@ -39,7 +39,6 @@ def install_for_asyncpg() -> None:
     _wrap(PreparedStatement, _ASYNCPG_METHODS, note_prepared)
 
 
-@functools.cache
 def install_for_pg8000() -> None:
     """Wrap the methods that all of pg8000's interfaces send their statements with."""
     from pg8000.core import CoreConnection
@@ -54,17 +53,19 @@ def install_for_pg8000() -> None:
 def _note(driver: str, connection: object, sql: object, is_standby: bool) -> None:
     if isinstance(sql, str) and _ENDS_TRANSACTION(sql):
         return
-    # A handler of a pool's events can select a tenant's schema.
-    if (watched := find_watched(connection)) is not None and classify(sql).sets_path:
-        watched.forget_search_path()
+    # A handler of a pool's events can select a tenant's schema, and SQLAlchemy an isolation level.
+    if (watched := find_watched(connection)) is not None:
+        watched.note_settings(classify(sql))
     if process_loads and find_references(sql) is not None:
         statement_hooks.note_unwatched(statement_hooks.without_orm(driver), is_standby)
 
 
 def _wrap(owner: type, names: Iterable[str], note: Callable[[Any, tuple[Any, ...]], None]) -> None:
+    note = contained(note)
+
     def wrap(method: Any) -> Any:
         def send(self: Any, /, *args: Any, **kwargs: Any) -> Any:
-            if not is_recorded.get():
+            if not is_recorded.get() and (process_loads or find_watched(self)):
                 note(self, args)
             return method(self, *args, **kwargs)
 

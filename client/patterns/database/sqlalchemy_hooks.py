@@ -1,4 +1,4 @@
-"""Watches SQLAlchemy's PostgreSQL connections and all sessions. Importing this module installs the hooks."""
+"""Watches SQLAlchemy's PostgreSQL connections and all sessions."""
 
 from __future__ import annotations
 
@@ -18,14 +18,21 @@ from pycluster.client.patterns.database import (
     statement_hooks,
     transactions,
 )
-from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg
-from pycluster.client.patterns.database.statements import classify
-from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, WRITING, WatchedConnection
-from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg, unwrap
+from pycluster.client.patterns.database.transactions import (
+    CURRENT,
+    SNAPSHOT,
+    WRITING,
+    WatchedConnection,
+    contained,
+    hook_failed,
+)
+from pycluster.client.patterns.freshness.loads import process_loads, running_loads
 from pycluster.client.patterns.freshness.recording import recordings
 from pycluster.client.patterns.freshness.tracker import TransactionState, known_databases
 
 _KEY: Final = "_pycluster_watched"
+_EXECUTE_METHODS: Final = ("do_execute", "do_executemany", "do_execute_no_params")
 _STALE_OBJECT: Final = (
     "its loader got a {} from the identity map of a Session that had loaded it earlier; open a new Session "
     "in the loader, or select columns"
@@ -54,43 +61,44 @@ def _connections_of(session: Session) -> set[Connection]:
 
 
 def _watch(connection: Connection) -> WatchedConnection | None:
-    if connection.dialect.name != "postgresql" or connection.closed or connection.invalidated:
+    # The public `connection.connection` would reconnect an invalidated connection.
+    if (pooled := connection._dbapi_connection) is None or connection.dialect.name != "postgresql":
         return None
-    watched = _watch_pooled(connection.connection)
-    if isinstance(watched, DbapiConnection):
-        _wrap_dialect(connection.dialect)
+    watched: WatchedConnection | None = pooled.info.get(_KEY) or (
+        _watch_pooled(pooled) if pooled.is_valid else None
+    )
+    if _KEY not in vars(connection.dialect) and isinstance(watched, DbapiConnection):
+        _wrap_dialect(connection.dialect, watched.has_driver_hooks)
     return watched
 
 
-def _watch_pooled(pooled: Any) -> WatchedConnection:
+def _watch_pooled(pooled: Any) -> WatchedConnection | None:
     watched: WatchedConnection | None = pooled.info.get(_KEY)
     if watched is None:
         watched = pooled.info[_KEY] = drivers.watch(pooled.dbapi_connection, pooled.driver_connection)
     return watched
 
 
-def _wrap_dialect(dialect: Any) -> None:
+def _wrap_dialect(dialect: Any, has_driver_hooks: bool) -> None:
     """Record the statements and commits of another driver. No event is sent after a commit."""
-    if vars(dialect).get(_KEY):
-        return
     setattr(dialect, _KEY, True)
 
-    def execute(method: Any, cursor: Any, statement: str, *args: Any, **kwargs: Any) -> Any:
-        context = kwargs.get("context", args[-1] if args else None)
-        connection = getattr(context, "root_connection", None)
-        watched = connection and _watch(connection)
-        if not isinstance(watched, DbapiConnection) or watched.has_driver_hooks:
-            return method(cursor, statement, *args, **kwargs)
-        with watched.statement(classify(statement), cursor, statement, args[0] if args else None):
-            return method(cursor, statement, *args, **kwargs)
+    watch = contained(_watch)
+
+    def execute(method: Any, cursor: Any, *args: Any, **kwargs: Any) -> Any:
+        connection = getattr(kwargs.get("context", args[-1]), "root_connection", None)
+        watched = connection and watch(connection)
+        if not isinstance(watched, DbapiConnection):
+            return method(cursor, *args, **kwargs)
+        return watched.send(cursor, "execute", method, (cursor, *args), kwargs)
 
     def end_transaction(method: Any, pooled: Any) -> None:
         info = getattr(pooled, "info", None)  # a detached connection has no `driver_connection`
         try:
             method(pooled)
         finally:
-            if isinstance(info, dict) and _KEY in info:
-                info[_KEY].observe()
+            if isinstance(info, dict) and (watched := info.get(_KEY)) is not None:
+                watched.observe()
 
     def commit_prepared(method: Any, *args: Any, **kwargs: Any) -> None:
         try:
@@ -98,25 +106,31 @@ def _wrap_dialect(dialect: Any) -> None:
         finally:
             transactions.record_commit()
 
-    for name in ("do_execute", "do_executemany", "do_execute_no_params"):
+    for name in () if has_driver_hooks else _EXECUTE_METHODS:
         setattr(dialect, name, functools.partial(execute, getattr(dialect, name)))
     for name in ("do_commit", "do_rollback"):
         setattr(dialect, name, functools.partial(end_transaction, getattr(dialect, name)))
     dialect.do_commit_twophase = functools.partial(commit_prepared, dialect.do_commit_twophase)
 
 
+@contained
+def _on_connect(dialect: Any, _record: Any, _args: Any, options: dict[str, Any]) -> None:
+    if dialect.driver == "psycopg2" and (hooks := drivers.psycopg2_hooks()) is not None:
+        hooks.add_factory(options)
+
+
 def _on_checkout(_dbapi_connection: Any, record: Any, _proxy: Any) -> None:
     """Watch a connection before other handlers use it. This also covers ``Engine.raw_connection()``."""
-    driver = record.driver_connection
+    if _KEY not in record.info:
+        _watch_checked_out(record)
+
+
+@contained
+def _watch_checked_out(record: Any) -> None:
+    driver = unwrap(record.driver_connection)
     is_known = type(driver).__module__.startswith(("asyncpg.", "pg8000."))
     if is_known or is_psycopg(driver) or hasattr(driver, "pgconn_ptr"):
         _watch_pooled(record)
-
-
-def _on_begin(connection: Connection) -> None:
-    if _watch(connection) is not None:
-        reference = weakref.ref(connection)
-        transactions.join(reference, functools.partial(_report_connection, reference))
 
 
 def _report_connection(reference: weakref.ref[Connection]) -> TransactionState | None:
@@ -134,10 +148,16 @@ def _is_snapshot(bind: Engine | Connection) -> bool:
     return transactions.is_snapshot_level(level or getattr(bind.dialect, "default_isolation_level", None))
 
 
-def _on_execute(connection: Any, _cursor: Any, sql: str, parameters: Any, context: Any, _many: bool) -> None:
+def _on_execute(_cursor: Any, sql: str, *args: Any) -> None:
+    if process_loads and (context := args[-1]) is not None:
+        _note_execution(sql, args[0] if len(args) > 1 else None, context)
+
+
+@contained
+def _note_execution(sql: str, parameters: Any, context: Any) -> None:
     """Record a loader's equalities, and the tables that its ``schema_translate_map`` substitutes."""
-    if connection.dialect.name != "postgresql":
-        statement_hooks.note_unwatched(f"a {connection.dialect.name} database")
+    if context.dialect.name != "postgresql":
+        statement_hooks.note_unwatched(f"a {context.dialect.name} database")
     elif recordings():
         equalities.announce(sql, parameters, functools.partial(_find_conditions, context))
     for load in running_loads.get():
@@ -153,8 +173,11 @@ def _find_conditions(context: Any) -> equalities.Conditions:
 
 
 def _join_session(session: Session, _cause: object = None) -> None:
-    reference = weakref.ref(session)
-    transactions.join(reference, functools.partial(_report_session, reference))
+    try:
+        if (reference := weakref.ref(session)) not in transactions.joined_transactions.get():
+            transactions.join(reference, functools.partial(_report_session, reference))
+    except Exception:
+        hook_failed()
 
 
 def _report_session(reference: weakref.ref[Session]) -> TransactionState | None:
@@ -170,28 +193,36 @@ def _report_session(reference: weakref.ref[Session]) -> TransactionState | None:
     return max((watched.report() or CURRENT for watched in states if watched is not None), default=CURRENT)
 
 
-def _wrap_identity_map() -> None:
+@contained
+def _check_object(identity: tuple[Any, Any], found: object) -> None:
     """Detect a loader that gets an object from before its load. Queries do not refresh such an object."""
+    for load in running_loads.get():
+        if identity not in load.fresh_objects:
+            state = None if found is None else instance_state(found)
+            if state is None or state.dict.keys().isdisjoint(state.manager):  # missing or expired
+                load.fresh_objects.add(identity)
+            else:
+                load.reject(_STALE_OBJECT.format(type(found).__name__))
+
+
+def install_for_loads() -> None:
+    """Check the objects that a loader gets, and exclude the queries that set up a connection."""
     identity_map: Any = type(Session().identity_map)  # its name differs between versions
     get = identity_map.get
 
     @functools.wraps(get)
     def get_and_check(self: Any, key: Any, default: Any = None) -> Any:
         found = get(self, key, default)
-        for load in running_loads.get():
-            if (self, key) in load.fresh_objects:
-                continue
-            state = None if found is default else instance_state(found)
-            if state is None or state.dict.keys().isdisjoint(state.manager):  # missing or expired
-                load.fresh_objects.add((self, key))
-            else:
-                load.problem = _STALE_OBJECT.format(type(found).__name__)
+        if process_loads:
+            _check_object((self, key), None if found is default else found)
         return found
 
     identity_map.get = get_and_check
+    Engine.raw_connection = statement_hooks.untracked(Engine.raw_connection)  # type: ignore[method-assign]
 
 
-def _record_engines() -> None:
+def install_for_recordings() -> None:
+    """Record the databases of all engines."""
     initialize = Engine.__init__
 
     @functools.wraps(initialize)
@@ -200,16 +231,30 @@ def _record_engines() -> None:
         _record_engine(self)
 
     Engine.__init__ = initialize_and_record  # type: ignore[method-assign]
+    for engine in transactions.instances_of(Engine):
+        if hasattr(engine, "url"):
+            _record_engine(engine)
 
 
+@contained
 def _record_engine(engine: Engine) -> None:
     known_databases.update(database_names([engine]) or [""])
 
 
-def _install() -> None:
-    _wrap_identity_map()
-    _record_engines()
-    initialize = Session.__init__
+def install() -> None:
+    """Watch all sessions, engines and pools."""
+    initialize, begin = Session.__init__, RootTransaction.__init__
+
+    # A listener for `begin` would make every statement of the process dispatch all connection events.
+    @functools.wraps(begin)
+    def join_and_begin(self: RootTransaction, connection: Connection) -> None:
+        try:
+            if _watch(connection) is not None:
+                reference = weakref.ref(connection)
+                transactions.join(reference, functools.partial(_report_connection, reference))
+        except Exception:
+            hook_failed()
+        begin(self, connection)
 
     # The task that creates a session takes part in its transactions, even if child tasks run the statements.
     @functools.wraps(initialize)
@@ -217,21 +262,16 @@ def _install() -> None:
         initialize(self, *args, **kwargs)
         _join_session(self)
 
+    RootTransaction.__init__ = join_and_begin  # type: ignore[method-assign]
     Session.__init__ = initialize_and_join  # type: ignore[method-assign]
     event.listen(Session, "after_transaction_create", _join_session)
     event.listen(Session, "before_attach", _join_session)
-    event.listen(Engine, "before_cursor_execute", _on_execute)
-    Engine.raw_connection = statement_hooks.untracked(Engine.raw_connection)  # type: ignore[method-assign]
+    for name in _EXECUTE_METHODS:
+        event.listen(Engine, name, _on_execute)
+    event.listen(Engine, "do_connect", _on_connect)
     event.listen(Pool, "checkout", _on_checkout)
-    event.listen(Engine, "begin", _on_begin)
-    event.listen(Engine, "begin_twophase", lambda connection, _xid: _on_begin(connection))
     for existing in transactions.instances_of(Engine, RootTransaction, *RootTransaction.__subclasses__()):
-        if isinstance(existing, Engine) and hasattr(existing, "url"):
-            _record_engine(existing)
         if getattr(existing, "is_active", False) and (watched := _watch(existing.connection)):
             watched.adopt()
         elif hasattr(existing, "dialect") and existing.dialect.name == "postgresql":
             transactions.record_commit()
-
-
-_install()

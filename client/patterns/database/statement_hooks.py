@@ -1,16 +1,88 @@
-"""The steps that every driver's hooks run around a statement, to record the tables that a load reads."""
+"""The steps that every driver's hooks run around a statement."""
 
 from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from typing import Any
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator
+from typing import Any, NamedTuple
 
 from pycluster.client.patterns.database import thread_hooks
-from pycluster.client.patterns.database.statement_tracking import Actions, CacheCall
+from pycluster.client.patterns.database.statement_tags import UncacheableError
+from pycluster.client.patterns.database.statement_tracking import (
+    Actions,
+    CacheCall,
+    in_savepoint,
+    one_query,
+    track,
+)
+from pycluster.client.patterns.database.statements import UNKNOWN, Effects, classify
+from pycluster.client.patterns.database.transactions import WatchedConnection, contained
 from pycluster.client.patterns.freshness.loads import process_loads, running_loads
-from pycluster.client.patterns.freshness.recording import reject_recordings
+from pycluster.client.patterns.freshness.recording import discard_recordings, reject_recordings
+
+
+class Statement(NamedTuple):
+    """A statement that the application is about to send.
+
+    Attributes:
+        sql: Its text.
+        parameters: Its parameters.
+        effects: Its effects, unless they follow from the text.
+        has_cursor: Whether it declares a server-side cursor.
+        cursor_key: The key for ``WatchedConnection.open_cursor``.
+    """
+
+    sql: object
+    parameters: object = None
+    effects: Effects | None = None
+    has_cursor: bool = False
+    cursor_key: Hashable | None = None
+
+
+def around(watched: WatchedConnection, describe: Callable[[], Statement]) -> Actions[None]:
+    """Record a statement. Close the generator if the statement fails."""
+    try:
+        yield from _around(watched, describe)
+    except BaseException:
+        discard_recordings()  # the loader may handle the error, and return a fallback
+        raise
+
+
+def _around(watched: WatchedConnection, describe: Callable[[], Statement]) -> Actions[None]:
+    statement, effects, confirm = Statement(None), UNKNOWN, None
+    with watched.containing():
+        statement = describe()
+        effects = statement.effects or classify(statement.sql)
+        watched.observe()
+        while watched.can_query(effects) and (probe := watched.next_probe(effects)):
+            watched.learn(probe, (yield from _probe(watched, probe)), effects.table)
+        if is_tracked():
+            if (probe := watched.name_probe(effects)) is not None:
+                watched.learn(probe, (yield probe))
+            confirm = yield from track(watched, statement.sql, statement.parameters, watched.can_query())
+    with watched.containing():
+        watched.start(effects)
+        if statement.has_cursor:
+            watched.open_cursor(effects, statement.cursor_key)
+    try:
+        yield None
+        with watched.containing():
+            for sql, learn in watched.checks(effects) if watched.can_query() else ():
+                learn((yield sql))
+    finally:
+        watched.finish(effects)
+    with watched.containing():
+        yield from confirm or ()
+
+
+def _probe(watched: WatchedConnection, sql: str) -> Actions[Any]:
+    if sql.startswith("SHOW"):  # it needs no privilege
+        return (yield sql)
+    try:
+        return (yield from in_savepoint(watched, one_query(sql)))
+    except UncacheableError:  # without the catalog, a write counts as one to all tables
+        return None
 
 
 def is_tracked() -> bool:
@@ -20,6 +92,7 @@ def is_tracked() -> bool:
     return bool(running_loads.get() or (process_loads and thread_hooks.check_thread()))
 
 
+@contained
 def note_unwatched(connection: str, is_standby: bool = False) -> None:
     """Record that the caller uses a connection whose statements cannot be tracked."""
     if is_tracked():
@@ -38,6 +111,8 @@ def untracked(connect: Callable[..., Any]) -> Callable[..., Any]:
 
     @functools.wraps(connect)
     def connect_untracked(*args: Any, **kwargs: Any) -> Any:
+        if not process_loads:
+            return connect(*args, **kwargs)
         token = thread_hooks.is_connecting.set(True)
         try:
             return connect(*args, **kwargs)

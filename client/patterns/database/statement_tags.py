@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import datetime
+import decimal
+import uuid
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from pycluster.client.patterns.database.relations import Reads
 from pycluster.client.patterns.freshness.column_values import Kind
@@ -10,6 +14,9 @@ from pycluster.client.patterns.freshness.recording import Keys, group_keys
 from pycluster.client.patterns.freshness.rows import Dependency, Selection
 from pycluster.client.patterns.freshness.subscription import DEFINITIONS, FollowedTable, Subscription
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
+
+_PLAIN_TYPES: Final = frozenset({type(None), bool, int, str, decimal.Decimal, uuid.UUID, datetime.date})
+"""Any other type, such as a subclass or an enum, can have a custom adapter, unless it is the driver's own."""
 
 Followed = list[tuple[FollowedTable, str | None]]
 """Followed tables, each with the ``Table.reference`` that equalities may narrow."""
@@ -67,9 +74,14 @@ def ddl_keys(subscription: Subscription, tables: Followed) -> Keys:
 
 def _tags(tracker: FreshnessTracker, table: FollowedTable, equalities: Sequence[Selection]) -> list[bytes]:
     conditions = [one for found in equalities for one in found.conditions if one.column in table.columns]
+    conditions = [one for one in conditions if all(map(_is_plain, one.value))]
     # Only one condition counts. A key is likely to select fewer rows than a flag or a status.
     conditions.sort(
         key=lambda one: (table.columns[one.column] not in (Kind.INTEGER, Kind.UUID), len(one.value))
     )
     selection = Selection(table.name, tuple(conditions))
     return Dependency(tracker, selection, tuple(one.value for one in conditions)).tags(table) or [table.tag]
+
+
+def _is_plain(value: object) -> bool:
+    return type(value) in _PLAIN_TYPES or type(value).__module__.startswith(("asyncpg.", "psycopg."))

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import collections
 import contextlib
+import datetime
 import json
+import logging
 import time
-from collections.abc import Generator, Hashable, Mapping, Sequence
+from collections.abc import Generator, Hashable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 import attrs
@@ -26,7 +28,7 @@ from pycluster.client.patterns.database.statement_tags import (
     followed_tables,
 )
 from pycluster.client.patterns.database.transactions import WatchedConnection
-from pycluster.client.patterns.freshness.loads import enclosing_loads
+from pycluster.client.patterns.freshness.loads import calling_line, enclosing_loads
 from pycluster.client.patterns.freshness.recording import (
     ROW_TAGS_MAX,
     Keys,
@@ -40,6 +42,8 @@ from pycluster.client.patterns.freshness.recording import (
 from pycluster.client.patterns.freshness.rows import Selection
 from pycluster.client.patterns.steps.runners import LoopUnavailableError, Runner
 from pycluster.client.patterns.steps.steps import Steps
+
+log = logging.getLogger(__name__)
 
 R = TypeVar("R")
 
@@ -82,14 +86,17 @@ class _Shape:
 
 
 _shapes: dict[Hashable, _Shape] = {}
+_warned_about_time: set[str] = set()
 
 
-def track(watched: WatchedConnection, sql: object, parameters: object, can_query: bool) -> Actions[None]:
-    """Track one statement of a loader. Close the generator if the statement fails."""
+def track(
+    watched: WatchedConnection, sql: object, parameters: object, can_query: bool
+) -> Actions[Actions[None] | None]:
+    """Track a loader's next statement. Return the actions to perform once it has succeeded, if any."""
     if (references := find_references(sql)) is None:
-        return
+        return None
     statement, running = _Statement(watched, references), recordings()
-    try:
+    with _rejecting():
         if not can_query:
             raise UncacheableError(
                 "its loader has used a pipeline, a busy connection or a failed transaction"
@@ -100,16 +107,47 @@ def track(watched: WatchedConnection, sql: object, parameters: object, can_query
             )
         yield from statement.check_declared()
         if running:
-            conditions = equalities.take(sql, parameters)
-            _check(watched, running, references.doubt or _parameter_doubt(parameters, conditions.texts))
-            yield from statement.record(running, conditions.selections)
+            conditions, values = equalities.take(sql, parameters), _flatten(parameters)
+            _check(watched, running, references.doubt or _parameter_doubt(values, conditions.texts))
+            _warn_about_current_time(running[-1], values)
+            return (yield from statement.record(running, conditions.selections))
+    return None
+
+
+def in_savepoint(watched: WatchedConnection, queries: Queries[R]) -> Actions[R]:
+    """Run queries on the application's connection. A failure does not abort its transaction."""
+    has_savepoint = False
+    try:
+        if watched.in_transaction() or not watched.is_autocommit():
+            yield "SAVEPOINT pycluster"
+            has_savepoint = True
+        result = yield from queries
+        if has_savepoint:
+            yield "RELEASE pycluster"
+        return result
+    except Exception as exc:  # each driver has its own classes
+        if watched.is_closed():
+            raise  # the application's statement would fail with a less specific error
+        if has_savepoint:
+            yield "ROLLBACK TO pycluster"
+            yield "RELEASE pycluster"
+        reason = str(exc).partition("\n")[0]
+        raise UncacheableError(f"its tables could not be looked up: {reason}") from exc
+
+
+def one_query(sql: str) -> Queries[Any]:
+    """Run a query, and return its value."""
+    return (yield sql)
+
+
+@contextlib.contextmanager
+def _rejecting() -> Iterator[None]:
+    try:
+        yield
     except (UncacheableError, LoopUnavailableError) as exc:
         reject_recordings(str(exc))
     except ClusterError as exc:
         reject_recordings(f"its dependencies could not be recorded: {exc}")
-    except BaseException:
-        discard_recordings()  # the loader may handle the error, and return a fallback
-        raise
 
 
 def _check(watched: WatchedConnection, running: Sequence[Recording], doubt: str) -> None:
@@ -123,21 +161,44 @@ def _check(watched: WatchedConnection, running: Sequence[Recording], doubt: str)
         raise UncacheableError(doubt)
 
 
-def _parameter_doubt(parameters: object, texts: Sequence[object]) -> str:
-    exempt = collections.Counter(one for one in texts if isinstance(one, str))
+def _flatten(parameters: object) -> list[Any]:
     values: list[Any] = list(parameters.values()) if isinstance(parameters, Mapping) else [parameters]
     for value in values:
         if isinstance(value, (list, tuple)) or type(value).__name__.endswith("Multirange"):
             values += value
-        elif isinstance(value, str):
+        elif hasattr(type(value), "lower_inc"):  # each driver has its own class for ranges
+            values += value.lower, value.upper
+    return values
+
+
+def _parameter_doubt(values: Sequence[object], texts: Sequence[object]) -> str:
+    exempt = collections.Counter(one for one in texts if isinstance(one, str))
+    for value in values:
+        if isinstance(value, str):
             exempt[value] -= 1
             if exempt[value] < 0 and RELATIVE_TIMES(value):
                 return "a parameter of its query may be a relative time, such as 'now' or 'today'"
-        elif hasattr(type(value), "lower_inc"):  # each driver has its own class for ranges
-            values += value.lower, value.upper
         elif type(value).__name__ == "AsIs":
             return "a parameter of its query is SQL"
     return ""
+
+
+def _warn_about_current_time(load: Recording, values: Sequence[object]) -> None:
+    """Warn about a time from after the start of the load, which therefore is not an argument of the call."""
+    times = [one for one in values if isinstance(one, datetime.datetime)]
+    if not times or load.name in _warned_about_time:
+        return
+    now = datetime.datetime.now(datetime.UTC)
+    elapsed = datetime.timedelta(microseconds=(time.monotonic_ns() - load.started_ns) // 1_000)
+    naive = now.replace(tzinfo=None), now.astimezone().replace(tzinfo=None)
+    clocks = ((one, clock) for one in times for clock in (naive if one.utcoffset() is None else (now,)))
+    if any(clock - elapsed <= one <= clock for one, clock in clocks):
+        _warned_about_time.add(load.name)
+        log.warning(
+            "%s passes the current time to a query%s, but its result stays cached as time passes; use a "
+            "short TTL, or pass a rounded time as an argument",
+            *(load.name, calling_line()),
+        )
 
 
 class _Statement:
@@ -164,8 +225,10 @@ class _Statement:
                         "be stale; add the table, or use `depends=db`"
                     )
 
-    def record(self, running: Sequence[Recording], found: Sequence[Selection]) -> Actions[None]:
-        """Add the query's tags to the recordings, and run it. Raises UncacheableError."""
+    def record(
+        self, running: Sequence[Recording], found: Sequence[Selection]
+    ) -> Actions[Actions[None] | None]:
+        """Add the query's tags to the recordings. Returns like :func:`track`. Raises UncacheableError."""
         last = running[-1]
         subscription = last.subscription
         if self._references.has_outer_or or max(len(one.versions) for one in running) >= ROW_TAGS_MAX:
@@ -181,8 +244,7 @@ class _Statement:
             ddl = [one for one in needed if one in shape.ddl_versions]
             if not is_complete or all(versions[one] == shape.ddl_versions[one] for one in ddl):
                 _add(running, keys, versions)
-                yield None
-                return
+                return None
             _shapes.pop(key, None)
             shape = yield from self._shape(key)
             tables = followed_tables(shape.reads, subscription)
@@ -191,23 +253,29 @@ class _Statement:
         pairs = ((one, index) for part in (keys, ddl_tags) for index, group in part.items() for one in group)
         versions = yield from _read_versions(running, group_keys(pairs))
         _add(running, keys, versions)
-        yield None
-        # A query that has succeeded names only relations that exist, so this lookup cannot miss one.
-        current_key = yield from self._shape_key(subscription.stamp, rereads_path=True)
-        if current_key != key or (yield from self._look_up()) != shape.reads:
-            _shapes.pop(key, None)
-            discard_recordings()
-        elif all(one in versions for one in _with_leases(last, ddl_tags)):
-            shape.ddl_versions = {one: versions[one] for one in _with_leases(last, ddl_tags)}
+
+        def confirm() -> Actions[None]:
+            # A query that has succeeded names only relations that exist, so this lookup cannot miss one.
+            with _rejecting():
+                current_key = yield from self._shape_key(subscription.stamp, rereads_path=True)
+                if current_key != key or (yield from self._look_up()) != shape.reads:
+                    _shapes.pop(key, None)
+                    discard_recordings()
+                elif all(one in versions for one in _with_leases(last, ddl_tags)):
+                    shape.ddl_versions = {one: versions[one] for one in _with_leases(last, ddl_tags)}
+
+        return confirm()
 
     def _shape_key(self, stamp: bytes, rereads_path: bool = False) -> Actions[Hashable]:
         watched = self._watched
         if (path := watched.search_path) is None or rereads_path:
-            path = watched.search_path = tuple(json.loads((yield from self._run(_one(_PATH_SQL)))))
+            path = watched.search_path = tuple(
+                json.loads((yield from in_savepoint(watched, one_query(_PATH_SQL))))
+            )
         setting, path = path[0], path[1:]
         self._path = tuple(schema for schema in path if not schema.startswith("pg_temp_"))
         if self._path != path:
-            names = json.loads((yield from self._run(_one(_TEMPORARY_SQL))))
+            names = json.loads((yield from in_savepoint(watched, one_query(_TEMPORARY_SQL))))
             if not self._references.words.isdisjoint(names):
                 raise UncacheableError("its query may read a temporary table")
         return stamp, watched.database_name(), watched.is_standby(), setting, self._path, self._references
@@ -222,32 +290,7 @@ class _Statement:
         return shape
 
     def _look_up(self) -> Actions[Reads]:
-        return self._run(find_reads(self._references, self._path))
-
-    def _run(self, queries: Queries[R]) -> Actions[R]:
-        """Run queries on the loader's connection. A failure does not abort its transaction."""
-        has_savepoint = False
-        try:
-            if self._watched.in_transaction() or not self._watched.is_autocommit():
-                yield "SAVEPOINT pycluster"
-                has_savepoint = True
-            result = yield from queries
-            if has_savepoint:
-                yield "RELEASE pycluster"
-            return result
-        except Exception as exc:  # each driver has its own classes
-            if self._watched.is_closed():
-                raise  # the application's statement would fail with a less specific error
-            if has_savepoint:
-                with contextlib.suppress(Exception):  # the application's statement reports a lost connection
-                    yield "ROLLBACK TO pycluster"
-                    yield "RELEASE pycluster"
-            reason = str(exc).partition("\n")[0]
-            raise UncacheableError(f"its tables could not be looked up: {reason}") from exc
-
-
-def _one(sql: str) -> Queries[Any]:
-    return (yield sql)
+        return in_savepoint(self._watched, find_reads(self._references, self._path))
 
 
 def _with_leases(recording: Recording, keys: Keys) -> list[bytes]:

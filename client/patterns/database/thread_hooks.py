@@ -17,6 +17,7 @@ from pycluster.client.patterns.freshness.loads import (
     Load,
     detached_loads,
     enclosing_loads,
+    running_loads,
     spawning_loads,
 )
 from pycluster.client.patterns.freshness.recording import Recording
@@ -43,7 +44,6 @@ def check_thread() -> bool:
     return any(load.declared for load in loads)
 
 
-@functools.cache
 def install() -> None:
     """Wrap the functions that start threads and jobs. They only pass the caller's loads along."""
     start = threading.Thread.start
@@ -52,13 +52,12 @@ def install() -> None:
     def start_marked(self: threading.Thread) -> None:
         if (running := enclosing_loads()) and not is_connecting.get():
             setattr(self, THREAD_ATTRIBUTE, running)
-        start(self)
+        _without_loads(start, self)
 
     threading.Thread.start = start_marked  # type: ignore[method-assign]
     ThreadPoolExecutor.submit = _marking_jobs(ThreadPoolExecutor.submit)  # type: ignore[method-assign]
 
 
-@functools.cache
 def install_for_gevent() -> None:
     """Pass the caller's loads along to the greenlets that it spawns."""
     from gevent import Greenlet
@@ -71,7 +70,6 @@ def install_for_gevent() -> None:
     Greenlet.add_spawn_callback(mark)
 
 
-@functools.cache
 def install_for_gevent_threads() -> None:
     """Pass the caller's loads along to the jobs of gevent's pools of native threads."""
     from gevent.threadpool import ThreadPool
@@ -79,7 +77,6 @@ def install_for_gevent_threads() -> None:
     ThreadPool.spawn = _marking_jobs(ThreadPool.spawn)
 
 
-@functools.cache
 def reject_calls(module: str, class_name: str, *method_names: str) -> None:
     """Wrap the methods that pass work to another process, whose statements no hook can see."""
 
@@ -116,6 +113,16 @@ def _reject(loads: Sequence[Load], problem: str) -> None:
 def _run_marked(running: Sequence[Load], function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     setattr(thread := threading.current_thread(), THREAD_ATTRIBUTE, running)
     try:
-        return function(*args, **kwargs)
+        return _without_loads(function, *args, **kwargs)
     finally:
         setattr(thread, THREAD_ATTRIBUTE, ())
+
+
+def _without_loads(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Hide the context's loads. In free-threaded Python, a pool's thread inherits them, and outlives them."""
+    loads, connecting = running_loads.set(()), is_connecting.set(False)
+    try:
+        return function(*args, **kwargs)
+    finally:
+        running_loads.reset(loads)
+        is_connecting.reset(connecting)

@@ -7,20 +7,23 @@ follows its database. A commit in another database only causes an unnecessary wa
 from __future__ import annotations
 
 import abc
+import contextlib
 import functools
 import gc
 import json
+import logging
+import sys
 import time
 import weakref
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from contextvars import ContextVar
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, ParamSpec, TypeAlias, TypeVar
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache import holders
-from pycluster.client.patterns.database import written_tables
-from pycluster.client.patterns.database.statements import Effects, is_query
-from pycluster.client.patterns.freshness.loads import Load, running_loads
+from pycluster.client.patterns.database import worker_threads, written_tables
+from pycluster.client.patterns.database.statements import MEMOIZED_LENGTH_MAX, Effects, classify, is_query
+from pycluster.client.patterns.freshness.loads import Load, enclosing_loads, process_loads, running_loads
 from pycluster.client.patterns.freshness.subscription import SERVER_IDENTITY_SQL
 from pycluster.client.patterns.freshness.tracker import (
     Barrier,
@@ -30,15 +33,25 @@ from pycluster.client.patterns.freshness.tracker import (
     known_servers,
 )
 
+log = logging.getLogger(__name__)
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
 Report: TypeAlias = Callable[[], TransactionState | None]
 """Returns the state of a transaction or session, or None once it has ended."""
 
 CURRENT: Final = TransactionState.CURRENT
 SNAPSHOT: Final = TransactionState.SNAPSHOT
 WRITING: Final = TransactionState.WRITING
+READ: Final = Effects(reads=True)
+_NOTHING: Final = int  # the cheapest call without an effect
+JOINED_UNPRUNED_MAX: Final = 8
+PLAIN_READS_MAX: Final = 1_024
 HAS_WRITTEN_SQL: Final = "SELECT txid_current_if_assigned() IS NOT NULL"
 _SHOW_DEFAULT: Final = "SHOW default_transaction_isolation"
 _SHOW_CURRENT: Final = "SHOW transaction_isolation"
+_NAME_SQL: Final = "SELECT pg_catalog.current_database()"
 _MAY_IDENTIFY_SQL: Final = "SELECT has_function_privilege('pg_catalog.pg_postmaster_start_time()', 'EXECUTE')"
 _RESOLVE_SQL: Final = """
 SELECT json_object_agg(relname, nspname)::text
@@ -48,13 +61,42 @@ WHERE c.oid IN ({oids})
 
 joined_transactions: ContextVar[Mapping[Hashable, Report]] = ContextVar("joined", default={})  # noqa: B039
 """The transactions that the calling thread or task takes part in. A mapping is never mutated."""
+plain_reads: Final[set[str]] = set()
+"""Recent statements whose effects are ``READ``. A driver's hook can skip one if its connection's state cannot
+change, no load is running, and ``known_servers`` has the database."""
 _adopted: dict[Hashable, Report] = {}
 _trackers: set[weakref.ref[FreshnessTracker]] = set()
 _may_identify: dict[str | None, bool] = {}
 """For each database, whether the application's role may run ``SERVER_IDENTITY_SQL``."""
 _last_commit_ns = 0
+_logged_failures: set[type | None] = set()
 test_databases: dict[str, str] = {}
 """While Django runs tests, the database that each connection alias has last used."""
+
+
+def hook_failed() -> None:
+    """Handle the current exception of a hook: store no result, and assume that it has missed a commit."""
+    kind, error, _ = sys.exc_info()
+    if kind not in _logged_failures:
+        _logged_failures.add(kind)
+        log.warning("a database hook has failed; the application's call proceeds uncached", exc_info=error)
+    for load in enclosing_loads():
+        load.reject("a database hook has failed")
+    record_commit()
+
+
+def contained(hook: Callable[P, R]) -> Callable[P, R | None]:
+    """Make a hook that sends no query return None if it fails."""
+
+    @functools.wraps(hook)
+    def call(*args: P.args, **kwargs: P.kwargs) -> R | None:
+        try:
+            return hook(*args, **kwargs)
+        except Exception:
+            hook_failed()
+            return None
+
+    return call
 
 
 def register(tracker: FreshnessTracker) -> None:
@@ -81,10 +123,10 @@ def is_followed(database: str) -> bool:
 
 
 def _trackers_of(database: str | None) -> list[FreshnessTracker]:
-    trackers = (one for reference in _trackers.copy() if (one := reference()) is not None)
     return [
         one
-        for one in trackers
+        for reference in _trackers.copy()
+        if (one := reference()) is not None
         if database == one.keys.name or ((found := one.subscription) is not None and database == found.dbname)
     ]
 
@@ -100,15 +142,23 @@ def caller_state(database: str) -> TransactionState:
         return WRITING  # like uncommitted rows, test data must not be mixed with the followed database's
     worst = CURRENT
     for report in joined_transactions.get().values():
-        if (state := report()) and state > worst:
+        if (state := _state(report)) and state > worst:
             worst = state
     if _adopted:
         for key, report in _adopted.copy().items():
-            if (state := report()) is None:
+            if (state := _state(report)) is None:
                 _adopted.pop(key, None)
             else:
                 worst = max(worst, state)
     return worst
+
+
+def _state(report: Report) -> TransactionState | None:
+    try:
+        return report()
+    except Exception:
+        hook_failed()
+        return WRITING
 
 
 def has_open_transaction() -> bool:
@@ -116,18 +166,20 @@ def has_open_transaction() -> bool:
     connections = (
         key[0]
         for key, report in joined_transactions.get().items()
-        if type(key) is tuple and report() is not None
+        if type(key) is tuple and _state(report) is not None
     )
-    return any(one.in_transaction() for one in connections)
+    return any(contained(one.in_transaction)() is not False for one in connections)
 
 
 def join(key: Hashable, report: Report) -> None:
     """Make the calling thread or task, and the tasks that it starts, take part in a transaction."""
     joined = joined_transactions.get()
     if key not in joined:
-        joined_transactions.set(
-            {other: one for other, one in joined.items() if one() is not None} | {key: report}
-        )
+        if len(joined) >= JOINED_UNPRUNED_MAX:
+            joined = {other: one for other, one in joined.items() if _state(one) is not None}
+        joined_transactions.set({**joined, key: report})
+        if not worker_threads.relay(joined_transactions):
+            _adopted[key] = report
 
 
 def instances_of(*classes: type) -> list[Any]:
@@ -151,10 +203,14 @@ def uncommitted_writes_error() -> UsageError:
 class WatchedConnection(abc.ABC):
     """The transaction state of one connection.
 
-    For each statement, a hook runs the queries that :meth:`next_probe` requests, and calls :meth:`start`.
-    Afterwards, it runs the :meth:`checks` and calls :meth:`finish`. After anything else that can begin or end
-    a transaction, it calls :meth:`observe`.
+    For each statement, a hook tries :meth:`start_untracked`, or else performs ``statement_hooks.around``.
+    After anything else that can begin or end a transaction, it calls :meth:`observe`.
+
+    Attributes:
+        has_driver_hooks: Whether the driver's hooks record all statements, so that the ORM's must not.
     """
+
+    has_driver_hooks = True
 
     def __init__(self) -> None:
         self._number = self._running = self._path_version = 0
@@ -167,8 +223,10 @@ class WatchedConnection(abc.ABC):
         self._is_open = self._wrote = self.in_transaction()
         if self._wrote:
             self._written = None
-        if name := self.database_name():
-            known_databases.add(name)
+        self._name: str | None = None
+        self._name = self.database_name()
+        if self._name:
+            known_databases.add(self._name)
 
     @abc.abstractmethod
     def is_closed(self) -> bool:
@@ -194,6 +252,14 @@ class WatchedConnection(abc.ABC):
     def database_name(self) -> str | None:
         """Return the name of the connection's database, if the driver reveals it."""
 
+    @abc.abstractmethod
+    def can_query(self, effects: Effects | None = None) -> bool:
+        """Return whether a hook may send a query now, or before a statement with these effects."""
+
+    @abc.abstractmethod
+    def query_value(self, sql: str) -> Any:
+        """Return the single value, if any, of a blocking statement that the hooks do not see."""
+
     def _reset(self) -> None:
         self._is_open = self._wrote = self._began_by_sql = self._set_snapshot = self._set_default = False
         self._has_writing_cursor = self._set_path = self._has_altered = False
@@ -201,12 +267,65 @@ class WatchedConnection(abc.ABC):
         self._verified_snapshot: bool | None = None
         self._started_ns = 0
 
+    @contextlib.contextmanager
+    def containing(self) -> Iterator[None]:
+        """Keep a failure of the block, which may send queries, from reaching the application."""
+        try:
+            yield
+        except Exception as exc:
+            # The application must learn that it has lost its connection or its transaction.
+            is_from_driver = any(one.__name__ in ("Error", "PostgresError") for one in type(exc).__mro__)
+            if is_from_driver and (self.is_closed() or self.in_transaction()):
+                raise
+            self._fail()
+
+    def _fail(self) -> None:
+        self._wrote, self._written = True, None
+        hook_failed()
+
+    def start_untracked(self, sql: object) -> Callable[[], object] | None:
+        """Start a statement that needs no further query and belongs to no load, or else return None.
+
+        Call the result after the statement. Every query of the process pays for the calls in here.
+        """
+        try:
+            if type(sql) is not str or (process_loads and enclosing_loads()):
+                return None
+            if self._name not in known_servers and self._lacks_identity():
+                return None
+            effects, is_open = classify(sql), self.in_transaction()
+            if is_open != self._is_open or (
+                is_open and (self, self._number) not in joined_transactions.get()
+            ):
+                self.observe()
+            is_single = not is_open and self.is_autocommit()
+            if self._default_is_snapshot is None and not is_single and self._isolation_probe():
+                return None
+            if effects == READ:
+                if len(plain_reads) >= PLAIN_READS_MAX:
+                    plain_reads.clear()
+                if len(sql) <= MEMOIZED_LENGTH_MAX:
+                    plain_reads.add(sql)
+                return _NOTHING if is_open or is_single else self.observe
+            if effects.table and (tables := written_tables.reach(self._name or "", effects.table)):
+                if is_single:
+                    return functools.partial(record_commit, tables)
+                if self._wrote and (self._written is None or tables <= self._written):
+                    return _NOTHING
+            elif effects.table and self.next_probe(effects):
+                return None
+            self.start(effects)
+            return functools.partial(self.finish, effects)
+        except Exception:
+            self._fail()
+            return None
+
     def next_probe(self, effects: Effects) -> str | None:
         """Return a query to run before a statement, if any. Pass its result to :meth:`learn`."""
         if (probe := self._isolation_probe()) or not effects.table or self._written is None:
             return probe
-        database = self.database_name() or ""
-        return written_tables.query(database, effects.table) if is_followed(database) else None
+        query = written_tables.query(self._name or "", effects.table)
+        return query if query and is_followed(self._name or "") else None
 
     def _isolation_probe(self) -> str | None:
         # SHOW takes no snapshot, so the application can still send SET TRANSACTION.
@@ -225,8 +344,14 @@ class WatchedConnection(abc.ABC):
             self._default_is_snapshot = is_snapshot_level(result)
         elif probe == _SHOW_CURRENT:
             self._verified_snapshot = is_snapshot_level(result)
+        elif probe == _NAME_SQL:
+            self._name = result
         elif table:
-            written_tables.learn(self.database_name() or "", table, result)
+            written_tables.learn(self._name or "", table, result)
+
+    def name_probe(self, effects: Effects) -> str | None:
+        """Return the query for the name of the database, unless that is known."""
+        return _NAME_SQL if self._name is None and is_query(effects) and self.can_query() else None
 
     def default_probe(self) -> str | None:
         """Return the query for the session's default isolation level, unless that is known."""
@@ -256,10 +381,16 @@ class WatchedConnection(abc.ABC):
     def search_path(self, path: tuple[str, ...]) -> None:
         self._search_path = self._path_version, path
 
-    def forget_search_path(self) -> None:
-        """Record that a statement which :meth:`start` does not see may change the search path."""
-        self._path_version += 1
-        self._set_path = True
+    def note_settings(self, effects: Effects) -> None:
+        """Record the settings that a statement may change."""
+        if effects.sets_path:
+            self._path_version += 1
+            self._set_path = True
+        if effects.sets_default:
+            self._set_default = True
+            if not self._running:  # `finish` will not follow
+                self._default_is_snapshot = None
+        self._set_snapshot |= effects.sets_snapshot
 
     def start(self, effects: Effects) -> None:
         """Record that a statement is about to be sent."""
@@ -267,8 +398,7 @@ class WatchedConnection(abc.ABC):
         self._running += 1
         if not self._is_open:
             self._started_ns = time.monotonic_ns()
-        self._path_version += effects.sets_path
-        self._set_path |= effects.sets_path
+        self.note_settings(effects)
         for load in running_loads.get():
             if (effects.reads or is_query(effects)) and load.unqualified_names:
                 load.search_paths.setdefault((self, self._path_version), False)
@@ -277,16 +407,12 @@ class WatchedConnection(abc.ABC):
             if name := self.database_name():
                 load.databases.add(name)
             if self._started_ns < load.started_ns and (self._wrote or self.uses_snapshot()):
-                load.problem = (
-                    "its loader used an earlier transaction that has a snapshot or may have written"
-                )
+                load.reject("its loader used an earlier transaction that has a snapshot or may have written")
             if effects.writes and (self._is_open or not self.is_autocommit() or effects.begins):
                 load.writing.add((self, self._number))
         if effects.writes:
             self._record_write(effects)
         self._began_by_sql |= effects.begins
-        self._set_snapshot |= effects.sets_snapshot
-        self._set_default |= effects.sets_default
 
     def _record_write(self, effects: Effects) -> None:
         self._wrote = True
@@ -294,7 +420,7 @@ class WatchedConnection(abc.ABC):
         if effects.table is None:
             self._written = None
         elif effects.table and self._written is not None:
-            tables = written_tables.reach(self.database_name() or "", effects.table)
+            tables = written_tables.reach(self._name or "", effects.table)
             self._written = None if tables is None else self._written | tables
 
     def checks(self, effects: Effects) -> Iterator[tuple[str, Callable[[Any], None]]]:
@@ -321,8 +447,8 @@ class WatchedConnection(abc.ABC):
 
     def _lacks_identity(self) -> bool:
         """Return whether to identify a primary. Another server, as for tests, can have the same database."""
-        name = self.database_name()
-        if name in known_servers and not running_loads.get():
+        name = self._name
+        if (name in known_servers and not running_loads.get()) or _may_identify.get(name) is False:
             return False
         if not (trackers := _trackers_of(name)) or self.is_standby():
             return False
@@ -374,26 +500,32 @@ class WatchedConnection(abc.ABC):
 
     def finish(self, effects: Effects) -> None:
         """Record that the statement has succeeded or failed."""
-        self._running -= 1
+        self._running = max(0, self._running - 1)  # `start` may have failed
         if effects.commits and self._wrote:
-            self._record_commit()
+            contained(self._record_commit)()
         self.observe()
 
     def observe(self) -> None:
         """Detect the start or the end of a transaction. A rollback counts as a commit, which is harmless."""
-        if self.in_transaction():
-            if not self._is_open:
-                self._is_open, self._started_ns = True, self._started_ns or time.monotonic_ns()
-            self.join()
-            return
-        if self._wrote:
-            self._record_commit()
-        if not self._running and (self._is_open or self._started_ns):
-            if self._set_default:
-                self._default_is_snapshot = None
-            self._number += 1
-            self._path_version += self._set_path  # SET LOCAL has ended
-            self._reset()
+        try:
+            if self.in_transaction():
+                if not self._is_open:
+                    # Outside a load, the statement may have begun before any load of another thread.
+                    self._started_ns = self._started_ns or (time.monotonic_ns() if running_loads.get() else 1)
+                    self._is_open = True
+                if (self, self._number) not in joined_transactions.get():
+                    self.join()
+                return
+            if self._wrote:
+                self._record_commit()
+            if not self._running and (self._is_open or self._started_ns or self._wrote):
+                if self._set_default:
+                    self._default_is_snapshot = None
+                self._number += 1
+                self._path_version += self._set_path  # SET LOCAL has ended
+                self._reset()
+        except Exception:
+            self._fail()
 
     def _record_commit(self) -> None:
         if self._has_altered:
@@ -402,8 +534,7 @@ class WatchedConnection(abc.ABC):
 
     def join(self) -> None:
         """Make the caller take part in the open transaction, or else in the next one."""
-        if (key := (self, self._number)) not in joined_transactions.get():
-            join(key, functools.partial(self.report, self._number))
+        join((self, self._number), functools.partial(self.report, self._number))
 
     def adopt(self) -> None:
         """Make all callers take part in a transaction that was open before the hooks were installed."""

@@ -1,4 +1,4 @@
-"""Makes a task take part in the transactions of its worker threads. Importing this module installs the hook.
+"""Makes a task take part in the transactions of its AnyIO worker threads.
 
 FastAPI runs each ``def`` dependency and endpoint in a separate copy of the request's context. Without the
 hook, an endpoint would not know the session that a dependency has created.
@@ -7,35 +7,53 @@ hook, an endpoint would not know the session that a dependency has created.
 from __future__ import annotations
 
 import functools
+import threading
 from collections.abc import Callable
+from contextvars import ContextVar
 from typing import Any
 
+import anyio.from_thread
 import anyio.to_thread
 
-from pycluster.client.patterns.database.transactions import joined_transactions
+_is_relayed: ContextVar[bool] = ContextVar("_is_relayed", default=False)
+_thread = threading.local()
 
 
-def _install() -> None:
+def relay(variable: ContextVar[Any]) -> bool:
+    """In a worker thread, make later jobs pass ``variable`` back. Return False if the current job cannot."""
+    if _is_relayed.get() or getattr(_thread, "is_foreign", False):
+        return True
+    try:
+        anyio.from_thread.check_cancelled()
+    except RuntimeError:  # not a worker thread, although one of trio's can become one
+        _thread.is_foreign = not threading.current_thread().name.startswith("Trio")
+        return True
+    except BaseException:  # a worker thread whose task is cancelled, which the task itself will notice
+        return False
+    _install(variable)
+    return False
+
+
+@functools.cache
+def _install(variable: ContextVar[Any]) -> None:
     run_sync = anyio.to_thread.run_sync
 
     @functools.wraps(run_sync)
     async def run_and_join(func: Callable[..., Any], *args: Any, **options: Any) -> Any:
-        joined = before = joined_transactions.get()
+        joined = before = variable.get()
 
         def run() -> Any:
             nonlocal joined
+            _is_relayed.set(True)
             try:
                 return func(*args)
             finally:
-                joined = joined_transactions.get()
+                joined = variable.get()
 
         try:
             return await run_sync(run, **options)
         finally:
             if joined is not before:
-                joined_transactions.set(joined)
+                variable.set(joined)
 
     anyio.to_thread.run_sync = run_and_join  # type: ignore[assignment]
-
-
-_install()

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import logging
+import sys
 import threading
 import time
 from collections.abc import Hashable, Iterable, Sequence
 from contextvars import ContextVar
-from typing import Final, Self
+from typing import Any, Final, Self
 
 from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.subscription import Subscription
@@ -15,6 +16,16 @@ from pycluster.client.patterns.freshness.tracker import FreshnessTracker
 
 log = logging.getLogger(__name__)
 
+_PLUMBING: Final = tuple(
+    f"{name}."
+    for name in (
+        *("pycluster.client", "django.db", "django.core.cache", "django.utils", "asgiref", "sqlalchemy"),
+        *("psycopg", "psycopg2", "psycopg_pool", "asyncpg", "pg8000", "anyio", "trio", "gevent", "billiard"),
+        *("ddtrace", "newrelic", "elasticapm", "sentry_sdk", "opentelemetry", "wrapt"),
+        *sys.stdlib_module_names,
+    )
+)
+"""The packages that only pass a query or a cached call along."""
 _has_warned = False
 
 running_loads: ContextVar[tuple[Load, ...]] = ContextVar("running_loads", default=())
@@ -39,6 +50,8 @@ class Load:
     Attributes:
         started_ns: The start, on the monotonic clock.
         problem: Why the result may differ from the committed state at the start, or "".
+        line: The :func:`calling_line` that has caused the problem, or "".
+        thread_id: The thread that has started the load.
         databases: The names of the databases that the loader has used through watched connections.
         standbys: For each connection to a standby that the loader has used, the server's identity or "".
         primaries: The identities of the other servers on which it has used a database with a followed name.
@@ -57,6 +70,7 @@ class Load:
         self.tables: dict[str, set[str]] = {name: set() for name in names}
         self.search_paths: dict[Hashable, bool] = {}
         self.started_ns, self.problem = time.monotonic_ns(), ""
+        self.line, self.thread_id = "", threading.get_ident()
         self.standbys: dict[Hashable, str] = {}
         self.primaries: set[str] = set()
         self.has_unknown_standby = False
@@ -73,9 +87,9 @@ class Load:
     def __exit__(self, *exc_info: object) -> None:
         running_loads.set(self._outer)
         process_loads.discard(self)
-        if self.writing:
+        if self.writing and not self.problem:
             self.problem = "its loader has used a transaction that may have written, or left a cursor open"
-        elif not all(self.search_paths.values()):
+        elif not all(self.search_paths.values()) and not self.problem:
             self.problem = (
                 "its loader has run a query in a pipeline or has not completed it, so the schemas of its "
                 "tables are unknown; pass SCHEMA.TABLE to rows()"
@@ -83,6 +97,17 @@ class Load:
         self.writing.clear()
         self.fresh_objects.clear()
         self.search_paths.clear()
+
+    def reject(self, problem: str) -> None:
+        """Prevent the result from being stored. Only the first problem is logged."""
+        if not self.problem:
+            self.problem, self.line = problem, calling_line() if self in process_loads else ""
+
+    def warn(self, tracker: FreshnessTracker, key: str) -> None:
+        """Log why the result is not stored."""
+        tracker.warn_once(
+            f"not caching the result of {self.name}, because {self.problem}", f" (key {key}{self.line})"
+        )
 
     @property
     def unqualified_names(self) -> list[str]:
@@ -119,6 +144,25 @@ class Load:
         if self.has_unknown_standby and not subscription.replicas:
             return False
         return all(server in subscription.replicas for server in self.standbys.values())
+
+
+def calling_line() -> str:
+    """Return `` at FILE:LINE`` for the code that has sent the current query or cached call, or else ""."""
+    frame: Any = sys._getframe()
+    # SQLAlchemy runs an async session's statements in a greenlet, whose stack lacks the caller.
+    greenlet = getattr(sys.modules.get("greenlet"), "getcurrent", lambda: None)()
+    while frame is not None:
+        if not f"{frame.f_globals.get('__name__')}.".startswith(_PLUMBING):
+            return f" at {frame.f_code.co_filename}:{frame.f_lineno}"
+        if (frame := frame.f_back) is None and (greenlet := getattr(greenlet, "parent", None)) is not None:
+            frame = greenlet.gr_frame
+    return ""
+
+
+def may_work_for_other_thread() -> bool:
+    """Return whether another thread or greenlet runs a load with declared rows that the caller lacks."""
+    own, thread_id = running_loads.get(), None if "gevent" in sys.modules else threading.get_ident()
+    return any(one.declared and one.thread_id != thread_id and one not in own for one in process_loads.copy())
 
 
 def detached_loads() -> list[Load]:

@@ -13,13 +13,18 @@ import attrs
 
 from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies, plan_key_checks
 from pycluster.client.patterns.freshness.listing import decode_listing, encode_listing, listing_in
-from pycluster.client.patterns.freshness.loads import Load, detached_loads, running_loads
+from pycluster.client.patterns.freshness.loads import (
+    Load,
+    detached_loads,
+    may_work_for_other_thread,
+    running_loads,
+)
 from pycluster.client.patterns.freshness.subscription import (
     LEASE_GENERATION_OFFSET,
     LEASE_TIME_OFFSET,
     Subscription,
 )
-from pycluster.client.patterns.freshness.tracker import FreshnessTracker, raise_errors
+from pycluster.client.patterns.freshness.tracker import Feature, FreshnessTracker, raise_errors
 from pycluster.client.patterns.steps.runners import Runner
 from pycluster.client.patterns.steps.steps import SendAll, Steps
 from pycluster.client.patterns.steps.versions import create_versions
@@ -32,6 +37,9 @@ Versions: TypeAlias = dict[bytes, bytes]
 ROW_TAGS_MAX: Final = 200
 """Once a load has this many tags, its further statements depend on whole tables."""
 INPUTS_MAX: Final = 1_000
+
+hidden_libraries: Final[list[str]] = []
+"""The problem of each imported library through which a loader could read unnoticed."""
 
 
 @attrs.frozen
@@ -84,10 +92,6 @@ class Recording(Load):
         """Whether the loader is running, and its result may still be stored."""
         return not (self.problem or self.is_outdated or self._has_ended)
 
-    def reject(self, problem: str) -> None:
-        """Prevent the result from being stored. Only the first problem is logged."""
-        self.problem = self.problem or problem
-
     def add(self, keys: Keys, versions: Versions) -> None:
         """Depend on these tags, whose versions were read before the rows."""
         for index, partition_keys in keys.items():
@@ -129,6 +133,8 @@ class Recording(Load):
 
         Call it after the ``with`` block. Raises ClusterError.
         """
+        if hidden_libraries:
+            self.reject(hidden_libraries[0])
         yield from self.tracker.poll_unless_followed(self.primaries)
         self.check_sources([(self.tracker, self.subscription)])
         if self._inputs and not (self.problem or self.is_outdated):
@@ -205,10 +211,12 @@ def pass_outwards(checks: Sequence[PartitionCheck], is_automatic: bool, encoded_
 
 def check_inner_call(databases: Collection[FreshnessTracker]) -> None:
     """Reject the caller's loads that cannot use the result of a cached call with these databases."""
+    if databases and may_work_for_other_thread():
+        next(iter(databases)).install_hooks(Feature.THREADS)
     for load in detached_loads():
         # Without the context, the call also accepts a value from before the start of the outer load.
         if isinstance(load, Recording) or (databases and load.declared):
-            load.problem = load.problem or (
+            load.reject(
                 "its loader has used the cache in another thread; "
                 "call it with `contextvars.copy_context().run`"
             )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime
 import enum
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
@@ -9,13 +10,15 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.freshness.column_values import from_python
+from pycluster.client.patterns.freshness.column_values import Kind, from_python
 from pycluster.client.patterns.freshness.subscription import FollowedTable
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
 
 VALUES_MAX: Final = 100
 """A condition with more alternative values than this depends on the whole table."""
 DEPENDENCIES_MAX: Final = 1_000
+_INFINITE_DATES: Final = (datetime.date.min, datetime.date.max)
+"""asyncpg sends these as ``-infinity`` and ``infinity``, and other drivers as they are."""
 
 
 @attrs.frozen
@@ -94,7 +97,10 @@ class Dependency:
             return None
         kind, forms = table.columns[condition.column], set[bytes]()
         for one in values:
-            found = {from_python(kind, spelling) for spelling in _spellings(condition, one)} - {None}
+            spellings = _spellings(condition, one)
+            if kind is Kind.DATE and any(each in _INFINITE_DATES for each in spellings):
+                return None
+            found = {from_python(kind, spelling) for spelling in spellings} - {None}
             if not found:
                 self.tracker.warn_once(
                     f"a value of type {type(one).__name__} cannot be matched with the {kind} column "

@@ -56,6 +56,16 @@ class TransactionState(enum.IntEnum):
     """It may have uncommitted writes."""
 
 
+class Feature(enum.Enum):
+    """A use of a database that needs its own hooks. ``AUTOMATIC`` needs those of all."""
+
+    DATABASE = enum.auto()
+    LOADS = enum.auto()
+    THREADS = enum.auto()
+    """A cached call in one thread, while another runs a loader that may have started it."""
+    AUTOMATIC = enum.auto()
+
+
 _CURRENT: Final = TransactionState.CURRENT  # an enum's attributes are slow to look up
 
 
@@ -88,6 +98,7 @@ class FreshnessTracker:
         table_commits: The latest of its other commits to each table, by ``table_key``.
         moved_names: The table names that a loader has resolved differently from the follower.
         transaction_checks: Functions that report on the calling thread's or task's transactions.
+        install_hooks: Installs the database hooks that a feature needs.
         is_confirmed: Whether a loader of this process is known to read the followed database.
         stalled_ms: The time of the last lease that did not advance while a call waited for it.
     """
@@ -100,7 +111,8 @@ class FreshnessTracker:
         self.table_commits: dict[str, Barrier] = {}
         self.moved_names: set[str] = set()
         self.transaction_checks: list[Callable[[], TransactionState]] = []
-        self.is_confirmed, self.stalled_ms = False, 0
+        self.install_hooks: Callable[[Feature], object] = lambda _feature: None
+        self.is_confirmed, self.stalled_ms, self._knows_engines = False, 0, False
         self._reading = (0, 0, 0)  # the reference time, and the monotonic and wall clocks before it was read
         self._polled_ns = self._poll_due_ns = 0
         self._warned_ns: dict[str, int] = {}
@@ -147,6 +159,9 @@ class FreshnessTracker:
         """Return whether this process's loaders may read another database, as those of a test do."""
         if self.is_confirmed or (subscription := self.subscription) is None:
             return False
+        if not self._knows_engines:
+            self.install_hooks(Feature.AUTOMATIC)
+            self._knows_engines = True
         names = {subscription.dbname, self.keys.name}
         return not known_databases <= names or not all(
             self.follows(known_servers[name]) for name in names if name in known_servers
@@ -241,14 +256,14 @@ class FreshnessTracker:
             self.poll_soon()
         return all(self.is_fresh(lease_ms, barrier) for lease_ms in times_ms)
 
-    def warn_once(self, message: str) -> None:
-        """Log a warning, at most once a minute."""
+    def warn_once(self, message: str, detail: str = "") -> None:
+        """Log a warning, at most once a minute. ``detail`` is appended, and does not make it a new one."""
         now_ns, last_ns = time.monotonic_ns(), self._warned_ns.get(message)
         if last_ns is None or now_ns - last_ns >= WARNING_INTERVAL_NS:
             if len(self._warned_ns) >= WARNINGS_MAX:
                 self._warned_ns.clear()
             self._warned_ns[message] = now_ns
-            log.warning("database %s: %s", self.keys.name, message)
+            log.warning("database %s: %s%s", self.keys.name, message, detail)
 
 
 def lease_time_ms(lease: bytes | None, stamp: bytes) -> int:

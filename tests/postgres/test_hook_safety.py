@@ -1,0 +1,204 @@
+"""The hooks patch only what the application's features need, and their failures never reach it."""
+
+import contextlib
+import contextvars
+import datetime
+import enum
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from unittest import mock
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from psycopg.types.enum import EnumInfo, register_enum
+from sqlalchemy.orm import Session
+from support.cached_reads import suspended
+from support.extra_packages import install_packages
+from support.followed_shop import COUNTER, INCREMENT, assert_not_cached
+
+from pycluster.client.patterns.database import (
+    sqlalchemy_hooks,
+    statement_hooks,
+    statement_tracking,
+    transactions,
+    written_tables,
+)
+
+LOWEST_VERSIONS = (
+    *("django==4.2", "sqlalchemy==2.0.2", "psycopg[binary]==3.1.8", "psycopg2-binary==2.9.5"),
+    *("asyncpg==0.27.0", "pg8000==1.30.1"),
+)
+
+
+def run_case(shop, cache_cluster, *case, **environment):
+    args = cache_cluster.address[1], shop.database.name, shop.database.server.port, *case
+    done = subprocess.run(
+        [sys.executable, Path(__file__).with_name("hook_cases.py"), *map(str, args)],
+        env=os.environ | environment,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stderr
+
+
+@pytest.mark.parametrize("case", ["patches_follow_features", "first_worker_thread", "old_driver"])
+def test_new_process(shop, cache_cluster, case):
+    run_case(shop, cache_cluster, case)
+
+
+def test_old_orm_is_unwatched_with_one_warning(shop, cache_cluster):
+    log = run_case(shop, cache_cluster, "old_orm")
+    assert log.count("sqlalchemy 1.4.54 is not supported, upgrade it to 2.0.2 or later") == 1
+
+
+@pytest.mark.extended(reason="the other tests in this folder use the newest versions")
+@pytest.mark.parametrize("django_driver", ["psycopg", "psycopg2"])
+def test_lowest_supported_versions_are_watched(shop, cache_cluster, django_driver):
+    path = str(install_packages(*LOWEST_VERSIONS))
+    assert run_case(shop, cache_cluster, "lowest_versions", django_driver, PYTHONPATH=path) == ""
+
+
+@pytest.fixture(params=["psycopg", "psycopg2", "pg8000"])
+def engine(shop, request):
+    yield (engine := sa.create_engine(shop.url(request.param)))
+    engine.dispose()
+
+
+def test_failing_hook_neither_reaches_the_application_nor_leaves_a_stale_value(shop, engine):
+    def read():
+        with Session(engine) as session:
+            return [[session.scalar(sa.text(COUNTER))]]
+
+    for owner, name in (
+        (transactions, "classify"),
+        (transactions, "join"),
+        (statement_hooks, "classify"),
+        (statement_tracking, "find_reads"),
+        (sqlalchemy_hooks, "_watch"),
+        (transactions.WatchedConnection, "start"),
+        (transactions.WatchedConnection, "checks"),
+        (transactions.WatchedConnection, "uses_snapshot"),
+    ):
+        (reads := shop.cached(read)).warm()
+        with (
+            suspended(shop.follower),
+            mock.patch.object(owner, name, side_effect=TypeError),
+            mock.patch.object(statement_tracking, "_shapes", {}),
+        ):
+            with Session(engine) as session, session.begin():
+                session.execute(sa.text(INCREMENT))
+            assert reads.function() == read() == [list(*shop.database.execute(COUNTER))], name
+        shop.db.sync()
+        if owner is not transactions:  # a loader's statements do not need these
+            with (
+                mock.patch.object(owner, name, side_effect=TypeError),
+                mock.patch.object(statement_tracking, "_shapes", {}),
+            ):
+                reads = shop.cached(read)
+                assert [reads.is_hit() for _ in range(2)] == [False, False], name
+
+
+def test_failing_catalog_query_does_not_abort_a_write(shop, engine):
+    (reads := shop.cached(COUNTER)).warm()
+    before = shop.rows(COUNTER)
+    written_tables.forget()
+    with mock.patch.object(written_tables, "_REACH_SQL", "SELECT 1 / 0"), engine.begin() as connection:
+        connection.execute(sa.text(INCREMENT))
+    assert reads.function() == shop.rows(COUNTER) != before
+
+
+def test_isolation_level_that_sqlalchemy_sets_later_is_noticed(shop, engine):
+    (reads := shop.cached(COUNTER)).warm()
+    with engine.connect() as connection:
+        connection.scalar(sa.text(COUNTER))
+    with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
+        connection.scalar(sa.text(COUNTER))
+        assert not reads.is_hit()
+    with engine.connect() as connection:
+        connection.scalar(sa.text(COUNTER))
+        assert reads.is_hit()
+
+
+def test_pool_thread_that_has_inherited_an_ended_load_is_in_doubt(shop, caplog):
+    contexts = list[contextvars.Context]()
+    shop.cached(lambda: contexts.append(contextvars.copy_context())).function()
+    caplog.clear()
+
+    def inherit():  # as free-threaded Python does
+        for variable, value in contexts[0].items():
+            variable.set(value)
+
+    with ThreadPoolExecutor(1, initializer=inherit) as pool:
+        reads = shop.cached(lambda: [shop.rows(COUNTER), pool.submit(shop.rows, "TABLE cats").result()])
+        assert_not_cached(reads, caplog, "in another thread")
+
+
+def test_refusal_names_the_key_and_the_line(shop, caplog):
+    def read():
+        return shop.cache.get("any")
+
+    (reads := shop.cached(lambda: [shop.rows(COUNTER), read()])).function()
+    assert f"(key {reads.function.key()} at {__file__}:{read.__code__.co_firstlineno + 1})" in caplog.text
+
+
+@pytest.mark.parametrize("zone", [datetime.UTC, None])
+def test_current_time_as_a_parameter_is_reported_once(shop, caplog, monkeypatch, zone):
+    def count(time):
+        return len(shop.connection.execute(f"{COUNTER} WHERE %s > timestamp '2000-01-01'", [time]).fetchall())
+
+    monkeypatch.setattr(statement_tracking, "_warned_about_time", set())
+    earlier = datetime.datetime.now(zone) - datetime.timedelta(milliseconds=1)
+    shop.cached(lambda: count(earlier)).warm()
+    assert "current time" not in caplog.text
+    for _ in range(2):
+        shop.cached(lambda: count(datetime.datetime.now(zone))).warm()
+    assert caplog.text.count(f"passes the current time to a query at {__file__}") == 1
+
+
+def test_enum_with_a_custom_adapter_depends_on_the_whole_table(shop):
+    class Item(enum.Enum):
+        TEA = 1
+
+    class Passed(sa.types.UserDefinedType[Item]):
+        cache_ok = True
+
+    shop.write("CREATE TYPE drink AS ENUM ('green'); CREATE TABLE drinks (id drink PRIMARY KEY)")
+    drinks = sa.Table("drinks", sa.MetaData(), sa.Column("id", Passed))
+    with contextlib.closing(shop.engine.connect()) as connection:
+        driver = connection.connection.driver_connection
+        register_enum(EnumInfo.fetch(driver, "drink"), driver, Item, mapping={Item.TEA: "green"})
+
+        def count():
+            return len(connection.execute(sa.select(drinks).where(drinks.c.id == Item.TEA)).all())
+
+        (reads := shop.cached(count)).warm()
+        shop.assert_tracks(reads, "INSERT INTO drinks VALUES ('green')", count)
+
+
+@pytest.mark.parametrize(
+    ("day", "stored"), [(datetime.date.max, "infinity"), (datetime.date.min, "-infinity")]
+)
+def test_date_that_asyncpg_sends_as_infinity_depends_on_the_whole_table(shop, day, stored):
+    shop.write("CREATE TABLE IF NOT EXISTS days (id date PRIMARY KEY)")
+    (reads := shop.cached("SELECT count(*) FROM days", depends=[shop.db.rows("days", id=day)])).warm()
+    shop.write(f"INSERT INTO days VALUES ('{stored}')")
+    assert not reads.is_hit()
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="requires template strings")
+def test_template_string_is_tracked(shop, caplog):
+    def query(template):
+        names = {"table": "counters", "id": 1, "word": "now", "sql": psycopg.sql.SQL("AND true")}
+        return lambda: shop.rows(eval(f't"{template}"', names))
+
+    read = query("SELECT n FROM {table:i} WHERE id = {id} {sql:q}")
+    shop.assert_tracks(shop.cached(read), INCREMENT, read)
+    assert_not_cached(
+        shop.cached(query("SELECT {word}::date > '2000-01-01' FROM counters")), caplog, "relative"
+    )
