@@ -7,12 +7,17 @@ import sys
 import uuid
 from typing import Any
 
+import tracing_agents  # type: ignore[import-not-found]  # in this file's folder
+
 from pycluster.client import AsyncCluster
 from pycluster.client.patterns import AsyncCache, Database
 
 SITE = json.loads(os.environ["TEST_SITE"])
-POOL_SIZE, POOL_TIMEOUT_S = 2, 15
+POOL_SIZE, POOL_TIMEOUT_S = 2, 45
 urlpatterns: list[object] = []
+if SITE["driver"] == "psycopg2":
+    sys.modules["psycopg"] = None  # type: ignore[assignment]  # Django would prefer it
+traced = tracing_agents.start(SITE["agent"], SITE["driver"]) if SITE["agent"] else lambda one: one
 
 
 def django_site():
@@ -26,14 +31,24 @@ def django_site():
         "HOST": "127.0.0.1",
         "PORT": SITE["port"],
         "ATOMIC_REQUESTS": True,
-        "OPTIONS": {"pool": {"min_size": POOL_SIZE, "timeout": POOL_TIMEOUT_S}},
+        "OPTIONS": {"pool": {"min_size": POOL_SIZE, "timeout": POOL_TIMEOUT_S}}
+        if SITE["driver"] == "psycopg"
+        else {},
     }
     backend = "pycluster.client.patterns.django.ClusterCache"
     settings.configure(
+        LOGGING_CONFIG=None,  # print the errors of requests
         ALLOWED_HOSTS=["127.0.0.1"],
         ROOT_URLCONF=sys.modules[__name__],
         DATABASES={"default": database},
-        CACHES={"default": {"BACKEND": backend, "LOCATION": SITE["url"], "KEY_PREFIX": SITE["name"]}},
+        CACHES={
+            "default": {
+                "BACKEND": backend,
+                "LOCATION": SITE["url"],
+                "KEY_PREFIX": SITE["name"],
+                "OPTIONS": {"timeout_s": 60},
+            }
+        },
     )
     application = get_wsgi_application()
 
@@ -64,7 +79,7 @@ def django_site():
         return JsonResponse({"version": version, "is_hit": loaded_by != caller})
 
     urlpatterns.append(path("<mode>/<int:user>", page))
-    return application
+    return traced(application)
 
 
 def fastapi_site():
@@ -95,3 +110,28 @@ def fastapi_site():
         return {"version": version, "is_hit": loaded_by != caller}
 
     return application
+
+
+def check_in_process():
+    """Check the Django site without a server and without concurrency."""
+    django_site()
+    from django.db import connection, transaction
+    from django.test import RequestFactory
+    from django.urls import resolve
+
+    def get():
+        with transaction.atomic():
+            return json.loads(resolve("/cached/1").func(RequestFactory().get("/"), "cached", 1).content)
+
+    def write():
+        with transaction.atomic(), connection.cursor() as cursor:
+            cursor.execute("UPDATE orders SET item = '1'")
+            page = get()
+            assert (page["version"], page["is_hit"]) == (1, False)
+
+    def check(_environ, _start_response):
+        assert any(get()["is_hit"] for _ in range(10))
+        assert tracing_agents.takes_part(SITE["agent"], write)
+        assert get()["version"] == 1
+
+    traced(check)({}, None)
