@@ -1,6 +1,7 @@
 """``scripts/bench follow``: the latency and CPU cost of `pycluster follow`, with a temporary PostgreSQL."""
 
 import contextlib
+import functools
 import itertools
 import statistics
 import subprocess
@@ -15,7 +16,7 @@ import click
 import psutil
 import psycopg
 
-from pycluster.bench import dependencies, results
+from pycluster.bench import dependencies, hook_overhead, results
 from pycluster.bench.definitions.kinds import Benchmark, Metric, absolute
 from pycluster.chaos.postgres import PostgresError, PostgresServer
 from pycluster.client import Cluster
@@ -130,6 +131,10 @@ def _automatic_hits(stage: Stage) -> Figures:
     }
 
 
+def _hook_overhead(driver: str, stage: Stage) -> Figures:
+    return hook_overhead.overhead_percent(stage.dsn, stage.address, driver, stage.scale)
+
+
 def _percentiles(times_ms: list[float]) -> Figures:
     return {"median": statistics.median(times_ms), "p99": statistics.quantiles(times_ms, n=100)[-1]}
 
@@ -175,6 +180,18 @@ BENCHMARKS: tuple[tuple[Benchmark, Callable[[Stage], Figures]], ...] = (
             absolute("database round trips", "", None, None),
         ),
         lambda stage: dependencies.miss_cost(stage.dsn, stage.cache, stage.db),
+    ),
+    *(
+        (
+            _row(
+                f"hooks-{driver}",
+                f"client CPU that the hooks add to an uncached query with {driver}",
+                *(absolute(name, "%", 5, 2) for name in hook_overhead.ORM_QUERIES),
+                *(absolute(name, "%", 15, 5) for name in hook_overhead.RAW_QUERIES),
+            ),
+            functools.partial(_hook_overhead, driver),
+        )
+        for driver in hook_overhead.DRIVERS
     ),
 )
 
