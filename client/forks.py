@@ -15,12 +15,12 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
-FORK_DELAY_MAX_S: Final = 10
+FORK_DELAY_MAX_S: Final = 60
 """Breaks the deadlock of a thread that forks during an import which another thread is waiting for."""
 
 _blocks: dict[object, int] = {}
 """The thread ID of each running :func:`defer_forks` block."""
-_forking: Final = threading.RLock()
+_forking = threading.RLock()
 
 
 def after_fork(callback: Callable[[], object]) -> None:
@@ -56,11 +56,13 @@ def _wait_for_blocks() -> None:
 
 
 def _reset_in_child() -> None:
+    # The lock may not be held: a server that embeds Python can skip the handlers before a fork.
+    global _forking
+    _forking = threading.RLock()
     _blocks.clear()
-    _forking.release()
 
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(
-        before=_wait_for_blocks, after_in_parent=_forking.release, after_in_child=_reset_in_child
+        before=_wait_for_blocks, after_in_parent=lambda: _forking.release(), after_in_child=_reset_in_child
     )

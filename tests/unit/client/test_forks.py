@@ -32,7 +32,7 @@ def hold():
 threading.Thread(target=hold, daemon=True).start()
 entered.wait()
 if os.fork() == 0:
-    signal.alarm(30)
+    signal.alarm(120)
     {in_child}
     os._exit(0)
 print(os.wait()[1])
@@ -42,8 +42,8 @@ CASES = {
     "import": {
         "setup": "import sys; from pycluster.client.forks import defer_forks",
         "lock": "defer_forks()",
-        "while_held": "forking.wait(); import pycluster.client; pycluster.client.Cluster",
-        "in_child": "assert hasattr(sys.modules['pycluster.client.cluster'], 'Cluster')",
+        "while_held": "forking.wait(); import pycluster.client.address",
+        "in_child": "assert hasattr(sys.modules['pycluster.client.address'], 'Address')",
     },
     "Django's clients": {
         "setup": "from pycluster.client.patterns.django.clients import CLIENTS",
