@@ -13,6 +13,7 @@ import redis
 from differential.server import Process, Server
 from differential.wire import Wire
 from support.command_line import CommandLine
+from support.pidfds import open_pidfd
 from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
@@ -198,7 +199,7 @@ def suspended(pid: int | None) -> Iterator[None]:
 def kill_process(pid: int | None) -> None:
     """Send SIGKILL to a process and wait until it has exited. Its parent need not reap it."""
     assert pid is not None
-    descriptor = os.pidfd_open(pid)
+    descriptor = open_pidfd(pid)
     try:
         os.kill(pid, signal.SIGKILL)
         assert select.select([descriptor], [], [], WAIT_TIMEOUT_S)[0]

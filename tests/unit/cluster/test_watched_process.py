@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -22,7 +23,8 @@ class FakeNode:
 
     def __init__(self, argv):
         self.process = subprocess.Popen(argv)
-        self.page = os.memfd_create("page")
+        self.page, path = tempfile.mkstemp()
+        Path(path).unlink()
         os.write(self.page, bytes(64) + COMMAND_NAMES)
         identity = ProcessIdentity.from_pid(self.process.pid)
         assert identity is not None

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.pidfds import open_pidfd
 from support.waiting import WAIT_TIMEOUT_S
 
 NODE = """
@@ -25,7 +26,7 @@ def test_memory_holder_process_exits_after_the_node_is_killed() -> None:
         assert node.stdout is not None
         holder_pid = int(node.stdout.readline())
         exit_poll = select.poll()
-        exit_poll.register(descriptor := os.pidfd_open(holder_pid), select.POLLIN)
+        exit_poll.register(descriptor := open_pidfd(holder_pid), select.POLLIN)
         try:
             while len(descriptors := list(Path(f"/proc/{holder_pid}/fd").iterdir())) > 1:
                 pass

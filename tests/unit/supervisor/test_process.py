@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 from support.waiting import wait_until
 
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.processes import HAS_PIDFDS, ProcessIdentity
 from pycluster.supervisor.processes.process import (
     describe_exit_status,
     stop_all,
@@ -32,6 +32,8 @@ MAIN_THREAD_EXITS = (
 def processes(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[list[subprocess.Popen[bytes]]]:
+    if request.param and not HAS_PIDFDS:
+        pytest.skip("this Python or kernel has no pidfds")
     monkeypatch.setattr("pycluster.runtime.lifecycle.processes.HAS_PIDFDS", request.param)
     started: list[subprocess.Popen[bytes]] = []
     yield started
@@ -61,7 +63,7 @@ def test_record_with_reused_pid_matches_no_process() -> None:
     assert identity is not None
     earlier_process = ProcessIdentity(identity.pid, identity.start_ticks - 1)
     assert ProcessIdentity.from_record(earlier_process.to_record()) is None
-    assert earlier_process.open_pidfd() is None
+    assert not HAS_PIDFDS or earlier_process.open_pidfd() is None
     assert not earlier_process.send_signal(signal.SIGTERM)
 
 
