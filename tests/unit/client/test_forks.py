@@ -10,6 +10,7 @@ from support.type_checkers import CHECKOUT
 RESET_LOCKS = {
     "forks.py",
     "connections/wakeup.py",  # belongs to one waiting thread
+    "patterns/database/installation.py",  # held only while forks are deferred
     "patterns/django/clients.py",
     "patterns/near/near_cache.py",
     "patterns/near/store.py",
