@@ -778,6 +778,9 @@ class Proxy:
         and `port` instead of `address`.
         """
 
+    def expect_clients(self, count: int) -> None:
+        """Keep room for this many clients of the predecessor, until they have arrived or the handoff ends."""
+
     def start(self, predecessor: int | None) -> None:
         """Start accepting connections, and the clients that arrive on the Unix socket `predecessor`."""
 
@@ -914,6 +917,15 @@ def read_setting(name: str, value: str) -> str:
     `name` must be in lower case. Raises `LookupError` for an unknown name, or `ValueError` with Redis's
     message for an invalid value.
     """
+
+def node_file_limit(clients: int) -> int:
+    """Return the open file limit that a cluster's node needs for this many clients."""
+
+def node_clients_max(limit: int) -> int:
+    """Return how many clients a cluster's node can serve under an open file limit."""
+
+def relay_clients_max(limit: int) -> int:
+    """Return how many clients the relay can serve under an open file limit."""
 
 def command_names() -> list[str]:
     """Return the lower-case names of all commands, without subcommands."""

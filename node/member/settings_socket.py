@@ -1,7 +1,7 @@
 """Serves a node's `Assignment` to the supervisor: one JSON request and one reply per connection.
 
-The socket does not count towards `maxclients`. Requests are handled in order, including those that arrived
-while the process was suspended and whose sender has exited since.
+Requests are handled in order, including those that arrived while the process was suspended and whose sender
+has exited since.
 """
 
 import json
@@ -13,7 +13,7 @@ from typing import Any
 
 import trio
 
-from pycluster.node._engine import EngineError
+from pycluster.node._engine import EngineError, node_file_limit
 from pycluster.node.settings.assignment import Assignment
 from pycluster.node.settings.entries import NodeEntries
 from pycluster.runtime.sockets.replaceable_socket import listening_privately
@@ -22,8 +22,6 @@ log = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT_S = 5.0
 ACCEPT_RETRY_DELAY_S = 1.0
-RESERVED_FDS = 128
-"""The file descriptors that the engine needs in addition to those of its clients."""
 
 
 async def serve_assignment(
@@ -68,7 +66,7 @@ def _apply(entries: NodeEntries, values: Mapping[str, str]) -> list[str]:
         if "maxclients" in values:
             # CONFIG SET raises the limit, but `Engine.config_set` does not.
             soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-            needed = int(values["maxclients"]) + RESERVED_FDS
+            needed = node_file_limit(int(values["maxclients"]))
             resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, needed), hard))
         entries.apply(values)
     except (EngineError, ValueError) as exc:

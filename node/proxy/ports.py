@@ -56,6 +56,8 @@ class ProxyPorts:
         self.is_stopping = False
         self.successors = NO_CHANNELS
         """The channels to the process that replaces this one."""
+        self.expected_clients: dict[int, int] = {}
+        """The number of clients that the previous process will pass, for each port that has yet to start."""
 
     async def apply(
         self, config: ProxyConfig, sockets: Sequence[socket.socket], predecessors: Channels = NO_CHANNELS
@@ -152,6 +154,8 @@ class ProxyPorts:
         )
         proxy.configure(config.settings[port.plain_port], secret=config.secret)
         proxy.set_nodes(self.routes.to_target(port.plain_port, config.local_nodes))
+        if predecessor is not None:
+            proxy.expect_clients(self.expected_clients.pop(port.port, 0))
         proxy.start(None if predecessor is None else predecessor.fileno())
         self._running[port.port] = _Running(port, config.workers, proxy, LoadMonitor(proxy))
         log.info("serving port %d", port.port)

@@ -8,7 +8,6 @@ because the control socket still belongs to its predecessor.
 """
 
 import logging
-import resource
 import signal
 import socket
 import sys
@@ -24,7 +23,7 @@ import trio
 from pycluster.node.process.engine_log import flush_engine_log
 from pycluster.node.proxy.ports import NO_CHANNELS, ProxyPorts
 from pycluster.node.proxy.spec import CONTROL_SOCKET_NAME, ProxyConfig
-from pycluster.node.proxy.takeover import Channels, requested_channels, service_of, take_over
+from pycluster.node.proxy.takeover import Channels, count_clients, requested_channels, service_of, take_over
 from pycluster.node.server import prepare_process
 from pycluster.runtime.frames import RECEIVE_BYTES, FrameDecoder, FrameError, encode_frame
 from pycluster.runtime.reporting import logs
@@ -49,9 +48,6 @@ def run(directory: Path, log_format: logs.LogFormat, log_file: Path, inherited: 
     """
     logs.setup("proxy", log_format=log_format, file=log_file, output=logs.STDOUT_STDERR_FDS)
     prepare_process()
-    # Each port needs a descriptor per client, and several per node.
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     try:
         failure = trio.run(_serve, directory, inherited)
     except OSError as exc:
@@ -96,6 +92,7 @@ async def _succeed(directory: Path, ports: ProxyPorts, supervisor: int) -> str |
                 senders, receivers = {}, {}
                 for service in map(service_of, ProxyConfig.from_plain(request).ports):
                     senders[service], receivers[service] = map(stack.enter_context, socket.socketpair())
+                ports.expected_clients = await count_clients(directory)
                 if not (reply := await _configure(ports, request, received, receivers)):
                     await take_over(directory, senders)
         except (OSError, FrameError) as exc:

@@ -220,7 +220,7 @@ def _reconcile(
         except (ConnectionError, PermissionError) as exc:
             if str(exc).startswith(_BUSY_ERROR):
                 raise
-            # The node refuses connections at `maxclients`. It can apply most changes without commands.
+            # A node of release 0.6.0 refuses connections at `maxclients`, but can apply most changes itself.
             changes.pop("aclfile", None)
             if not settings.get("aclfile"):
                 changes |= {name: config.common[name].value for name in users if name in config.common}

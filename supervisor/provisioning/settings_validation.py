@@ -1,6 +1,5 @@
 """Validates a cluster-wide settings change against this host's nodes before any node applies it."""
 
-import resource
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
@@ -26,6 +25,7 @@ from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.provisioning.machine import memory_warnings
+from pycluster.supervisor.provisioning.open_files import max_clients_for_fd_limit
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING, check_node_limit
 from pycluster.supervisor.settings.port_entries import (
@@ -44,10 +44,6 @@ from pycluster.supervisor.settings.users import check_no_acl_file
 from pycluster.supervisor.wording import group_by_problem
 
 MAXCLIENTS = "maxclients"
-RESERVED_FDS = 128
-"""File descriptors that a node reserves for purposes other than clients. Must match the engine."""
-RESERVED_CLIENTS = 8
-"""Connections to a node that the supervisor and the command line need, in addition to those of replicas."""
 _CLUSTER_MANAGED_SETTINGS = {
     "dir": "each node has its own folder inside the cluster directory",
     "port": "a cluster keeps the ports that it was created with",
@@ -81,7 +77,6 @@ def check_change(
     after = config.with_cluster_wide_change(given, unset)
     check_combination(after.settings)
     _check_port_entries(directory, after, given)
-    _check_maxclients(after, given)
     if POLICY_SETTING not in names_of_settings([*given, *filter(is_port_entry, unset)]):
         check_no_new_eviction(config, after)
     if bus_startup_settings(after) != bus_startup_settings(config):
@@ -132,17 +127,6 @@ def _check_port_entries(directory: ClusterDirectory, after: ClusterConfig, given
         check_nodes(
             directory, after, names, only=[plan for plan in after.active_nodes if plan.plain_port == port]
         )
-
-
-def _check_maxclients(after: ClusterConfig, given: Mapping[str, str]) -> None:
-    """Raise `InputError` for a limit that would lock the cluster's own processes out of a node."""
-    # A replica that reconnects may briefly have two connections.
-    minimum = RESERVED_CLIENTS + 2 * after.replicas
-    for name, value in given.items():
-        if names_of_settings([name]) == {MAXCLIENTS} and int(value) < minimum:
-            raise InputError(
-                f"maxclients {value} is too low for the cluster's own connections; use at least {minimum}"
-            )
 
 
 def _check_maxmemory(after: ClusterConfig, maxmemory: str | None) -> None:
@@ -257,19 +241,3 @@ def _node_problem(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequenc
             f"{effective_settings(after, plan)['maxmemory']} would make the node reject writes{hint}"
         )
     return ""
-
-
-def max_clients_for_fd_limit(pid: int, wanted: int) -> int:
-    """Return how many clients the process's open file limit allows, up to `wanted`."""
-    limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
-    hard = limits[1]
-    if hard == resource.RLIM_INFINITY or hard >= wanted + RESERVED_FDS:
-        return wanted
-    try:
-        # Raising the hard limit needs privileges and has a system maximum, so the only reliable test is to
-        # try.
-        resource.prlimit(pid, resource.RLIMIT_NOFILE, (limits[0], wanted + RESERVED_FDS))
-    except (OSError, ValueError):
-        return max(hard - RESERVED_FDS, 1)
-    resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
-    return wanted

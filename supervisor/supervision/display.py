@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.runtime import clock
+from pycluster.supervisor.provisioning.open_files import ClientCapacity
 from pycluster.supervisor.report.capacity import describe_memory
 from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
@@ -78,12 +79,13 @@ class Display(ABC):
         problem: str = "",
         awaited_hosts: str = "",
         unwritten: Sequence[str] = (),
+        forwarders: Sequence[ClientCapacity] = (),
     ) -> None:
         """Show the final table and the connection instructions once startup is complete.
 
         `problem` explains why some nodes are not serving. `awaited_hosts` names the other hosts that all
         nodes are waiting for. `unwritten` lists the nodes that failed to write a newly required persistence
-        file.
+        file. `forwarders` has the capacities of the proxy and the relay.
         """
         self._finish_table(report)
         self._is_ready = True
@@ -113,8 +115,15 @@ class Display(ABC):
             self._print(line)
         wanted = self._options.maxclients
         clients = min((node.maxclients for node in report.nodes if node.maxclients), default=wanted)
-        if clients < wanted:
-            self._print(f"\nthe open file limit restricts a node to {clients} clients instead of {wanted}")
+        restrictions = [
+            f"the open file limit restricts {each.process} to {each.clients} clients instead of {wanted}"
+            if each.ports_count == 1
+            else f"the open file limit restricts {each.process} to {each.clients} clients over all its ports"
+            for each in (ClientCapacity("a node", clients), *forwarders)
+            if each.clients < wanted * each.ports_count
+        ]
+        if restrictions:
+            self._print("\n".join(["", *restrictions]))
             self._print("(raise it with ulimit -n before the next start)")
 
     def show_note(self, text: str) -> None:

@@ -36,6 +36,7 @@ from pycluster.supervisor.provisioning.initial_persistence import (
     poll_all,
 )
 from pycluster.supervisor.provisioning.joining import write_joined_state
+from pycluster.supervisor.provisioning.open_files import forwarder_capacities
 from pycluster.supervisor.provisioning.settings_validation import check_change
 from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
@@ -244,11 +245,16 @@ class SupervisorRun:
             await self._startup.wait_for_replicas(self._stop_requested)
         await self._startup.wait_for_lease(self._stop_requested)
         await self._commit_users()
+        forwarders = await trio.to_thread.run_sync(forwarder_capacities, self._directory, self._config)
         report = await self.report()
         if self._startup.awaited_hosts:
             report = Outage(self._startup.awaited_hosts).applied_to(report)
         self._display.show_ready(
-            report, problem=problem, awaited_hosts=self._startup.awaited_hosts, unwritten=unwritten
+            report,
+            problem=problem,
+            awaited_hosts=self._startup.awaited_hosts,
+            unwritten=unwritten,
+            forwarders=forwarders,
         )
         if warning := self._users.warning(self._claimed.named_users):
             log.warning("%s", warning)

@@ -13,6 +13,7 @@ import pytest
 import redis
 from support.advice import follow_advice
 from support.command_line import CommandLine
+from support.privileges import can_raise_hard_limits
 from support.retries import NO_RETRY
 from support.waiting import wait_until
 
@@ -20,7 +21,6 @@ from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 Up = Callable[..., int]
 MIB = 2**20
-CAP_SYS_RESOURCE = 24
 
 
 def _node(port: int, **options: Any) -> Any:
@@ -276,12 +276,7 @@ def test_start_applies_a_changed_password_but_no_revoked_one(
     assert_only_password("fourth")
 
 
-def _can_raise_hard_limits() -> bool:
-    capabilities = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
-    return bool(int(capabilities, 16) >> CAP_SYS_RESOURCE & 1)
-
-
-@pytest.mark.skipif(_can_raise_hard_limits(), reason="the node would raise its open file limit")
+@pytest.mark.skipif(can_raise_hard_limits(), reason="the node would raise its open file limit")
 def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     command_line.succeed(

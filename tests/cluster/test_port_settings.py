@@ -105,7 +105,7 @@ def test_transaction_sees_its_own_change(plain: Any) -> None:
         ("CONFIG SET timeout 5 ack-replicas 2", "up --ack-replicas VALUE"),
         ("CONFIG SET timeout 5 availability-zone a", "up --availability-zone VALUE"),
         ("CONFIG SET timeout 5 hz many", "possibly related to argument 'hz'"),
-        ("CONFIG SET timeout 5 maxclients 1", "too low for the cluster's own connections"),
+        ("CONFIG SET timeout 5 maxclients 4000000000", "not able to handle the specified number of clients"),
         ("ACL SETUSER eve on nonsense", "Error in ACL SETUSER modifier 'nonsense'"),
     ],
 )

@@ -97,13 +97,14 @@ def proxy_latency_laps(benchmark: ProxyLatency, setup: Setup) -> Iterator[Lap]:
 def measure_idle_connections(benchmark: ProxyIdleConnections, setup: Setup) -> Measurements:
     """Measure each proxy's RSS growth per connection that has run one GET and stays open."""
     count = benchmark.connections_quick if setup.quick else benchmark.connections
-    files = count + SPARE_FILES
+    # The proxy reserves a link for each client, and a margin.
+    files = count * 7 // 3 + SPARE_FILES
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < files:
         raise BenchError(f"this row needs {files} open files, but the hard limit is {hard} (ulimit -Hn)")
     # The proxies inherit the limit.
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, files), hard))
-    with _pycluster(setup, maxclients=str(files)) as subject, _twemproxy(setup) as peer:
+    with _pycluster(setup, maxclients=str(count + SPARE_FILES)) as subject, _twemproxy(setup) as peer:
         return {
             "proxy": _kib_per_connection(subject.proxy, count),
             "twemproxy": _kib_per_connection(peer.proxy, count),

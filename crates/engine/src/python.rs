@@ -2,6 +2,7 @@
 
 mod aof;
 mod control_request;
+mod descriptors;
 mod error;
 mod export;
 mod proxy;
@@ -560,6 +561,9 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(aof::rdb_position, module)?)?;
     module.add_function(wrap_pyfunction!(rdb::check_rdb, module)?)?;
     module.add_function(wrap_pyfunction!(rdb::search_catalog_commands, module)?)?;
+    module.add_function(wrap_pyfunction!(descriptors::node_clients_max, module)?)?;
+    module.add_function(wrap_pyfunction!(descriptors::node_file_limit, module)?)?;
+    module.add_function(wrap_pyfunction!(descriptors::relay_clients_max, module)?)?;
     module.add_function(wrap_pyfunction!(has_log_lines, module)?)?;
     module.add_function(wrap_pyfunction!(take_log_lines, module)?)?;
     module.add_function(wrap_pyfunction!(settings::settings, module)?)?;

@@ -77,6 +77,10 @@ pub const DEPARTURE_NOTICE: &[u8] = b"?TRYAGAIN the subscriptions are moving\r\n
 /// The handshake option that precedes a number, which identifies the client of a subscription link on all nodes. On a
 /// dedicated link, it only requests [`DEPARTURE_NOTICE`].
 pub const SUBSCRIBER_OPTION: &str = "subscriber=";
+/// The handshake option of a dedicated link whose client no node has admitted yet. The link must fit `maxclients`.
+pub const NEW_CLIENT_OPTION: &str = "new-client";
+/// The handshake option that precedes the number of clients that the proxy can serve.
+pub const CLIENTS_MAX_OPTION: &str = "clients-max=";
 /// An empty attribute, which precedes a frame that answers no request.
 pub const PUSH_PREFIX: &[u8] = b"|0\r\n";
 /// The reply to [`CLIENT_COMMAND`] for a client that the node has disconnected on purpose.

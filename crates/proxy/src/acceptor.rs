@@ -6,15 +6,14 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use pycluster_resp::Protocol;
 use pycluster_system::clock::monotonic_us;
-use pycluster_system::descriptors::SpareFd;
-use pycluster_system::sockets::{MAX_CLIENTS_ERROR, send_rejection};
+use pycluster_system::descriptors::{Accepted, Acceptor};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::net::{self, SocketFlags};
 
+use super::budget::Claim;
 use super::handoff::{self, Channel};
+use super::refusal::{Refusal, refuse_at_once};
 use super::shared::{Settings, Shared, WorkerHandle, lock};
 
 /// The interval of the workers' periodic tasks.
@@ -45,12 +44,10 @@ pub(crate) fn run(shared: &Shared, listeners: Vec<OwnedFd>, predecessor: Option<
 }
 
 fn listen(shared: &Shared, listeners: &[OwnedFd], handoff_until_us: u64) -> io::Result<()> {
-    let mut spare = SpareFd::default();
-    spare.reserve();
-    let mut polled = vec![PollFd::new(&shared.acceptor_waker, PollFlags::IN)];
+    let (mut acceptor, mut refusals, mut is_paused) = (Acceptor::default(), Vec::<Refusal>::new(), false);
+    acceptor.reserve();
     for listener in listeners {
         rustix::io::ioctl_fionbio(listener, true)?;
-        polled.push(PollFd::new(listener, PollFlags::IN));
     }
     let mut tick_us = 0;
     loop {
@@ -59,7 +56,7 @@ fn listen(shared: &Shared, listeners: &[OwnedFd], handoff_until_us: u64) -> io::
         let is_used = shared.workers.iter().any(WorkerHandle::is_used) || now_us < handoff_until_us;
         let interval_us = if is_used { TICK_US } else { UNUSED_TICK_US };
         if now_us >= tick_us + interval_us {
-            tick_us = now_us;
+            (tick_us, is_paused) = (now_us, false);
             reload_certificates(shared, now_us);
             for worker in &shared.workers {
                 if worker.is_used() {
@@ -70,49 +67,50 @@ fn listen(shared: &Shared, listeners: &[OwnedFd], handoff_until_us: u64) -> io::
             }
         }
         let timeout = Timespec { tv_sec: 0, tv_nsec: 1_000 * (tick_us + interval_us - now_us) as i64 };
+        // Without a descriptor, a connection stays in the backlog, and `poll` would report it again at once.
+        let listening = if is_paused { &[] } else { listeners };
+        let sockets = listening.iter().chain(refusals.iter().map(|refusal| &refusal.socket));
+        let mut polled = vec![PollFd::new(&shared.acceptor_waker, PollFlags::IN)];
+        polled.extend(sockets.map(|socket| PollFd::new(socket, PollFlags::IN)));
         match poll(&mut polled, Some(&timeout)) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
-        if !polled[0].revents().is_empty() {
+        let ready: Vec<bool> = polled.iter().map(|fd| !fd.revents().is_empty()).collect();
+        if ready[0] {
             return Ok(());
         }
-        for (listener, _) in listeners.iter().zip(&polled[1..]).filter(|(_, fd)| !fd.revents().is_empty()) {
-            accept(shared, listener, &mut spare);
+        let (ready_listeners, ready_refusals) = ready[1..].split_at(listening.len());
+        let mut is_readable = ready_refusals.iter().copied();
+        refusals.retain_mut(|refusal| refusal.advance(shared, is_readable.next() == Some(true), now_us));
+        for (listener, _) in listening.iter().zip(ready_listeners).filter(|(_, is_ready)| **is_ready) {
+            is_paused |= !accept(shared, listener, &mut acceptor, &mut refusals);
         }
     }
 }
 
-fn accept(shared: &Shared, listener: &OwnedFd, spare: &mut SpareFd) {
-    let clients_max = lock(&shared.settings).config.maxclients as u64;
-    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+/// Admits or refuses the connections in a listener's backlog. Returns false if none can be accepted.
+fn accept(shared: &Shared, listener: &OwnedFd, acceptor: &mut Acceptor, refusals: &mut Vec<Refusal>) -> bool {
+    let maxclients = lock(&shared.settings).config.maxclients as u64;
     for _ in 0..ACCEPTS_PER_EVENT_MAX {
-        match net::accept_with(listener, flags) {
-            Ok(socket) if shared.connected_clients() >= clients_max => reject(shared, &socket),
-            Ok(socket) => {
-                let (_, worker) = shared.least_busy_worker();
-                shared.connections_received.fetch_add(1, Ordering::Relaxed);
-                worker.clients.fetch_add(1, Ordering::Relaxed);
-                lock(&worker.accepted).push(socket);
-                worker.waker.wake();
-            }
-            // Without a free descriptor, the connection would stay in the backlog and be reported again.
-            Err(Errno::MFILE | Errno::NFILE) if spare.release() => {
-                if let Ok(socket) = net::accept_with(listener, flags) {
-                    reject(shared, &socket);
-                }
-                spare.reserve();
-            }
-            // The backlog is empty, or the connection was aborted.
-            Err(_) => return,
-        }
+        let socket = match acceptor.accept(listener, |socket| refuse_at_once(shared, socket)) {
+            Accepted::Socket(socket) => socket,
+            Accepted::Nothing => break,
+            Accepted::Exhausted => return false,
+        };
+        let expected = lock(&shared.expected_clients).len() as u64;
+        let is_below_maxclients = expected + shared.connected_clients() < maxclients;
+        let Some(claim) = is_below_maxclients.then(Claim::for_new_client).flatten() else {
+            refusals.extend(Refusal::begin(shared, socket, monotonic_us()));
+            continue;
+        };
+        let (_, worker) = shared.least_busy_worker();
+        shared.connections_received.fetch_add(1, Ordering::Relaxed);
+        worker.clients.fetch_add(1, Ordering::Relaxed);
+        lock(&worker.accepted).push((socket, claim));
+        worker.waker.wake();
     }
-}
-
-fn reject(shared: &Shared, socket: &OwnedFd) {
-    shared.connections_rejected.fetch_add(1, Ordering::Relaxed);
-    let protocol = if shared.options.is_memcached { Protocol::Memcached } else { Protocol::Resp2 };
-    send_rejection(socket, MAX_CLIENTS_ERROR, Some(protocol));
+    true
 }
 
 fn reload_certificates(shared: &Shared, now_us: u64) {

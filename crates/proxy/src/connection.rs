@@ -10,6 +10,8 @@ use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
 use rustix::net::{self, RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, sockopt};
 
+use super::budget::Claim;
+
 /// The capacity of an input buffer, and the least free space for a read into a buffer that holds data.
 pub(crate) const READ_BYTES: usize = 32 << 10;
 /// The most that one call sends, so that a large value does not delay other connections.
@@ -20,6 +22,8 @@ pub(crate) struct Connection {
     pub socket: OwnedFd,
     pub transport: Transport,
     pub input: Vec<u8>,
+    /// `None` for a link that the claim of its client or its port covers.
+    pub claim: Option<Claim>,
     token: u64,
     interest: EventFlags,
 }
@@ -43,6 +47,7 @@ impl Connection {
             socket,
             transport: Transport::Plaintext,
             input: Vec::new(),
+            claim: None,
             token: 0,
             interest: EventFlags::IN,
         }

@@ -7,6 +7,7 @@
 
 mod acceptor;
 mod backend;
+mod budget;
 mod cache_port;
 mod client;
 mod connection;
@@ -14,6 +15,7 @@ mod consumers;
 mod handoff;
 mod memcached;
 mod redis;
+mod refusal;
 mod routes;
 mod shared;
 mod table;
@@ -33,9 +35,9 @@ use std::time::Duration;
 
 use pycluster_config::Config;
 use pycluster_system::clock::monotonic_us;
-use pycluster_system::descriptors::raise_descriptor_limit;
 use pycluster_tls::TlsSetup;
 
+use budget::Claim;
 use handoff::Channel;
 use routes::Routes;
 use shared::{Settings, Shared, lock};
@@ -70,8 +72,7 @@ impl Proxy {
         let mut config = Config::default();
         config.set_at_start(settings).map_err(|error| error.to_string())?;
         config.tls.is_member = true;
-        // A client may need a link of its own.
-        raise_descriptor_limit(2 * config.maxclients as u64);
+        budget::raise_limit(config.maxclients as u64);
         let tls = TlsSetup::new(&config.tls)?;
         *lock(&self.shared.settings) = Arc::new(Settings { config, tls, secret: secret.to_vec() });
         self.shared.wake_workers();
@@ -82,10 +83,16 @@ impl Proxy {
     pub fn set_nodes(&self, nodes: Vec<NodeRoute>) {
         let mut routes = lock(&self.shared.routes);
         if let Some(changed) = Routes::after(&routes, nodes, self.shared.options.is_sharded, monotonic_us()) {
+            *lock(&self.shared.claim) = Claim::for_port(self.shared.workers.len(), changed.primaries().len());
             *routes = Arc::new(changed);
             drop(routes);
             self.shared.wake_workers();
         }
+    }
+
+    /// Keeps room for the clients that the predecessor will pass, so that new clients cannot displace them.
+    pub fn expect_clients(&self, count: usize) {
+        lock(&self.shared.expected_clients).resize_with(count, Claim::for_passed_client);
     }
 
     /// Starts the threads. `predecessor` is the socket over which another proxy passes its clients.
@@ -102,7 +109,7 @@ impl Proxy {
     }
 
     /// Returns the gauges and counters, summed over the workers.
-    pub fn stats(&self) -> [(&'static str, u64); 9] {
+    pub fn stats(&self) -> [(&'static str, u64); 11] {
         self.shared.stats()
     }
 

@@ -12,6 +12,7 @@ use pycluster_system::waker::Waker;
 use pycluster_tls::TlsSetup;
 
 use super::backend::ScriptCache;
+use super::budget::{self, Claim};
 use super::cache_port::Refusals;
 use super::client::Redirects;
 use super::consumers::Consumers;
@@ -70,10 +71,12 @@ pub(crate) struct Settings {
 #[repr(align(128))]
 pub(crate) struct WorkerHandle {
     pub waker: Waker,
-    pub accepted: Mutex<Vec<OwnedFd>>,
+    pub accepted: Mutex<Vec<(OwnedFd, Claim)>>,
     pub(crate) handoff: Mailbox,
     /// The number of clients, including those in `accepted` and in a handoff.
     pub clients: AtomicU64,
+    /// The number of clients that use TLS, as of the latest sweep. A handoff does not pass them.
+    pub(crate) tls_clients: AtomicU64,
     pub links: AtomicU64,
     pub requests: AtomicU64,
     pub(crate) retries: AtomicU64,
@@ -113,6 +116,10 @@ pub(crate) struct Shared {
     pub consumers: Consumers,
     pub workers: Vec<WorkerHandle>,
     pub(crate) acceptor_waker: Waker,
+    /// The descriptors that the port needs even without clients.
+    pub(crate) claim: Mutex<Claim>,
+    /// A claim for each client that the predecessor has yet to pass.
+    pub(crate) expected_clients: Mutex<Vec<Claim>>,
     /// The kernel's IDs of the workers and the acceptor that have started.
     pub(crate) thread_ids: Mutex<Vec<i32>>,
     /// The time at which a drain closes the remaining clients, or `u64::MAX` while the proxy is not draining.
@@ -142,6 +149,7 @@ impl Shared {
                 accepted: Mutex::default(),
                 handoff: Mailbox::default(),
                 clients,
+                tls_clients: AtomicU64::new(0),
                 links,
                 requests,
                 retries,
@@ -162,6 +170,8 @@ impl Shared {
             consumers: Consumers::new()?,
             workers: (0..options.workers.max(1)).map(handle).collect::<io::Result<_>>()?,
             acceptor_waker: Waker::new()?,
+            claim: Mutex::new(Claim::for_port(options.workers, 0)),
+            expected_clients: Mutex::default(),
             thread_ids: Mutex::default(),
             drain_deadline_us: AtomicU64::new(u64::MAX),
             is_draining: AtomicBool::new(false),
@@ -202,10 +212,12 @@ impl Shared {
         self.sum(|worker| &worker.clients)
     }
 
-    pub(crate) fn stats(&self) -> [(&'static str, u64); 9] {
+    pub(crate) fn stats(&self) -> [(&'static str, u64); 11] {
         [
             ("workers", self.workers.len() as u64),
             ("connected_clients", self.connected_clients()),
+            ("tls_clients", self.sum(|worker| &worker.tls_clients).min(self.connected_clients())),
+            ("clients_max", budget::clients_max()),
             ("node_connections", self.sum(|worker| &worker.links)),
             ("connections_received", self.connections_received.load(Ordering::Relaxed)),
             ("rejected_connections", self.connections_rejected.load(Ordering::Relaxed)),

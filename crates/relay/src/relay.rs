@@ -9,10 +9,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use pycluster_resp::Protocol;
+use pycluster_system::descriptors::{Accepted, Acceptor, Budget, Role};
+use pycluster_system::sockets::{MAX_CLIENTS_ERROR, send_rejection};
 use pycluster_system::tcp_liveness::CHECK_INTERVAL;
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, SocketAddrUnix, SocketFlags, acceptfrom_with, getsockname, recv};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::net::{RecvFlags, SocketAddrUnix, getpeername, getsockname, recv};
 
 use crate::pair::{ConnectionPair, NextAction};
 use crate::pairs::ConnectionPairs;
@@ -24,8 +25,6 @@ const READ_BYTES: usize = 16 << 10;
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// Maximum number of clients accepted before existing connections are served again.
 const ACCEPTS_PER_EVENT_MAX: usize = 64;
-/// File descriptors reserved for everything except client connections.
-const RESERVED_FDS: usize = 32;
 /// How long accepting is paused after file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The supervisor's message that starts a graceful shutdown.
@@ -51,7 +50,7 @@ pub struct Relay<'a> {
     listeners: Vec<Listener<'a>>,
     routes: Vec<Route>,
     pairs: ConnectionPairs,
-    pairs_max: usize,
+    acceptor: Acceptor,
     buffer: Vec<u8>,
     /// Pairs that have more work ready.
     busy: Vec<usize>,
@@ -71,6 +70,9 @@ impl<'a> Relay<'a> {
     ///
     /// Returns an error if a descriptor is not such a socket or cannot be polled.
     pub fn new(control: &'a OwnedFd, sockets: &'a [OwnedFd]) -> io::Result<Self> {
+        Budget::raise(Role::Forwarder, 1);
+        let mut acceptor = Acceptor::default();
+        acceptor.reserve();
         let poll = Poll::new()?;
         poll.register_readable(control, Source::Control)?;
         let listeners =
@@ -81,7 +83,7 @@ impl<'a> Relay<'a> {
             listeners: listeners.collect::<io::Result<_>>()?,
             routes: Vec::new(),
             pairs: ConnectionPairs::default(),
-            pairs_max: raise_connection_limit(),
+            acceptor,
             buffer: vec![0; READ_BYTES],
             busy: Vec::new(),
             accept_paused_until: None,
@@ -201,14 +203,16 @@ impl<'a> Relay<'a> {
     }
 
     fn accept(&mut self, index: usize, now: Instant) {
+        let Listener { socket: listener, port, is_accepting: true } = self.listeners[index] else { return };
+        let is_memcached = route_of(&self.routes, port).is_some_and(|route| route.is_memcached);
+        let protocol = if is_memcached { Protocol::Memcached } else { Protocol::Resp2 };
+        let refuse = |socket: &OwnedFd| send_rejection(socket, MAX_CLIENTS_ERROR, Some(protocol));
+        let pairs_max = Budget::current().clients(Role::Forwarder);
         for _ in 0..ACCEPTS_PER_EVENT_MAX {
-            let listener = &self.listeners[index];
-            if !listener.is_accepting || self.pairs.len() >= self.pairs_max {
-                return;
-            }
-            let port = listener.port;
-            match acceptfrom_with(listener.socket, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC) {
-                Ok((socket, address)) => {
+            match self.acceptor.accept(listener, refuse) {
+                Accepted::Socket(socket) if self.pairs.len() as u64 >= pairs_max => refuse(&socket),
+                Accepted::Socket(socket) => {
+                    let address = getpeername(&socket).ok().flatten();
                     let address = address.and_then(|address| SocketAddr::try_from(address).ok());
                     let pair = self.pairs.add(ConnectionPair::new(socket, address, port, now));
                     let client = &self.pairs.get(pair).expect("the pair was just added").client;
@@ -219,12 +223,11 @@ impl<'a> Relay<'a> {
                     self.update_route(pair, now);
                     self.serve(pair, now);
                 }
-                // The remaining clients wait in the listen backlog.
-                Err(Errno::MFILE | Errno::NFILE) => {
+                Accepted::Exhausted => {
                     self.accept_paused_until = Some(now + ACCEPT_PAUSE);
                     return;
                 }
-                Err(_) => return,
+                Accepted::Nothing => return,
             }
         }
     }
@@ -262,15 +265,14 @@ impl<'a> Relay<'a> {
         }
     }
 
-    /// Enables the listeners whose primary is on another host, as long as there is capacity. Other clients
-    /// wait in the listen backlog, where the next relay accepts them if this relay shuts down.
+    /// Enables the listeners whose primary is on another host. During a shutdown, new clients
+    /// wait in the listen backlog, where the next relay accepts them.
     fn update_listeners(&mut self) {
         let may_accept = self.accept_paused_until.is_none() && self.shutdown_at.is_none();
-        let has_capacity = may_accept && self.pairs.len() < self.pairs_max;
         for (index, listener) in self.listeners.iter_mut().enumerate() {
             let owner = route_of(&self.routes, listener.port).and_then(|route| route.primary.as_ref());
             let is_remote = owner.is_some_and(|primary| !primary.is_local);
-            if listener.is_accepting == (is_remote && has_capacity) {
+            if listener.is_accepting == (is_remote && may_accept) {
                 continue;
             }
             if listener.is_accepting {
@@ -297,13 +299,4 @@ fn port_of(socket: &OwnedFd) -> io::Result<u16> {
     let path = unix.path_bytes().map(|path| Path::new(OsStr::from_bytes(path)));
     let name = path.and_then(Path::file_stem).and_then(OsStr::to_str);
     name.and_then(|name| name.parse().ok()).ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))
-}
-
-/// Raises the file descriptor limit as far as the system allows, and returns how many pairs fit.
-fn raise_connection_limit() -> usize {
-    let limit = getrlimit(Resource::Nofile);
-    // If this fails, the current limit stays in effect.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
-    let descriptors = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize);
-    (descriptors.saturating_sub(RESERVED_FDS) / 2).max(1)
 }

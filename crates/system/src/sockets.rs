@@ -13,6 +13,8 @@ pub const PROTECTED_MODE_ERROR: &str = "DENIED protected mode is on and no passw
      password (requirepass), or turn protected mode off (protected-mode no) if all clients that can \
      connect are trusted.";
 
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
+
 /// Returns whether the peer has closed its sending side or reset the connection, even if input remains unread.
 pub fn has_hung_up(socket: &OwnedFd) -> bool {
     poll(&mut [PollFd::new(socket, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1)
@@ -37,20 +39,26 @@ pub fn send_rejection(socket: &OwnedFd, reason: &str, protocol: Option<Protocol>
     // error reply.
     let mut sent = [0u8; 1024];
     let sent_bytes = net::recv(socket, &mut sent, RecvFlags::DONTWAIT).map_or(0, |(count, _)| count);
-    if let Some(protocol) = protocol {
-        // A binary client can be recognised only if its first request has arrived.
-        let mut reply = match Header::read(&sent[..sent_bytes]) {
-            Some(header) if protocol.is_memcached() && sent[0] == REQUEST_MAGIC => {
-                Reply::for_request(Protocol::MemcachedBinary, header.id)
-            }
-            _ => Reply::new(protocol),
-        };
-        reply.error(reason);
+    if let Some(protocol) = protocol.filter(|_| sent[0] != TLS_HANDSHAKE_BYTE) {
         // Best effort: the connection is closed anyway.
-        let _ = net::send(socket, &reply.take_all(), SendFlags::NOSIGNAL);
+        let reply = encode_rejection(&sent[..sent_bytes], reason.as_bytes(), protocol);
+        let _ = net::send(socket, &reply, SendFlags::NOSIGNAL);
     }
     // A request may have arrived in the meantime.
     let _ = net::recv(socket, &mut sent, RecvFlags::DONTWAIT);
+}
+
+/// Encodes an error for a connection whose input so far is `received`.
+pub fn encode_rejection(received: &[u8], reason: &[u8], protocol: Protocol) -> Vec<u8> {
+    // A binary client can be recognised only if its first request has arrived.
+    let mut reply = match Header::read(received) {
+        Some(header) if protocol.is_memcached() && received[0] == REQUEST_MAGIC => {
+            Reply::for_request(Protocol::MemcachedBinary, header.id)
+        }
+        _ => Reply::new(protocol),
+    };
+    reply.error_bytes(reason);
+    reply.take_all()
 }
 
 /// Returns whether the client connected from a loopback address or through a Unix socket.

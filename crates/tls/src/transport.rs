@@ -66,6 +66,11 @@ impl Transport {
         }
     }
 
+    /// Returns whether the peer has begun or completed a TLS handshake.
+    pub fn is_tls(&self) -> bool {
+        matches!(self, Self::Tls(_))
+    }
+
     /// Returns whether the peer must complete a handshake, so that the handshake timeout applies.
     pub fn requires_handshake(&self) -> bool {
         match self {

@@ -11,6 +11,7 @@ from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.provisioning.open_files import ClientCapacity
 from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.report.report import ClusterReport, ProcessReport
 from pycluster.supervisor.supervision.children import Child, ChildEvent
@@ -60,6 +61,13 @@ def test_reduced_maxclients_is_reported(
     report = attrs.evolve(REPORT, nodes=(attrs.evolve(PRIMARY, maxclients=maxclients),))
     PlainDisplay(attrs.evolve(DISPLAY_OPTIONS, maxclients=10_000)).show_ready(report)
     assert ("896 clients instead of 10000" in capsys.readouterr().out) is is_reported
+
+
+def test_capacity_that_several_ports_share_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
+    forwarders = [ClientCapacity("the proxy", 150, ports_count=2), ClientCapacity("the relay", 150)]
+    PlainDisplay(attrs.evolve(DISPLAY_OPTIONS, maxclients=100)).show_ready(REPORT, forwarders=forwarders)
+    restrictions = [line for line in capsys.readouterr().out.splitlines() if "restricts" in line]
+    assert restrictions == ["the open file limit restricts the proxy to 150 clients over all its ports"]
 
 
 def test_host_without_nodes_prints_no_connection_instructions(capsys: pytest.CaptureFixture[str]) -> None:

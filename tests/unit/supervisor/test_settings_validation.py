@@ -18,10 +18,10 @@ from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.provisioning.cluster_wide_change import validation_error
+from pycluster.supervisor.provisioning.open_files import max_clients_for_fd_limit
 from pycluster.supervisor.provisioning.settings_validation import (
     check_change,
     cluster_wide_restriction,
-    max_clients_for_fd_limit,
 )
 from pycluster.supervisor.provisioning.up_options import UpOptions
 

@@ -103,7 +103,7 @@ fn command_call_count(server: &Server, name: &str) -> u64 {
 
 fn write_general_stats(call: &mut Call<'_>) {
     let Totals { get_hits, sets, out_of_memory } = Totals::collect(call);
-    let Call { server, keys, reply, .. } = call;
+    let Call { server, session, keys, reply, .. } = call;
     let (stats, memcached_stats, now) =
         (&server.monitoring.stats, &server.monitoring.stats.memcached, server.now);
     let keyspace = &keys.keyspace.stats;
@@ -117,7 +117,7 @@ fn write_general_stats(call: &mut Call<'_>) {
     write_stat(reply, "rusage_user", format_args!("{:.6}", cpu.user_s));
     write_stat(reply, "rusage_system", format_args!("{:.6}", cpu.system_s));
     let fields = [
-        ("max_connections", server.config.maxclients as u64),
+        ("max_connections", server.announced_maxclients(Some(session))),
         ("curr_connections", server.clients.len() as u64),
         ("total_connections", stats.connections_received),
         ("rejected_connections", stats.connections_rejected),
@@ -191,11 +191,11 @@ fn write_connection_stats(call: &mut Call<'_>) {
 }
 
 fn write_settings_stats(call: &mut Call<'_>) {
-    let Call { server, reply, .. } = call;
+    let Call { server, session, reply, .. } = call;
     let config = &server.config;
     let port = server.listeners.memcached_ports.first().map_or(0, |(port, _)| *port);
     write_stat(reply, "maxbytes", config.maxmemory);
-    write_stat(reply, "maxconns", config.maxclients);
+    write_stat(reply, "maxconns", server.announced_maxclients(Some(session)));
     write_stat(reply, "tcpport", port);
     write_stat(reply, "udpport", 0);
     write_stat(reply, "inter", if config.bind.is_empty() { "NULL" } else { &config.bind });

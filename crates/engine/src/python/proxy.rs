@@ -72,6 +72,10 @@ impl Proxy {
         Ok(())
     }
 
+    fn expect_clients(&self, count: usize) {
+        self.0.expect_clients(count);
+    }
+
     fn start(&mut self, predecessor: Option<i32>) -> PyResult<()> {
         Ok(self.0.start(predecessor.map(duplicate).transpose()?)?)
     }

@@ -78,6 +78,8 @@ impl Reactor {
         if was_loading_snapshot {
             self.resume_upstream(core);
         }
+        self.settle_provisional(core);
+        self.resume_listeners();
         // There may be many clients, so check them at most `hz` times per second even when ticks are faster.
         let now_us = core.server.now.monotonic_us;
         if now_us.saturating_sub(self.ticker.clients_checked_us) >= regular_ms * 900 {

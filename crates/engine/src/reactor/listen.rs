@@ -8,14 +8,13 @@ use std::sync::Arc;
 
 use pycluster_resp::Protocol;
 use pycluster_server::Core;
-use pycluster_server::clients::{Client, ClientKey, Session, SessionFlags, host_of};
-use pycluster_system::descriptors::raise_descriptor_limit;
+use pycluster_server::clients::{Admission, Client, ClientKey, Session, SessionFlags, host_of};
+use pycluster_system::descriptors::{Accepted, Budget};
 use pycluster_system::sockets::{
     MAX_CLIENTS_ERROR, PROTECTED_MODE_ERROR, format_address, is_from_this_machine, is_local, send_rejection,
     set_tcp_options, unknown_address,
 };
 use pycluster_tls::{PlaintextPolicy, Transport};
-use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 
 use super::Reactor;
@@ -80,9 +79,10 @@ impl Reactor {
 
     /// Ensures that there are enough file descriptors for `maxclients`, and returns the listen backlog.
     fn prepare_to_listen(&mut self, core: &mut Core) -> i32 {
-        let config = &mut core.server.config;
-        config.maxclients = raise_descriptor_limit(config.maxclients as u64) as i64;
-        self.reserve.reserve();
+        let (role, config) = (core.server.budget_role(), &mut core.server.config);
+        let wanted = config.maxclients as u64;
+        config.maxclients = Budget::raise(role, wanted).clients(role).min(wanted) as i64;
+        self.acceptor.reserve();
         config.tcp_backlog.clamp(1, i64::from(i32::MAX)) as i32
     }
 
@@ -94,7 +94,14 @@ impl Reactor {
     }
 
     pub(super) fn accept(&mut self, core: &mut Core, index: usize) {
-        for _ in 0..ACCEPTS_PER_EVENT_MAX {
+        for count in 0..ACCEPTS_PER_EVENT_MAX {
+            if !Self::has_provisional_room(core) {
+                // The next batch usually settles the connections that this one has accepted.
+                if count == 0 {
+                    self.pause_listener(index);
+                }
+                return;
+            }
             let plain = self.plain_port.socket(index);
             let own = self.listeners.get(index);
             let Some(listener) = plain.map(|plain| &plain.socket).or_else(|| own.map(|own| &own.socket))
@@ -105,56 +112,61 @@ impl Reactor {
             let origin = if plain.is_some() { SessionFlags::PLAIN_PORT } else { SessionFlags::empty() };
             let memcached = plain.and_then(|plain| plain.memcached_db);
             let protocol = if memcached.is_some() { Protocol::Memcached } else { Protocol::Resp2 };
-            let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-            match net::accept_with(listener, flags) {
-                Ok(socket) if core.server.clients.len() as i64 >= core.server.config.maxclients => {
-                    reject_connection(
-                        core,
-                        &socket,
-                        MAX_CLIENTS_ERROR,
-                        if is_tls { None } else { Some(protocol) },
-                    );
-                }
-                Ok(socket) if core.server.is_protected_mode_active() && !is_local(&socket) => {
-                    reject_connection(
-                        core,
-                        &socket,
-                        PROTECTED_MODE_ERROR,
-                        if is_tls { None } else { Some(protocol) },
-                    );
-                }
-                Ok(socket) => {
-                    core.server.monitoring.stats.connections_received += 1;
-                    let transport = initial_transport(core, &socket, is_tls);
-                    if let Some(key) = self.register_client(core, socket)
-                        && let Some(client) = core.server.clients.get_mut(key)
-                    {
-                        client.session.flags.insert(origin);
-                        if client.session.flags.contains(SessionFlags::UNIX_SOCKET) {
-                            // The kernel may grant less. Replicas use a Unix socket only where the granted
-                            // size is sufficient.
-                            let _ =
-                                sockopt::set_socket_send_buffer_size(&client.socket, UNIX_SEND_BUFFER_BYTES);
-                        }
-                        if let Some(db) = memcached {
-                            client.use_memcached(db);
-                        }
-                        if !transport.is_plaintext() {
-                            self.begin_protocol_detection(core, key, transport);
-                        }
-                    }
-                }
-                // Out of file descriptors. Use the reserved descriptor to accept and reject the connection,
-                // or epoll would keep reporting the connection.
-                Err(Errno::MFILE | Errno::NFILE) if self.reserve.release() => {
-                    if let Ok(socket) = net::accept_with(listener, flags) {
-                        reject_connection(core, &socket, MAX_CLIENTS_ERROR, Some(protocol));
-                    }
-                    self.reserve.reserve();
-                }
-                // The connection was aborted or the queue is empty; continue serving other clients.
-                Err(_) => return,
+            let protocol = (!is_tls).then_some(protocol);
+            let refuse = |socket: &OwnedFd| reject_connection(core, socket, MAX_CLIENTS_ERROR, protocol);
+            let socket = match self.acceptor.accept(listener, refuse) {
+                Accepted::Socket(socket) => socket,
+                Accepted::Nothing => return,
+                Accepted::Exhausted => return self.pause_listener(index),
+            };
+            let transport = initial_transport(core, &socket, is_tls);
+            let is_full = !core.server.has_room_for(Admission::Client);
+            let may_be_own = core.server.ownership.is_member && memcached.is_none();
+            if is_full && !may_be_own && transport.is_plaintext() {
+                reject_connection(core, &socket, MAX_CLIENTS_ERROR, protocol);
+                continue;
             }
+            if core.server.is_protected_mode_active() && !is_local(&socket) {
+                reject_connection(core, &socket, PROTECTED_MODE_ERROR, protocol);
+                continue;
+            }
+            core.server.monitoring.stats.connections_received += 1;
+            let Some(key) = self.register_client(core, socket) else { continue };
+            let Some(client) = core.server.clients.get_mut(key) else { continue };
+            client.session.flags.insert(origin);
+            if client.session.flags.contains(SessionFlags::UNIX_SOCKET) {
+                // The kernel may grant less. Replicas use a Unix socket only where the granted size is sufficient.
+                let _ = sockopt::set_socket_send_buffer_size(&client.socket, UNIX_SEND_BUFFER_BYTES);
+            }
+            if let Some(db) = memcached {
+                client.use_memcached(db);
+            }
+            if !transport.is_plaintext() {
+                self.begin_protocol_detection(core, key, transport);
+            }
+            if is_full {
+                self.begin_provisional(core, key);
+            }
+        }
+    }
+
+    /// Stops polling a listener until the next tick at the latest. Epoll would otherwise keep reporting it.
+    fn pause_listener(&mut self, index: usize) {
+        self.poll_listener(index, false);
+        self.paused_listeners.push(index);
+    }
+
+    pub(super) fn resume_listeners(&mut self) {
+        while let Some(index) = self.paused_listeners.pop() {
+            self.poll_listener(index, true);
+        }
+    }
+
+    fn poll_listener(&self, index: usize, is_polled: bool) {
+        let plain = self.plain_port.socket(index).map(|plain| &plain.socket);
+        if let Some(socket) = plain.or_else(|| self.listeners.get(index).map(|own| &own.socket)) {
+            // This fails only if the node has stopped accepting on the plain port.
+            let _ = self.poll.modify(socket, Source::Listener(index), is_polled, false);
         }
     }
 

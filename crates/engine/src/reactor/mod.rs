@@ -14,6 +14,7 @@ mod plain_port;
 mod poll;
 mod post_batch;
 mod protocol;
+mod provisional;
 mod receive;
 mod replica;
 mod send;
@@ -37,7 +38,7 @@ use std::sync::Arc;
 use pycluster_server::Core;
 use pycluster_server::clients::{ClientKey, ReplyValue};
 use pycluster_system::clock::{Now, monotonic_us};
-use pycluster_system::descriptors::SpareFd;
+use pycluster_system::descriptors::Acceptor;
 use pycluster_system::log_lines;
 use pycluster_system::waker::Waker;
 
@@ -72,7 +73,11 @@ pub(crate) struct Reactor {
     listeners: Vec<Listener>,
     plain_port: PlainPort,
     socket_files: Vec<SocketFile>,
-    reserve: SpareFd,
+    acceptor: Acceptor,
+    /// The indexes of the listeners that are not polled, because no further connection fits.
+    paused_listeners: Vec<usize>,
+    /// The provisional connections, each with the monotonic time of its arrival. Some may have been settled.
+    provisional: Vec<(ClientKey, u64)>,
     /// Python's file descriptors. The iteration ends when one becomes readable.
     watched: Vec<RawFd>,
     events: Vec<Event>,
@@ -115,7 +120,9 @@ impl Reactor {
             listeners: Vec::new(),
             plain_port: PlainPort::default(),
             socket_files: Vec::new(),
-            reserve: SpareFd::default(),
+            acceptor: Acceptor::default(),
+            paused_listeners: Vec::new(),
+            provisional: Vec::new(),
             watched: Vec::new(),
             events: Vec::new(),
             read_buffer: vec![0; READ_BYTES_MAX],

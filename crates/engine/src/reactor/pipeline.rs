@@ -76,7 +76,9 @@ impl Reactor {
             client.reply.queue.lend_buffer(spare);
         }
         let mut lookahead = std::mem::take(&mut self.lookahead);
-        let result = if client.reply.protocol.is_memcached() {
+        let result = if client.session.flags.contains(SessionFlags::PROVISIONAL) {
+            self.run_provisional(core, client, bytes, &mut lookahead)
+        } else if client.reply.protocol.is_memcached() {
             self.run_memcached(core, client, bytes, &mut lookahead)
         } else {
             self.run_pipeline::<Redis>(core, client, bytes, &mut lookahead)
@@ -88,7 +90,7 @@ impl Reactor {
 
     // Not inlined, to keep the RESP hot path short.
     #[inline(never)]
-    fn run_memcached(
+    pub(super) fn run_memcached(
         &mut self,
         core: &mut Core,
         client: &mut Client,
@@ -108,7 +110,7 @@ impl Reactor {
     }
 
     #[inline]
-    fn run_pipeline<D: WireProtocol>(
+    pub(super) fn run_pipeline<D: WireProtocol>(
         &mut self,
         core: &mut Core,
         client: &mut Client,

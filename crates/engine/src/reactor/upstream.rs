@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use pycluster_commands::dispatch;
 use pycluster_resp::{Progress, RequestLimits};
 use pycluster_server::Core;
-use pycluster_server::clients::{Client, SessionFlags};
+use pycluster_server::clients::{Admission, Client, SessionFlags};
 use pycluster_server::replication::{
     FullSyncError, Handshake, ReplicationEvent, ZERO_COPY_BYTES_MIN, is_extended_command,
 };
@@ -45,6 +45,7 @@ impl Reactor {
         let key = self.register_client(core, socket).ok_or(io::ErrorKind::Other)?;
         if let Some(mut client) = core.server.clients.take(key) {
             client.transport = transport;
+            core.server.clients.set_admission(&mut client.session, Admission::Cluster);
             core.attach_primary_session(&mut client.session, handshake);
             let result = self.process_upstream_bytes(core, &mut client, received);
             self.return_or_close_client(core, client, result);

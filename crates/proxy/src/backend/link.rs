@@ -8,7 +8,9 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::time::Duration;
 
-use pycluster_protocol::proxy_link::{SCRIPT_COMMAND, SUBSCRIBER_OPTION};
+use pycluster_protocol::proxy_link::{
+    CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, SCRIPT_COMMAND, SUBSCRIBER_OPTION,
+};
 use pycluster_protocol::{INTERNAL_USER, proxy_token};
 use pycluster_resp::Reply;
 use pycluster_resp::frames::FrameScanner;
@@ -18,6 +20,8 @@ use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType, 
 
 use super::pool::Pool;
 use super::scripts::Digest;
+use crate::budget;
+use crate::client::Client;
 use crate::connection::Connection;
 use crate::routes::NodeRoute;
 use crate::shared::{Purpose, Settings, Shared, lock};
@@ -114,12 +118,13 @@ impl Link {
         node: &NodeRoute,
         secret: &[u8],
         purpose: Purpose,
-        subscriber_id: u64,
+        owner: Option<&Client>,
     ) {
         let profile = &self.pool.profile;
         let token = proxy_token(secret, &node.run_id, profile.certificate_users.as_bytes());
         let version = if profile.is_resp3 || self.lane == Lane::Subscription { "resp3" } else { "resp2" };
-        let options = match (self.lane, purpose) {
+        let subscriber_id = owner.map_or(0, Client::subscriber_id);
+        let mut options = match (self.lane, purpose) {
             (Lane::Shared, Purpose::Redis) => format!("{version} shared hidden"),
             (Lane::Shared, _) => format!("{version} shared"),
             (Lane::Subscription | Lane::Dedicated, _) => {
@@ -127,6 +132,11 @@ impl Link {
             }
             _ => format!("{version} private"),
         };
+        options += &format!(" {CLIENTS_MAX_OPTION}{}", budget::clients_max());
+        if owner.and_then(|client| client.dedicated.as_ref()).is_some_and(|dedicated| dedicated.state.id == 0)
+        {
+            options += &format!(" {NEW_CLIENT_OPTION}");
+        }
         let database = profile.database.to_string();
         let mut args = vec![&b"AUTH"[..], INTERNAL_USER, b"PROXY"];
         args.extend([&token, &profile.certificate_users, &database, &options].map(String::as_bytes));

@@ -223,12 +223,7 @@ impl Backend {
                 active_us: self.now.monotonic_us,
                 is_queued_for_flush: true,
             };
-            link.write_handshake(
-                &node.route,
-                &self.settings.secret,
-                self.options.purpose,
-                owner.map_or(0, Client::subscriber_id),
-            );
+            link.write_handshake(&node.route, &self.settings.secret, self.options.purpose, owner);
             Ok::<_, Errno>(link)
         })?;
         self.unflushed.push(key);

@@ -15,6 +15,8 @@ use pycluster_protocol::proxy_link::{CACHING_COMMAND, RETRIED_COMMAND};
 use pycluster_resp::Reply;
 use pycluster_resp::slot::SlotSet;
 use pycluster_store::once::TOKEN_ARGS;
+use pycluster_system::sockets::MAX_CLIENTS_ERROR;
+use rustix::io::Errno;
 
 use super::Client;
 use super::batch::OPERATIONS_MAX;
@@ -244,6 +246,10 @@ impl Client {
         }
         let key = match opened {
             Ok(key) => key,
+            Err(Errno::MFILE | Errno::NFILE) => {
+                self.fail(backend, index, MAX_CLIENTS_ERROR, false);
+                return false;
+            }
             Err(error) => {
                 self.fail(backend, index, &format!("cannot connect to its primary: {error}"), false);
                 return false;
@@ -402,7 +408,11 @@ impl Client {
         };
         let seconds = backend.options.timeout_us as f64 / 1e6;
         let cause = &operation.details_mut().failure;
-        let text = format!("{code} {shard} has been unavailable for {seconds} s ({cause}){outcome}");
+        let text = if code == "CLUSTERDOWN" && cause == MAX_CLIENTS_ERROR {
+            cause.clone()
+        } else {
+            format!("{code} {shard} has been unavailable for {seconds} s ({cause}){outcome}")
+        };
         self.complete_with_error(index, text.as_bytes());
         // The later requests would run in another state than the client expects.
         if let Encoding::Observed(Role::Session | Role::Subscription | Role::Queued) =

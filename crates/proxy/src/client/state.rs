@@ -8,6 +8,7 @@ use rustix::io::Errno;
 use super::Client;
 use super::tracking::{HeldInvalidations, Tracking};
 use crate::backend::{Backend, Lane, Pool, Profile, TokenSource};
+use crate::budget::Claim;
 use crate::redis::{Subscriptions, Transaction, Watch};
 use crate::table::Key;
 
@@ -109,7 +110,11 @@ impl Client {
             state.latest_link = *key;
             return Ok(*key);
         }
+        let claim = self.claim_link(backend)?;
         let key = backend.open_link(&pool, node, lane, Some(self))?;
+        if let Some(link) = backend.links.get_mut(key) {
+            link.connection.claim = claim;
+        }
         let state = self.state_mut();
         state.links.push(key);
         state.latest_link = key;
@@ -117,5 +122,26 @@ impl Client {
             self.set_up_tracking_link(backend, key);
         }
         Ok(key)
+    }
+
+    /// Finds room for another link, if necessary by closing an idle one. The client's own claim covers one link.
+    #[cold]
+    fn claim_link(&mut self, backend: &mut Backend) -> Result<Option<Claim>, Errno> {
+        let state = self.state_mut();
+        let mut links = state.links.iter().filter_map(|key| backend.links.get(*key));
+        if links.clone().all(|link| link.connection.claim.is_some()) {
+            return Ok(None);
+        }
+        if let Some(claim) = Claim::for_further_link() {
+            return Ok(Some(claim));
+        }
+        let idle = links.find(|link| {
+            link.lane == Lane::Private
+                && !link.is_tracking
+                && link.pending.is_empty()
+                && state.watch.is_none()
+        });
+        let key = idle.ok_or(Errno::MFILE)?.key;
+        Ok(backend.links.remove(key).and_then(|mut link| link.connection.claim.take()))
     }
 }

@@ -11,7 +11,7 @@ use pycluster_system::clock::monotonic_us;
 use pycluster_system::log_lines;
 
 use super::Parcel;
-use super::channel::{BODY_BYTES_MAX, Channel, SOCKETS_MAX, Verdict};
+use super::channel::{BODY_BYTES_MAX, Channel, Verdict};
 use super::record::PortRecord;
 use crate::backend::Digest;
 use crate::shared::{Shared, lock};
@@ -20,6 +20,8 @@ use crate::shared::{Shared, lock};
 const CLIENT_BYTES_MAX: usize = BODY_BYTES_MAX / 2;
 /// No further client is added to a message of this size.
 const BATCH_BYTES: usize = 1 << 20;
+/// A successor in the same process holds duplicates of a message's sockets, which must fit into the reserve.
+const BATCH_SOCKETS: usize = 32;
 
 /// Makes the workers give up their clients, and passes those on until all workers have stopped.
 pub(crate) fn pass_clients(shared: &Shared, channel: &Channel) {
@@ -43,7 +45,7 @@ pub(crate) fn pass_clients(shared: &Shared, channel: &Channel) {
             && let Ok(parcel) = parcels.try_recv()
         {
             let parcel_bytes = encoded_bytes(&parcel);
-            if sockets + parcel.connections.len() > SOCKETS_MAX || parcel_bytes > BATCH_BYTES {
+            if sockets + parcel.connections.len() > BATCH_SOCKETS || parcel_bytes > BATCH_BYTES {
                 next = Some(parcel);
                 break;
             }

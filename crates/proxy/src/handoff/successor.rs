@@ -1,22 +1,19 @@
 //! Receives the predecessor's clients, and gives each to the least busy worker.
 
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 
+use pycluster_system::descriptors::depletes_reserve;
 use pycluster_system::log_lines;
-use rustix::process::{Resource, getrlimit};
 
 use super::Parcel;
 use super::channel::{Channel, TIMEOUT, Verdict};
 use super::record::{ClientRecord, PortRecord};
+use crate::budget::Claim;
 use crate::connection::Connection;
 use crate::shared::{Shared, lock};
-
-/// The descriptors that passed clients must leave for links and control requests.
-const RESERVED_FDS: u64 = 128;
 
 /// Receives clients in another thread while `accept` runs. `accept` starts after the first message, which
 /// reserves the IDs of the predecessor's clients.
@@ -38,6 +35,7 @@ pub(crate) fn while_receiving(
                 result = receive(shared, channel);
             }
             channel.close();
+            lock(&shared.expected_clients).clear();
             result.map(drop).unwrap_or_else(|error| log(&error.to_string()));
         })?;
         if started.recv_timeout(TIMEOUT) == Err(RecvTimeoutError::Timeout) {
@@ -62,7 +60,7 @@ fn receive(shared: &Shared, channel: &Channel) -> io::Result<bool> {
         }
     }
     if sockets.len() != records.iter().map(ClientRecord::socket_count).sum::<usize>()
-        || uses_reserved_fds(&sockets)
+        || sockets.iter().any(depletes_reserve)
     {
         drop(sockets);
         return channel.reply(Verdict::OutOfDescriptors).map(|()| true);
@@ -71,16 +69,14 @@ fn receive(shared: &Shared, channel: &Channel) -> io::Result<bool> {
     let mut connections = sockets.into_iter().map(Connection::detached);
     for record in records {
         let (worker, handle) = shared.least_busy_worker();
-        let connections = connections.by_ref().take(record.socket_count()).collect();
+        let mut connections: Vec<_> = connections.by_ref().take(record.socket_count()).collect();
+        // The client's claim also covers its first link.
+        connections[0].claim = Some(Claim::for_passed_client());
+        connections.iter_mut().skip(2).for_each(|link| link.claim = Some(Claim::for_passed_link()));
         handle.clients.fetch_add(1, Ordering::SeqCst);
+        lock(&shared.expected_clients).pop();
         lock(&handle.handoff.inbox).push(Parcel { record, connections, worker });
     }
     shared.wake_workers();
     Ok(true)
-}
-
-/// The kernel assigns the lowest free descriptor, so all below a new one are in use.
-fn uses_reserved_fds(sockets: &[OwnedFd]) -> bool {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    sockets.iter().any(|socket| socket.as_raw_fd() as u64 + RESERVED_FDS >= limit)
 }

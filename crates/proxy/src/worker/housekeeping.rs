@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use pycluster_system::spare_memory::{BUFFER_BYTES_MIN, CLOSABLE_BUFFER_BYTES_MIN, SpareMemory};
 
@@ -260,9 +261,10 @@ impl Worker {
     fn sweep_clients(&mut self) {
         let (now_us, timeout_us) =
             (self.backend.now_us(), self.backend.settings.config.timeout as u64 * 1_000_000);
-        let mut held_bytes = 0;
+        let (mut held_bytes, mut tls_clients) = (0, 0);
         for client in self.clients.values_mut() {
             held_bytes += client.buffered_bytes() as u64;
+            tls_clients += u64::from(client.connection.transport.is_tls());
             let idle_us = now_us.saturating_sub(client.active_us);
             if idle_us > SWEEP_US {
                 client.shrink();
@@ -279,6 +281,7 @@ impl Worker {
                 enqueue(&mut self.queued, client);
             }
         }
+        self.handle().tls_clients.store(tls_clients, Ordering::Relaxed);
         self.limit_buffers(held_bytes);
     }
 }

@@ -29,6 +29,7 @@ use rustix::net::{self, AddressFamily};
 
 use super::acceptor::TICK_US;
 use super::backend::{Backend, LINK_TOKEN_BIT};
+use super::budget::Claim;
 use super::client::Client;
 use super::connection::Connection;
 use super::handoff::Parcel;
@@ -176,8 +177,8 @@ impl Worker {
         self.follow_routes();
         self.deliver_invalidations();
         let accepted = std::mem::take(&mut *lock(&self.handle().accepted));
-        for socket in accepted {
-            if let Err(error) = self.add_client(socket) {
+        for (socket, claim) in accepted {
+            if let Err(error) = self.add_client(socket, claim) {
                 self.handle().clients.fetch_sub(1, Ordering::Relaxed);
                 log_lines::add(&format!("cannot serve a new client: {error}"));
             }
@@ -205,7 +206,7 @@ impl Worker {
         Ok(transport)
     }
 
-    fn add_client(&mut self, socket: OwnedFd) -> Result<(), Errno> {
+    fn add_client(&mut self, socket: OwnedFd, claim: Claim) -> Result<(), Errno> {
         let transport = self.set_up_socket(&socket)?;
         let backend = &mut self.backend;
         if backend.options.purpose == Purpose::Cache {
@@ -214,7 +215,8 @@ impl Worker {
         }
         let id = backend.shared.last_client_id.fetch_add(1, Ordering::Relaxed) + 1;
         let key = self.clients.insert(|key| {
-            let connection = Connection::new(backend.poll.as_fd(), key.to_bits(), socket, transport)?;
+            let mut connection = Connection::new(backend.poll.as_fd(), key.to_bits(), socket, transport)?;
+            connection.claim = Some(claim);
             Ok::<_, Errno>(Client::new(backend, key, id, connection))
         })?;
         self.register_client(key);

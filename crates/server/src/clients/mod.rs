@@ -3,6 +3,7 @@
 //! A [`Session`] holds the client's part of each feature: its subscriptions, queued commands, tracking
 //! options and blocking state. State shared by all clients lives in the higher-level module of each feature.
 
+mod admission;
 mod blocked;
 mod buffers;
 mod client;
@@ -25,6 +26,7 @@ mod token_request;
 mod tracking;
 mod transaction;
 
+pub use admission::{Admission, Admissions};
 pub(crate) use blocked::BlockedState;
 pub use blocked::WakeCondition;
 pub(crate) use buffers::{BufferTotal, ClientBufferUsage};

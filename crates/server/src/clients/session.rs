@@ -1,6 +1,6 @@
 //! Per-connection state: the client's identity, options, flags and reason for waiting.
 
-use std::num::NonZeroU64;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
 use bitflags::bitflags;
@@ -107,6 +107,8 @@ bitflags! {
         const RESTORING = 1 << 39;
         /// The link is closed for a reason that does not concern the proxy's client.
         const INTERRUPTED = 1 << 43;
+        /// The connection is not admitted yet; see [`super::Admission::Provisional`].
+        const PROVISIONAL = 1 << 44;
         /// With any of these flags, the client of a closed link may continue on another link.
         const RESUMABLE = Self::INTERRUPTED.bits() | Self::INPUT_CLOSED.bits();
         /// The session runs the commands of a script that a proxy has sent.
@@ -269,6 +271,8 @@ pub struct Session {
     pub subscriptions: Option<Box<Subscriptions>>,
     /// The client whose subscriptions a proxy's link carries. A dedicated link uses its own ID instead.
     pub subscriber_id: Option<NonZeroU64>,
+    /// The number of clients that the link's proxy can serve.
+    pub proxy_clients_max: Option<NonZeroU32>,
     /// The CLIENT TRACKING options.
     pub tracking: Option<Box<ClientTracking>>,
     /// The state of a command that is blocked on keys.
@@ -330,6 +334,7 @@ impl Session {
             transaction: None,
             subscriptions: None,
             subscriber_id: None,
+            proxy_clients_max: None,
             tracking: None,
             blocked: None,
             partial_reply: None,

@@ -6,7 +6,7 @@ use pycluster_resp::Reply;
 use pycluster_store::keyspace::{CACHE_LINE_BYTES, prefetch};
 
 use super::dedicated::DedicatedLinks;
-use super::{BufferTotal, Client, ClientKey, SessionFlags};
+use super::{Admission, Admissions, BufferTotal, Client, ClientKey, Session, SessionFlags};
 
 /// A slab of all connected clients. A client is taken out of it while its command runs.
 #[derive(Debug, Default)]
@@ -14,6 +14,7 @@ pub struct Clients {
     entries: Vec<Option<Box<Client>>>,
     free: Vec<u32>,
     count: usize,
+    admissions: Admissions,
     last_id: u64,
     /// Clients that were killed, or were given output to send, by another client's command.
     pub touched: VecDeque<ClientKey>,
@@ -48,7 +49,19 @@ impl Clients {
             self.entries.push(None);
             (self.entries.len() - 1) as u32
         });
+        self.admissions.insert(index);
         ClientKey { index, generation: id as u32 }
+    }
+
+    /// Returns the number of connections of each kind.
+    pub fn admissions(&self) -> &Admissions {
+        &self.admissions
+    }
+
+    /// Changes the limits towards which a connection counts.
+    pub fn set_admission(&mut self, session: &mut Session, admission: Admission) {
+        session.flags.set(SessionFlags::PROVISIONAL, admission == Admission::Provisional);
+        self.admissions.set(session.key.index, admission);
     }
 
     /// Stores a client in its reserved entry.
@@ -83,6 +96,7 @@ impl Clients {
     /// Frees the entry of a client that was taken out and will not be put back.
     pub fn release(&mut self, key: ClientKey) {
         self.count -= 1;
+        self.admissions.remove(key.index);
         self.free.push(key.index);
     }
 

@@ -1,11 +1,12 @@
 //! The connection handshake: AUTH and HELLO.
 
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 
-use pycluster_protocol::proxy_link::SUBSCRIBER_OPTION;
+use pycluster_protocol::proxy_link::{CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, SUBSCRIBER_OPTION};
 use pycluster_protocol::{Challenge, CommandError, DEFAULT_USER, Group, INTERNAL_USER, validate_name};
 use pycluster_resp::{Protocol, parse_i64};
-use pycluster_server::clients::SessionFlags;
+use pycluster_server::clients::{Admission, SessionFlags};
 use pycluster_system::version::HELLO_SERVER_NAME;
 
 use super::BEFORE_AUTH_FLAGS;
@@ -48,6 +49,9 @@ fn auth(call: &mut Call<'_>) -> CommandResult {
         _ => return Err(CommandError::SYNTAX),
     };
     authenticate(call, user, password)?;
+    if call.session.flags.contains(SessionFlags::INTERNAL) {
+        call.server.admit(call.session, Admission::Cluster)?;
+    }
     call.reply.ok();
     Ok(())
 }
@@ -70,6 +74,7 @@ fn auth_cluster_member(call: &mut Call<'_>) -> CommandResult {
                 server.log_auth_failure(session, reply, spec, *args, INTERNAL_USER);
                 return Err(CommandError::WRONG_PASS);
             };
+            server.admit(session, Admission::Cluster)?;
             reply.simple(&answer);
         }
         b"SECRET" if session.flags.contains(SessionFlags::INTERNAL) => {
@@ -107,10 +112,11 @@ fn accept_relay_handshake(call: &mut Call<'_>) -> CommandResult {
     }
     let port = parse_i64(args.get(5));
     let memcached =
-        server.listeners.memcached_ports.iter().find(|(other, _)| port == Some(i64::from(*other)));
+        server.listeners.memcached_ports.iter().copied().find(|(other, _)| port == Some(i64::from(*other)));
     if port.is_some() && memcached.is_none() {
         return Err(CommandError::from_static("TRYAGAIN This node does not serve that memcached port"));
     }
+    server.admit(session, Admission::Client)?;
     let address = std::str::from_utf8(args.get(3)).ok().and_then(|text| text.parse::<SocketAddr>().ok());
     if let Some(address) = address {
         session.address = address.to_string();
@@ -120,7 +126,7 @@ fn accept_relay_handshake(call: &mut Call<'_>) -> CommandResult {
         .insert(SessionFlags::PLAIN_PORT | SessionFlags::RELAYED | SessionFlags::RELAY_HANDSHAKE_DONE);
     reply.ok();
     if let Some((_, db)) = memcached {
-        session.use_memcached(reply, *db);
+        session.use_memcached(reply, db);
     }
     Ok(())
 }
@@ -134,6 +140,13 @@ fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
     if !call.server.access.verify_proxy_token(&call.server.identity.run_id, certificate_users, token) {
         return Err(CommandError::from_static("TRYAGAIN the proxy's token is not valid for this node"));
     }
+    let has_option = |name: &str| options.split(|byte| *byte == b' ').any(|option| option == name.as_bytes());
+    let admission = match (has_option("shared"), has_option(NEW_CLIENT_OPTION)) {
+        (true, _) => Admission::Cluster,
+        (false, true) => Admission::Client,
+        (false, false) => Admission::Link,
+    };
+    call.server.admit(call.session, admission)?;
     let names = String::from_utf8_lossy(certificate_users);
     call.session.certificate_users = names.split_terminator(' ').map(str::to_owned).collect();
     if call.args.len() == 9 {
@@ -146,7 +159,7 @@ fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
     call.session.db = database
         .filter(|database| *database < call.server.config.databases as usize)
         .ok_or(CommandError::DB_INDEX_OUT_OF_RANGE)?;
-    if options.split(|byte| *byte == b' ').any(|option| option == b"hidden") {
+    if has_option("hidden") {
         if call.is_unauthenticated() || !call.server.allows_hidden_links() {
             return Err(CommandError::from_static("TRYAGAIN each client must use its dedicated link"));
         }
@@ -162,8 +175,11 @@ fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
             b"resp3" => call.reply.protocol = Protocol::Resp3,
             b"shared" => call.session.flags.insert(SessionFlags::SHARED_LINK),
             _ => {
-                if let Some(id) = option.strip_prefix(SUBSCRIBER_OPTION.as_bytes()).and_then(parse_i64) {
+                let number = |name: &str| option.strip_prefix(name.as_bytes()).and_then(parse_i64);
+                if let Some(id) = number(SUBSCRIBER_OPTION) {
                     call.session.subscriber_id = id.unsigned_abs().try_into().ok();
+                } else if let Some(clients) = number(CLIENTS_MAX_OPTION) {
+                    call.session.proxy_clients_max = u32::try_from(clients).ok().and_then(NonZeroU32::new);
                 }
             }
         }

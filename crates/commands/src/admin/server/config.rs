@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use pycluster_config::{Config, ConfigError, Setting, find_setting};
+use pycluster_config::{ConfigError, Setting, find_setting};
 use pycluster_protocol::{CommandError, Flags, Group};
 use pycluster_server::clients::SessionFlags;
 use pycluster_server::limits::compression;
-use pycluster_system::descriptors::raise_descriptor_limit;
+use pycluster_system::descriptors::Budget;
 use pycluster_system::log_lines;
 
 use super::port_settings;
@@ -34,6 +34,9 @@ fn get(call: &mut Call<'_>) -> CommandResult {
         && let Some((_, port)) = call.session.local_address.rsplit_once(':')
     {
         *value = port.into();
+    }
+    if let Some((_, value)) = found.get_mut("maxclients") {
+        *value = call.server.announced_maxclients(Some(call.session)).to_string().into();
     }
     call.reply.map(found.len());
     for (name, value) in found.values() {
@@ -112,7 +115,8 @@ pub(crate) fn change_for_client(
 fn set_at_port(call: &mut Call<'_>, pairs: &[(&[u8], &[u8])], is_forced: bool) -> Result<bool, CommandError> {
     let mut changed = call.server.config.clone();
     changed.set_all(pairs.iter().copied()).map_err(to_command_error)?;
-    check_descriptor_limit(&changed, call.server.config.maxclients).map_err(to_command_error)?;
+    check_descriptor_limit(call, changed.maxclients, call.server.config.maxclients)
+        .map_err(to_command_error)?;
     // An immutable setting has been accepted only with its current value.
     let rows: Vec<&Setting> =
         pairs.iter().filter_map(|(name, _)| find_setting(name)).filter(|row| row.is_mutable()).collect();
@@ -137,7 +141,7 @@ fn to_command_error(error: ConfigError) -> CommandError {
 pub(super) fn apply_settings(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
     let before = call.server.config.clone();
     call.server.change_settings(pairs).map_err(to_command_error)?;
-    if let Err(error) = check_descriptor_limit(&call.server.config, before.maxclients) {
+    if let Err(error) = check_descriptor_limit(call, call.server.config.maxclients, before.maxclients) {
         call.server.config = before;
         return Err(to_command_error(error));
     }
@@ -146,13 +150,14 @@ pub(super) fn apply_settings(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) ->
     Ok(())
 }
 
-/// Raises the file descriptor limit to fit `maxclients`. Fails if the operating system does not allow it.
-fn check_descriptor_limit(config: &Config, maxclients_before: i64) -> Result<(), ConfigError> {
-    let wanted = config.maxclients as u64;
-    if config.maxclients <= maxclients_before {
+/// Raises the file descriptor limit to fit `maxclients`. Fails if the node or the client's proxy cannot serve that many.
+fn check_descriptor_limit(call: &Call<'_>, maxclients: i64, before: i64) -> Result<(), ConfigError> {
+    if maxclients <= before {
         return Ok(());
     }
-    let available = raise_descriptor_limit(wanted);
+    let (wanted, role) = (maxclients as u64, call.server.budget_role());
+    let proxy_max = call.session.proxy_clients_max.map_or(u64::MAX, |clients| clients.get().into());
+    let available = Budget::raise(role, wanted).clients(role).min(proxy_max);
     if available >= wanted {
         return Ok(());
     }

@@ -2,6 +2,7 @@
 //! limits.
 
 mod access;
+mod admission;
 mod blocking;
 mod command_names;
 mod confirmation;

@@ -2,7 +2,7 @@
 
 use pycluster_protocol::proxy_link::SHARING_LEASE_US;
 
-use crate::clients::{Session, SessionFlags};
+use crate::clients::{Admission, Session, SessionFlags};
 use crate::server::Server;
 
 impl Server {
@@ -14,6 +14,8 @@ impl Server {
         }
         session.id = id.unwrap_or_else(|| self.clients.dedicated.next_id(self.now.unix_us));
         self.clients.dedicated.insert(session.id, session.key, age_us);
+        // The handshake has checked that a new client fits. A restored client was admitted earlier.
+        self.clients.set_admission(session, Admission::Client);
         session.flags.insert(SessionFlags::DEDICATED_LINK | SessionFlags::MARKS_PUSHES);
         true
     }

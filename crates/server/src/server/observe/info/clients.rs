@@ -17,7 +17,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     let sessions = server.clients.others().map(|client| &client.session).chain(subject.session);
     fields.add("application_clients", sessions.filter(|session| is_application(session.flags)).count());
     fields.add("cluster_connections", 0);
-    fields.add("maxclients", server.config.maxclients);
+    fields.add("maxclients", server.announced_maxclients(subject.session));
     fields.add(
         "client_recent_max_input_buffer",
         largest(|client| client.input.capacity() + client.backlog.memory_bytes()),
