@@ -18,6 +18,8 @@ from pycluster.chaos.matrix.workloads.postgres import FollowedRows
 
 needs_postgres = pytest.mark.skipif(bool(postgres_problem()), reason=postgres_problem())
 
+CLIENT_LIMIT_EVENTS = ("maxclients", "descriptors")
+
 
 def _run_matrix(*args: str) -> int:
     """Run a part of the matrix, assert that no cell fails, and return the number of cells that passed."""
@@ -40,8 +42,15 @@ def _run_cell(cell: str) -> Result:
 
 @pytest.mark.timeout(600)
 def test_seeded_sample_of_events_violates_no_invariant() -> None:
-    without_full_cache = ",".join(name for name, event in EVENTS.items() if not event.profile.is_full_cache)
-    assert _run_matrix("--events", without_full_cache, "--sample", "3", "--seed", "66") >= len(WORKLOADS)
+    events = [name for name, event in EVENTS.items() if not event.profile.is_full_cache]
+    sampled = ",".join(name for name in events if name not in CLIENT_LIMIT_EVENTS)
+    assert _run_matrix("--events", sampled, "--sample", "3", "--seed", "66") >= len(WORKLOADS)
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(600)
+def test_full_ports_violate_no_invariant() -> None:
+    assert _run_matrix("--events", ",".join(CLIENT_LIMIT_EVENTS)) > 100
 
 
 @pytest.mark.extended("test_seeded_sample_of_events_violates_no_invariant")

@@ -7,7 +7,15 @@ from itertools import combinations
 import attrs
 
 from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL, LOSSY, PLACED, REPLICA_PER_ZONE, STORE
-from pycluster.chaos.matrix.events import data, following, network, placement, processes, resources
+from pycluster.chaos.matrix.events import (
+    connections,
+    data,
+    following,
+    network,
+    placement,
+    processes,
+    resources,
+)
 from pycluster.chaos.matrix.events.base import Event
 from pycluster.chaos.matrix.ports import KEYSPACES, SHARDED_PORTS, Port, keyspace_of
 from pycluster.chaos.matrix.processes import PROCESSES, primary_ids, replica_ids
@@ -106,6 +114,8 @@ _UNCOMPRESSED = {
     "full-disk": Event(partial(resources.full_disk, hosts=slice(1)), needs_disks=True),
     "full-disks": Event(partial(resources.full_disk, hosts=slice(None)), needs_disks=True, needs_hosts=True),
     "full-memory": Event(resources.full_memory),
+    "maxclients": Event(connections.reach_maxclients),
+    "descriptors": Event(connections.exhaust_descriptors),
     "full-cache": Event(resources.full_cache, profile=CACHE),
     "eventual-restart-rolling": attrs.evolve(_RESTART_ROLLING, profile=EVENTUAL),
     "eventual-migration": attrs.evolve(_MIGRATION, profile=EVENTUAL),
@@ -125,6 +135,8 @@ _UNCOMPRESSED = {
 _WITHOUT_FULL_CACHE = {
     # A cache never rejects writes, and a drain is refused if it would evict keys.
     *("full-memory", "drain-host"),
+    # Idle connections use no memory worth measuring.
+    *("maxclients", "descriptors"),
     # The small disks are in a tmpfs, where a full sync keeps both copies in memory.
     *(name for name, event in _UNCOMPRESSED.items() if event.needs_disks),
     *(name for name, event in _UNCOMPRESSED.items() if Port.CACHE not in event.ports),
