@@ -28,6 +28,7 @@ from pycluster.supervisor.diagnostics.history_gaps import collect_recent_history
 from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, is_removed
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.outage import REMOVAL, Outage, find_outage
+from pycluster.supervisor.diagnostics.proxy_panics import describe_panics
 from pycluster.supervisor.diagnostics.refused_clients import describe_refused_clients
 from pycluster.supervisor.diagnostics.rejoining import check_addresses
 from pycluster.supervisor.diagnostics.settings_lag import SettingsProgress, query_settings_progress
@@ -305,6 +306,11 @@ def status_text(
     problems += report.removed_shard_losses
     problems += report.emptied_shards
     problems += [f"lost writes may be unreported, because {each}" for each in report.missing_history]
+    problems += [
+        f"port {port} {problem}"
+        for port, stats in report.proxy_stats.items()
+        if (problem := describe_panics(stats))
+    ]
     problems += [
         f"cache port {port} {problem}"
         for port, stats in report.proxy_stats.items()

@@ -44,6 +44,7 @@ from pycluster.supervisor.diagnostics.process_checks import (
     recovery_remedies,
 )
 from pycluster.supervisor.diagnostics.proxy_load import check_proxy_load
+from pycluster.supervisor.diagnostics.proxy_panics import check_proxy_panics
 from pycluster.supervisor.diagnostics.refused_clients import check_refused_clients
 from pycluster.supervisor.diagnostics.rejoining import check_addresses, check_probation
 from pycluster.supervisor.diagnostics.remedies import (
@@ -122,6 +123,7 @@ def run_checks(
     if files.is_up:
         findings += _check_running_cluster(host, cluster, supervisor)
         findings += check_proxy(host, format_cmd, supervisor)
+        findings += check_proxy_panics(host.proxy_stats, format_cmd)
         findings += check_proxy_load(host.proxy_stats, usable_cores_count(), format_cmd)
         findings += check_refused_clients(host.proxy_stats, format_cmd)
         findings += check_backups(directory.path, config.cluster_id, format_cmd)

@@ -13,6 +13,7 @@ GAUGES = {
 }
 COUNTERS = {
     "connections_received": "Client connections accepted by the proxy port",
+    "panics": "Internal errors after which the proxy closed a connection of the port",
     "rejected_connections": "Client connections rejected by the proxy port",
     "refused_commands": "Commands that a cache port refused because they need a Redis port",
     "requests": "Requests received by the proxy port",

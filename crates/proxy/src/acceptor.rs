@@ -13,6 +13,7 @@ use rustix::io::Errno;
 
 use super::budget::Claim;
 use super::handoff::{self, Channel};
+use super::ledger;
 use super::refusal::{Refusal, refuse_at_once};
 use super::shared::{Settings, Shared, WorkerHandle, lock};
 
@@ -58,6 +59,7 @@ fn listen(shared: &Shared, listeners: &[OwnedFd], handoff_until_us: u64) -> io::
         if now_us >= tick_us + interval_us {
             (tick_us, is_paused) = (now_us, false);
             reload_certificates(shared, now_us);
+            ledger::check_periodically(now_us);
             for worker in &shared.workers {
                 if worker.is_used() {
                     worker.waker.wake();

@@ -96,7 +96,7 @@ impl Connection {
         Ok(net::recv(&self.socket, spare_capacity(target), RecvFlags::DONTWAIT)?.0)
     }
 
-    /// Gives up the input buffer if it is empty.
+    /// Gives up the input buffer if it is empty, or most of a large buffer that is nearly empty.
     #[inline]
     pub(crate) fn release_input(&mut self, spare: &mut Vec<u8>) {
         if self.input.is_empty() && self.input.capacity() > 0 {
@@ -104,6 +104,8 @@ impl Connection {
             if spare.capacity() == 0 && buffer.capacity() <= 4 * READ_BYTES {
                 *spare = buffer;
             }
+        } else if self.input.capacity() > 4 * (self.input.len() + 2 * READ_BYTES) {
+            self.input.shrink_to(2 * self.input.len() + READ_BYTES);
         }
     }
 

@@ -13,6 +13,7 @@ mod client;
 mod connection;
 mod consumers;
 mod handoff;
+mod ledger;
 mod memcached;
 mod redis;
 mod refusal;
@@ -39,7 +40,6 @@ use pycluster_tls::TlsSetup;
 
 use budget::Claim;
 use handoff::Channel;
-use routes::Routes;
 use shared::{Settings, Shared, lock};
 
 const HEARTBEAT_AGE_US_MAX: u64 = 1_000_000;
@@ -81,13 +81,7 @@ impl Proxy {
 
     /// Replaces the routes.
     pub fn set_nodes(&self, nodes: Vec<NodeRoute>) {
-        let mut routes = lock(&self.shared.routes);
-        if let Some(changed) = Routes::after(&routes, nodes, self.shared.options.is_sharded, monotonic_us()) {
-            *lock(&self.shared.claim) = Claim::for_port(self.shared.workers.len(), changed.primaries().len());
-            *routes = Arc::new(changed);
-            drop(routes);
-            self.shared.wake_workers();
-        }
+        self.shared.set_routes(nodes, monotonic_us());
     }
 
     /// Keeps room for the clients that the predecessor will pass, so that new clients cannot displace them.
@@ -109,7 +103,7 @@ impl Proxy {
     }
 
     /// Returns the gauges and counters, summed over the workers.
-    pub fn stats(&self) -> [(&'static str, u64); 11] {
+    pub fn stats(&self) -> [(&'static str, u64); 12] {
         self.shared.stats()
     }
 

@@ -17,7 +17,7 @@ use super::cache_port::Refusals;
 use super::client::Redirects;
 use super::consumers::Consumers;
 use super::handoff::{Channel, Mailbox};
-use super::routes::Routes;
+use super::routes::{NodeRoute, Routes};
 
 /// The option that created a Redis-protocol port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,6 +132,12 @@ pub(crate) struct Shared {
     pub failure: Mutex<Option<String>>,
     pub connections_received: AtomicU64,
     pub connections_rejected: AtomicU64,
+    /// The numbers of clients that were closed at their own limits, and at a limit for all clients.
+    pub(crate) query_limit_disconnections: AtomicU64,
+    pub(crate) output_limit_disconnections: AtomicU64,
+    pub(crate) evicted_clients: AtomicU64,
+    /// The number of panics that the workers have contained.
+    pub(crate) panics: AtomicU64,
     pub(crate) last_client_id: AtomicU64,
     pub(crate) latest_round: AtomicU64,
     /// The number of subscribers for which a round would wait, summed over the workers.
@@ -180,6 +186,10 @@ impl Shared {
             failure: Mutex::default(),
             connections_received: AtomicU64::new(0),
             connections_rejected: AtomicU64::new(0),
+            query_limit_disconnections: AtomicU64::new(0),
+            output_limit_disconnections: AtomicU64::new(0),
+            evicted_clients: AtomicU64::new(0),
+            panics: AtomicU64::new(0),
             last_client_id: AtomicU64::new(0),
             latest_round: AtomicU64::new(0),
             unconfirmed_subscribers: AtomicU64::new(0),
@@ -191,6 +201,17 @@ impl Shared {
     pub(crate) fn least_busy_worker(&self) -> (usize, &WorkerHandle) {
         let workers = self.workers.iter().enumerate();
         workers.min_by_key(|(_, worker)| worker.clients.load(Ordering::Relaxed)).expect("a port has a worker")
+    }
+
+    /// Replaces the routes, and wakes the workers if they have changed.
+    pub(crate) fn set_routes(&self, nodes: Vec<NodeRoute>, now_us: u64) {
+        let mut routes = lock(&self.routes);
+        if let Some(changed) = Routes::after(&routes, nodes, self.options.is_sharded, now_us) {
+            *lock(&self.claim) = Claim::for_port(self.workers.len(), changed.primaries().len());
+            *routes = Arc::new(changed);
+            drop(routes);
+            self.wake_workers();
+        }
     }
 
     pub(crate) fn wake_workers(&self) {
@@ -212,7 +233,7 @@ impl Shared {
         self.sum(|worker| &worker.clients)
     }
 
-    pub(crate) fn stats(&self) -> [(&'static str, u64); 11] {
+    pub(crate) fn stats(&self) -> [(&'static str, u64); 12] {
         [
             ("workers", self.workers.len() as u64),
             ("connected_clients", self.connected_clients()),
@@ -225,6 +246,7 @@ impl Shared {
             ("retries", self.sum(|worker| &worker.retries)),
             ("timeouts", self.sum(|worker| &worker.timeouts)),
             ("refused_commands", lock(&self.refusals).total),
+            ("panics", self.panics.load(Ordering::Relaxed)),
         ]
     }
 
@@ -233,7 +255,7 @@ impl Shared {
     }
 }
 
-/// Locks a mutex, ignoring poisoning: a panic stops the proxy anyway.
+/// Locks a mutex, ignoring poisoning: a panic must not spread to other clients, and each guarded value stays usable.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -66,6 +66,8 @@ pub(crate) struct Backend {
     pub links: Table<Link>,
     /// The links that have output to send at the end of the iteration.
     pub(crate) unflushed: Vec<Key>,
+    /// The link to which an operation is being written. A panic would leave a part of a request in its output.
+    pub(crate) link_being_written: Key,
     pub(crate) pools: HashMap<Profile, Rc<Pool>>,
     /// A token source for each node, so that a hung node does not delay the acknowledgements to the others.
     pub(crate) token_sources: Vec<TokenSource>,
@@ -103,6 +105,7 @@ impl Backend {
             poll: epoll::create(epoll::CreateFlags::CLOEXEC)?,
             links: Table::default(),
             unflushed: Vec::new(),
+            link_being_written: Key::default(),
             pools: HashMap::new(),
             token_sources: Vec::new(),
             slow_nodes: Vec::new(),

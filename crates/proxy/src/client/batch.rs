@@ -10,6 +10,7 @@ use std::sync::Arc;
 use pycluster_protocol::proxy_link::SHARED_BYTES_MAX;
 use pycluster_resp::{Args, Reply, push_i64};
 
+use super::buffers::BufferUsage;
 use super::completion::Completion;
 use super::operation::{Operation, State, StoredReply};
 use crate::backend::Lane;
@@ -58,11 +59,16 @@ impl Batch {
         !self.is_closed && self.operations.len() < OPERATIONS_MAX && self.requests.len() < SHARED_BYTES_MAX
     }
 
-    /// Returns the size of the stored requests and replies.
+    /// Returns the memory of the operations, their requests and their replies.
     #[inline]
-    pub(crate) fn len_bytes(&self) -> usize {
-        let large_arg_bytes: usize = self.large_args.iter().map(|(_, large)| large.len()).sum();
-        self.requests.len() + large_arg_bytes + self.reply_bytes()
+    pub(super) fn buffer_usage(&self) -> BufferUsage {
+        let mut usage = BufferUsage::default();
+        usage.input_bytes = usage.measure(self.requests.len(), self.requests.capacity())
+            + self.large_args.iter().map(|(_, large)| large.capacity()).sum::<usize>();
+        usage.output_bytes =
+            usage.measure(self.replies.len(), self.replies.capacity()) + self.large_reply_bytes;
+        usage.measure(0, self.operations.capacity() * size_of::<Operation>());
+        usage
     }
 
     /// Returns the size of the stored replies.

@@ -2,6 +2,7 @@
 
 mod attempts;
 mod batch;
+mod buffers;
 mod closing;
 mod completion;
 mod dedicated;
@@ -17,6 +18,7 @@ mod streaming;
 mod tracking;
 
 pub(crate) use batch::Batch;
+pub(crate) use buffers::{BufferUsage, UNLIMITED_OUTPUT_BYTES};
 pub(crate) use completion::{Completion, write_memcached};
 pub(crate) use dedicated::Dedicated;
 pub(crate) use operation::{Blocking, Scope, State};
@@ -30,6 +32,7 @@ pub(crate) use tracking::{InvalidatedKeys, Redirects, Tracking, TrackingOptions}
 
 use std::os::fd::AsFd;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 use pycluster_protocol::proxy_link::READY_COMMAND;
 use pycluster_resp::memcached_binary::{self, REQUEST_MAGIC};
@@ -40,6 +43,7 @@ use rustix::io::Errno;
 
 use super::backend::{Backend, Pool, Profile};
 use super::connection::Connection;
+use super::ledger::Account;
 use super::routes::Route;
 use super::shared::Purpose;
 use super::table::Key;
@@ -111,8 +115,11 @@ pub(crate) struct Client {
     pub(crate) is_queued: bool,
     /// The worker is waiting for the end of the schedule's pause.
     pub(crate) has_timer: bool,
-    /// The worker checks the client against the memory limits.
-    pub(crate) has_large_buffers: bool,
+    /// The space that is left in the output's latest chunk of messages.
+    chunk_free_bytes: usize,
+    over_soft_limit_since_us: Option<u64>,
+    /// Exists while the client's buffers are large enough to evict it. It is the last field, so that it outlives them.
+    pub(crate) account: Option<Account>,
 }
 
 impl Client {
@@ -151,7 +158,9 @@ impl Client {
             active_us: backend.now_us(),
             is_queued: false,
             has_timer: false,
-            has_large_buffers: false,
+            chunk_free_bytes: 0,
+            over_soft_limit_since_us: None,
+            account: None,
         }
     }
 
@@ -192,6 +201,10 @@ impl Client {
             self.connection.input.truncate(self.input_start);
         }
         if self.request_bytes() as u64 > backend.settings.config.client_query_buffer_limit {
+            backend
+                .shared
+                .query_limit_disconnections
+                .fetch_add(u64::from(!self.is_aborted), Ordering::Relaxed);
             self.abort("its buffered requests exceed client-query-buffer-limit");
         }
     }
@@ -251,19 +264,20 @@ impl Client {
     /// Returns the size of the requests that have been received but not turned into operations.
     #[inline]
     fn request_bytes(&self) -> usize {
-        let queued_bytes = match &self.dedicated {
+        self.connection.input.len() - self.input_start
+            + self.parser.received_bytes()
+            + self.transaction_bytes()
+    }
+
+    /// Returns the size of the queued commands.
+    #[inline]
+    fn transaction_bytes(&self) -> usize {
+        match &self.dedicated {
             Some(dedicated) => {
                 dedicated.state.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
             }
             None => self.state.as_ref().map_or(0, |state| state.transaction_bytes()),
-        };
-        self.connection.input.len() - self.input_start + self.parser.received_bytes() + queued_bytes
-    }
-
-    /// Returns the size of all requests and replies that the proxy holds for the client.
-    #[inline]
-    pub(crate) fn buffered_bytes(&self) -> usize {
-        self.request_bytes() + self.batch.len_bytes() + self.output.queue.len()
+        }
     }
 
     /// Returns whether the client is waiting for a blocking command.

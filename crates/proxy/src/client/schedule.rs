@@ -263,11 +263,13 @@ impl Client {
         if kind == Kind::Write && operation.token.is_none() {
             self.assign_token(backend, index, node);
         }
+        backend.link_being_written = key;
         if has_details {
             self.write_detailed(backend, index, node, key);
         } else {
             self.write_operation(backend, index, key, 0, |_| false);
         }
+        backend.link_being_written = Key::default();
         if self.batch.operations[index].encoding == Encoding::Observed(Role::Sync) {
             backend.links.get_mut(key).into_iter().for_each(|link| link.expects_stream = true);
         }

@@ -98,6 +98,11 @@ impl HeldInvalidations {
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
+
+    #[inline]
+    pub(super) fn len_bytes(&self) -> usize {
+        self.bytes
+    }
 }
 
 struct Invalidation {
@@ -201,7 +206,7 @@ impl Client {
         let unread_bytes = self.state_mut().invalidations.bytes + self.output.queue.len();
         let limit_bytes = backend.settings.config.output_limits.pubsub.hard_bytes;
         if limit_bytes > 0 && unread_bytes as u64 > limit_bytes {
-            self.abort("its unread invalidations exceed client-output-buffer-limit");
+            self.abort_at_output_limit(backend);
         }
     }
 

@@ -88,15 +88,18 @@ pub(super) fn describe_with_command(client: &Client, backend: &Backend, command:
         (false, true) => "b",
         (false, false) => "N",
     };
-    let text = String::from_utf8_lossy;
+    let (usage, text) = (client.buffer_usage(backend), String::from_utf8_lossy);
     let text = format!(
         "id={id} addr={address} laddr={local} name={} age={age_s} idle={idle_s} flags={flags} db={} sub={} psub={} \
-         ssub={} multi=-1 cmd={command} user={} resp={} lib-name={} lib-ver={}\n",
+         ssub={} multi=-1 qbuf={} omem={} tot-mem={} cmd={command} user={} resp={} lib-name={} lib-ver={}\n",
         text(&state.name),
         profile.database,
         count(SubscriptionKind::Channel),
         count(SubscriptionKind::Pattern),
         count(SubscriptionKind::Shard),
+        usage.input_bytes,
+        usage.output_bytes,
+        size_of::<Client>() + usage.total_bytes(),
         text(user.as_deref().unwrap_or(DEFAULT_USER)),
         if profile.is_resp3 { 3 } else { 2 },
         text(&state.library_name),

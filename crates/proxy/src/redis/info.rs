@@ -1,12 +1,15 @@
 //! Merges the INFO replies of all shards: amounts are summed, and other fields are those of the first shard.
 
 use std::fmt::Write;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use pycluster_config::format_memory;
 use pycluster_hashing::sha1_hex;
 use pycluster_resp::frames::string;
 
 use crate::backend::Backend;
+use crate::client::BufferUsage;
+use crate::ledger;
 use crate::shared::Purpose;
 
 /// The sections whose numbers are amounts, unless their name contains one of [`NOT_AMOUNTS`].
@@ -30,6 +33,11 @@ pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: boo
     let mut sections = merge_sections(texts.iter().map(String::as_str));
     sections.retain(|(title, _)| texts.len() == replies.len() || !is_summed(title.as_bytes()));
     let shared = &backend.shared;
+    let usages = ledger::usages(shared);
+    let plus = |value: &str, count: &AtomicU64| add("", value, &count.load(Ordering::Relaxed).to_string());
+    let largest = |value: &str, bytes: fn(&BufferUsage) -> usize| {
+        usages.iter().map(bytes).fold(value.parse().unwrap_or(0), usize::max).to_string()
+    };
     for (name, value) in sections.iter_mut().flat_map(|(_, fields)| fields) {
         match name.as_str() {
             "redis_mode" | "server_mode" => *value = "standalone".to_owned(),
@@ -40,6 +48,19 @@ pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: boo
             "connected_clients" if shared.options.purpose != Purpose::Redis => {
                 *value = shared.connected_clients().to_string()
             }
+            "client_recent_max_input_buffer" => *value = largest(value, |usage| usage.input_bytes),
+            "client_recent_max_output_buffer" => *value = largest(value, |usage| usage.output_bytes),
+            "mem_clients_normal" => {
+                *value =
+                    add("", value, &usages.iter().map(|usage| usage.total_bytes()).sum::<usize>().to_string())
+            }
+            "client_query_buffer_limit_disconnections" => {
+                *value = plus(value, &shared.query_limit_disconnections)
+            }
+            "client_output_buffer_limit_disconnections" => {
+                *value = plus(value, &shared.output_limit_disconnections)
+            }
+            "evicted_clients" => *value = plus(value, &shared.evicted_clients),
             _ => {}
         }
     }

@@ -50,6 +50,12 @@ impl Subscriptions {
         &self.names[kind as usize]
     }
 
+    /// Returns the size of the messages that wait for a confirmation.
+    #[inline]
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.early.as_ref().map_or(0, |early| early.bytes)
+    }
+
     /// Returns the count that a confirmation reports. Shard channels are counted separately.
     fn count(&self, kind: SubscriptionKind) -> usize {
         let is_counted = |other: &&SubscriptionKind| {
@@ -168,13 +174,7 @@ pub(super) fn complete_unsubscribe(
 
 /// Passes a push from a subscription link on to the client, if it is a message that the client should get.
 /// `is_published` means that the node has marked the message as not being a keyspace event.
-pub(crate) fn deliver_message(
-    client: &mut Client,
-    backend: &Backend,
-    frame: &[u8],
-    is_from_home: bool,
-    is_published: bool,
-) {
+pub(crate) fn deliver_message(client: &mut Client, frame: &[u8], is_from_home: bool, is_published: bool) {
     let mut fields = elements(frame).map(|field| string(field).unwrap_or_default());
     let (Some(message_type), Some(name), Some(subscriptions)) =
         (fields.next(), fields.next(), client.subscriptions_mut())
@@ -199,26 +199,20 @@ pub(crate) fn deliver_message(
         return;
     }
     let is_confirmed = subscriptions.names(kind).contains(name);
-    let mut early_bytes = 0;
     match subscriptions.early.as_mut().filter(|early| !is_confirmed || early.bytes > 0) {
         Some(early) => {
             early.messages.push((kind, name.to_vec(), frame.to_vec()));
             early.bytes += frame.len();
-            early_bytes = early.bytes;
         }
         None => write_message(client, kind, name, frame),
-    }
-    let limit_bytes = backend.settings.config.output_limits.pubsub.hard_bytes;
-    if limit_bytes > 0 && (client.output.queue.len() + early_bytes) as u64 > limit_bytes {
-        client.abort("its unread messages exceed client-output-buffer-limit");
     }
 }
 
 /// Writes a message if the client has its subscription.
 fn write_message(client: &mut Client, kind: SubscriptionKind, name: &[u8], frame: &[u8]) {
     if client.subscriptions_mut().is_some_and(|subscriptions| subscriptions.names(kind).contains(name)) {
-        client.output.raw(if client.output.is_resp3() { b">" } else { b"*" });
-        client.output.raw(&frame[1..]);
+        client.write_message_part(if client.output.is_resp3() { b">" } else { b"*" });
+        client.write_message_part(&frame[1..]);
     }
 }
 

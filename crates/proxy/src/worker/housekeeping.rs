@@ -4,12 +4,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use pycluster_system::spare_memory::{BUFFER_BYTES_MIN, CLOSABLE_BUFFER_BYTES_MIN, SpareMemory};
-
 use super::links::LinkFailure;
-use super::{LARGE_BUFFERS_BYTES, Worker, enqueue};
+use super::{Worker, enqueue};
 use crate::acceptor::TICK_US;
 use crate::backend::{Lane, Link};
+use crate::ledger::LARGE_BUFFERS_BYTES;
 use crate::routes::{Destination, Route};
 use crate::shared::{Purpose, lock};
 
@@ -61,7 +60,6 @@ impl Worker {
         }
         self.next_tick_us = now_us + TICK_US / 2;
         self.follow_routes();
-        self.limit_client_memory();
         self.close_silent_retired_links();
         self.reconnect_clients();
         // At a Redis port, a command may take any time, and the routes report a failed node.
@@ -117,64 +115,6 @@ impl Worker {
         }
     }
 
-    /// Disconnects the clients that hold large buffers without making progress, and then the largest clients until
-    /// the rest fit into twice the limit for one client's requests.
-    fn limit_client_memory(&mut self) {
-        let (config, now_us) = (&self.backend.settings.config, self.backend.now_us());
-        let stall_us = config.client_stall_timeout as u64 * 1_000_000;
-        let mut sizes = Vec::new();
-        self.large.retain(|key| {
-            let Some(client) = self.clients.get_mut(*key) else { return false };
-            let is_waiting_on_client = client.is_output_blocked() || client.batch.is_empty();
-            client.has_large_buffers = client.buffered_bytes() > LARGE_BUFFERS_BYTES;
-            if client.has_large_buffers
-                && is_waiting_on_client
-                && stall_us > 0
-                && now_us > client.active_us + stall_us
-            {
-                client.abort("it holds large buffers and has made no progress (client-stall-timeout)");
-                enqueue(&mut self.queued, client);
-            } else if client.has_large_buffers {
-                sizes.push((client.buffered_bytes() as u64, *key));
-            }
-            client.has_large_buffers
-        });
-        sizes.sort_unstable_by_key(|(bytes, _)| *bytes);
-        let mut total_bytes = 0;
-        for (bytes, key) in sizes {
-            total_bytes += bytes;
-            if total_bytes / 2 > config.client_query_buffer_limit
-                && let Some(client) = self.clients.get_mut(key)
-            {
-                client.abort("the buffers of all clients exceed twice client-query-buffer-limit");
-                enqueue(&mut self.queued, client);
-            }
-        }
-        self.limit_buffers(total_bytes);
-    }
-
-    /// Disconnects the largest clients while the machine or cgroup lacks the memory for `held_bytes` of buffers.
-    fn limit_buffers(&mut self, held_bytes: u64) {
-        if held_bytes <= BUFFER_BYTES_MIN {
-            return;
-        }
-        let mut excess_bytes = held_bytes.saturating_sub(SpareMemory::read().buffer_limit_bytes(held_bytes));
-        if excess_bytes == 0 {
-            return;
-        }
-        let sizes = self.clients.values_mut().map(|client| (client.buffered_bytes() as u64, client.key));
-        let mut sizes: Vec<_> = sizes.filter(|(bytes, _)| *bytes >= CLOSABLE_BUFFER_BYTES_MIN).collect();
-        sizes.sort_unstable_by_key(|(bytes, _)| *bytes);
-        while excess_bytes > 0
-            && let Some((bytes, key)) = sizes.pop()
-            && let Some(client) = self.clients.get_mut(key)
-        {
-            excess_bytes = excess_bytes.saturating_sub(bytes);
-            client.abort("it holds large buffers, and the machine or cgroup is short of memory");
-            enqueue(&mut self.queued, client);
-        }
-    }
-
     /// Closes the links whose node does not reply, and the private links that are no longer used.
     fn close_stalled_links(&mut self) {
         let (now_us, timeout_us) = (self.backend.now_us(), self.backend.options.timeout_us);
@@ -222,10 +162,9 @@ impl Worker {
             }
         }
         for (key, index) in taken {
-            if let Some(client) = self.clients.get_mut(key) {
-                client.lose_link(&mut self.backend, index, "its primary does not reply", false, false);
-                enqueue(&mut self.queued, client);
-            }
+            self.with_client(key, |client, backend| {
+                client.lose_link(backend, index, "its primary does not reply", false, false)
+            });
         }
     }
 
@@ -234,6 +173,13 @@ impl Worker {
     fn maintain_pools(&mut self) {
         let backend = &mut self.backend;
         let now_us = backend.now_us();
+        // A revoked pool has left `pools`, and a node keeps its links open if only the password has changed.
+        let is_abandoned = |link: &&mut Link| {
+            link.lane == Lane::Shared && link.pool.is_revoked.get() && link.pending.is_empty()
+        };
+        let abandoned: Vec<_> =
+            backend.links.values_mut().filter(is_abandoned).map(|link| link.key).collect();
+        abandoned.into_iter().for_each(|key| drop(backend.links.remove(key)));
         let idle_us = if backend.pools.len() > RETAINED_POOLS_MAX { 0 } else { LINK_IDLE_US };
         for pool in std::mem::take(&mut backend.pools).into_values() {
             let links: Vec<_> =
@@ -257,17 +203,24 @@ impl Worker {
         }
     }
 
-    /// Applies the idle and handshake timeouts, and frees the buffers of idle clients.
+    /// Applies the idle, stall and handshake timeouts, and frees the buffers of idle clients.
     fn sweep_clients(&mut self) {
         let (now_us, timeout_us) =
             (self.backend.now_us(), self.backend.settings.config.timeout as u64 * 1_000_000);
-        let (mut held_bytes, mut tls_clients) = (0, 0);
+        let stall_us = self.backend.settings.config.client_stall_timeout as u64 * 1_000_000;
+        let mut tls_clients = 0;
         for client in self.clients.values_mut() {
-            held_bytes += client.buffered_bytes() as u64;
             tls_clients += u64::from(client.connection.transport.is_tls());
             let idle_us = now_us.saturating_sub(client.active_us);
             if idle_us > SWEEP_US {
                 client.shrink();
+            }
+            if stall_us > 0
+                && idle_us > stall_us
+                && (client.is_output_blocked() || client.batch.is_empty())
+                && client.buffer_usage(&self.backend).used_bytes() > LARGE_BUFFERS_BYTES
+            {
+                client.abort("it holds large buffers and has made no progress (client-stall-timeout)");
             }
             // The node applies the idle timeout to a dedicated link.
             let is_waiting = client.dedicated.is_some()
@@ -277,11 +230,14 @@ impl Worker {
                 && now_us > client.created_us + TLS_HANDSHAKE_TIMEOUT_US;
             client.is_aborted |=
                 has_stalled_handshake || (timeout_us > 0 && idle_us > timeout_us && !is_waiting);
-            if client.is_aborted || client.is_lingering() || self.backend.draining_since_us.is_some() {
+            if client.is_aborted
+                || client.is_lingering()
+                || client.has_large_buffers()
+                || self.backend.draining_since_us.is_some()
+            {
                 enqueue(&mut self.queued, client);
             }
         }
         self.handle().tls_clients.store(tls_clients, Ordering::Relaxed);
-        self.limit_buffers(held_bytes);
     }
 }

@@ -90,6 +90,15 @@ impl Worker {
 
     #[inline]
     pub(super) fn read_link(&mut self, key: Key) -> Result<(), LinkFailure> {
+        self.contain_link(key, |worker| worker.read_frames(key))?;
+        if let Some(link) = self.backend.links.get(key).filter(|link| link.lane != Lane::Shared) {
+            self.check_buffers(link.owner);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn read_frames(&mut self, key: Key) -> Result<(), LinkFailure> {
         let Some(link) = self.backend.links.get_mut(key) else { return Ok(()) };
         match link.connection.receive(&mut self.spare) {
             Ok(0) | Err(Errno::CONNRESET) => return Err(LinkFailure::Closed),
@@ -121,18 +130,14 @@ impl Worker {
                     let rest = input.split_off(start + length);
                     input.drain(..std::mem::take(&mut start));
                     let reply = std::mem::replace(&mut input, rest);
-                    if let Some(client) = self.clients.get_mut(pending.client) {
-                        client.receive_large_reply(&self.backend, pending.operation as usize, reply);
-                        enqueue(&mut self.queued, client);
-                    }
+                    self.with_client(pending.client, |client, backend| {
+                        client.receive_large_reply(backend, pending.operation as usize, reply)
+                    });
                     continue;
                 }
-                Some(pending) if is_dedicated => {
-                    if let Some(client) = self.clients.get_mut(pending.client) {
-                        client.receive_dedicated_reply(&mut self.backend, pending.operation as usize, frame);
-                        enqueue(&mut self.queued, client);
-                    }
-                }
+                Some(pending) if is_dedicated => self.with_client(pending.client, |client, backend| {
+                    client.receive_dedicated_reply(backend, pending.operation as usize, frame)
+                }),
                 Some(pending) => self.deliver(key, pending, frame),
                 None => {}
             }
@@ -168,7 +173,7 @@ impl Worker {
             let is_notice = elements(frame).next().and_then(string) == Some(PUBLISHED_NOTICE);
             let is_published = std::mem::replace(&mut link.has_published_notice, is_notice);
             if let Some(client) = self.clients.get_mut(owner) {
-                redis::deliver_message(client, &self.backend, frame, is_home, is_published);
+                redis::deliver_message(client, frame, is_home, is_published);
                 enqueue(&mut self.queued, client);
             }
             return Ok(None);
@@ -178,9 +183,10 @@ impl Worker {
         if frame[0] == HALT_BYTE && frame != LARGE_REPLY {
             let (pending, error) = (*pending, frame[1..].trim_ascii_end());
             link.pending.pop_front();
-            if let Some(client) = self.clients.get_mut(pending.client) {
-                client.receive_rejection(&mut self.backend, pending.operation as usize, error);
-                enqueue(&mut self.queued, client);
+            if self.clients.get(pending.client).is_some() {
+                self.with_client(pending.client, |client, backend| {
+                    client.receive_rejection(backend, pending.operation as usize, error)
+                });
             } else if link.lane == Lane::Subscription
                 && !is_transient(error_code(error))
                 && let Some(client) = self.clients.get_mut(link.owner)
@@ -223,13 +229,11 @@ impl Worker {
                 _ => None,
             }
         });
-        if let Some(client) = self.clients.get_mut(pending.client) {
-            client.receive_reply(
-                &mut self.backend,
-                pending.operation as usize,
-                replacement.as_deref().unwrap_or(frame),
-            );
-            enqueue(&mut self.queued, client);
+        if self.clients.get(pending.client).is_some() {
+            let reply = replacement.as_deref().unwrap_or(frame);
+            self.with_client(pending.client, |client, backend| {
+                client.receive_reply(backend, pending.operation as usize, reply)
+            });
         } else if let Some(link) = self.backend.links.get(key).filter(|link| link.lane == Lane::Subscription)
             && let Some(client) = self.clients.get_mut(link.owner)
         {
@@ -296,10 +300,8 @@ impl Worker {
         let is_connecting = link.awaits_handshake && link.connection.transport.is_handshake_pending();
         let sent_count = if is_connecting { 0 } else { link.pending.len().saturating_sub(link.unsent) };
         for (position, pending) in link.pending.iter().enumerate() {
-            let Some(client) = self.clients.get_mut(pending.client) else { continue };
-            let (backend, index, was_sent) =
-                (&mut self.backend, pending.operation as usize, position < sent_count);
-            match failure {
+            let (index, was_sent) = (pending.operation as usize, position < sent_count);
+            self.with_client(pending.client, |client, backend| match failure {
                 LinkFailure::Lost(cause) => client.lose_link(backend, index, cause, was_sent, false),
                 LinkFailure::Closed => {
                     // A command such as SHUTDOWN can end the node before it sends any reply.
@@ -316,10 +318,14 @@ impl Worker {
                     client.lose_link(backend, index, "it is disconnected", false, false)
                 }
                 LinkFailure::Refused(error) => client.receive_rejection(backend, index, error),
-            }
-            enqueue(&mut self.queued, client);
+            });
         }
-        self.check_continuity(&link, failure);
+        self.contain_client(link.owner, |worker| worker.notify_owner(&link, failure));
+    }
+
+    /// Lets the owner of a closed link restore its state on another link, or disconnects it.
+    fn notify_owner(&mut self, link: &Link, failure: &LinkFailure) {
+        self.check_continuity(link, failure);
         let Some(client) = self.clients.get_mut(link.owner) else { return };
         client.may_connect |= link.retirement.is_some();
         // A rejection has already removed its request from the link.

@@ -3,10 +3,14 @@
 //! Each iteration first reads all ready sockets, and then writes once to each link and client. The requests of
 //! many clients therefore reach a node in one system call.
 
+mod containment;
 mod continuity;
 mod handoff;
 mod housekeeping;
 mod links;
+mod memory;
+#[cfg(test)]
+mod model_tests;
 mod own_links;
 mod retirement;
 mod rounds;
@@ -37,8 +41,6 @@ use super::shared::{Purpose, Shared, WorkerHandle, lock};
 use super::table::{Key, Table};
 
 const EVENTS_MAX: usize = 256;
-/// Only clients that buffer more than this count towards the memory limits.
-const LARGE_BUFFERS_BYTES: usize = 1 << 20;
 const WAKER_TOKEN: u64 = u64::MAX;
 
 /// The state of a worker thread.
@@ -48,11 +50,11 @@ pub(crate) struct Worker {
     clients: Table<Client>,
     /// The clients to advance and flush at the end of the iteration.
     queued: Vec<Key>,
+    /// The allocation that replaces `queued` while its clients are served.
+    spare_queue: Vec<Key>,
     /// The clients whose schedule is paused, and the earliest end of a pause.
     paused: Vec<Key>,
     next_timer_us: u64,
-    /// The clients whose buffers exceed [`LARGE_BUFFERS_BYTES`].
-    large: Vec<Key>,
     /// The retired links. Some may have been closed.
     retired: Vec<Key>,
     next_tick_us: u64,
@@ -77,9 +79,9 @@ impl Worker {
             backend,
             clients: Table::default(),
             queued: Vec::new(),
+            spare_queue: Vec::new(),
             paused: Vec::new(),
             next_timer_us: u64::MAX,
-            large: Vec::new(),
             retired: Vec::new(),
             next_tick_us: 0,
             next_sweep_us: 0,
@@ -93,40 +95,9 @@ impl Worker {
 
     /// Serves clients until they have been drained.
     pub(crate) fn run(&mut self) -> io::Result<()> {
-        let mut events = [const { MaybeUninit::uninit() }; EVENTS_MAX];
-        let mut serving = Vec::new();
         while !self.is_drained() {
             let round = self.latest_round();
-            let ready: &[epoll::Event] =
-                match epoll::wait(&self.backend.poll, &mut events[..], self.timeout(round).as_ref()) {
-                    Ok((ready, _)) => ready,
-                    Err(Errno::INTR) => &[],
-                    Err(error) => return Err(error.into()),
-                };
-            self.backend.now = Now::read();
-            self.hangs.record_iteration(self.backend.now_us(), self.clients.len() > 0);
-            for event in ready {
-                let (token, flags) = (event.data.u64(), event.flags);
-                let is_readable = flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR);
-                match token {
-                    WAKER_TOKEN => self.apply_updates(),
-                    _ if token & LINK_TOKEN_BIT != 0 => {
-                        self.serve_link(Key::from_bits(token ^ LINK_TOKEN_BIT), flags)
-                    }
-                    _ => self.serve_client(Key::from_bits(token), is_readable),
-                }
-            }
-            if self.backend.now_us() >= self.next_timer_us.min(self.next_tick_us) {
-                self.run_timers();
-            }
-            if self.is_behind(round) {
-                // The round also waits for the subscriptions that new routes displace.
-                self.follow_routes();
-            }
-            std::mem::swap(&mut serving, &mut self.queued);
-            self.finish_iteration(&serving);
-            serving.clear();
-            self.advance_rounds(round);
+            self.iterate(round, self.timeout(round), Now::read)?;
         }
         if self.clients.len() > 0 {
             let count = self.clients.len();
@@ -134,6 +105,49 @@ impl Worker {
                 "the drain has timed out; closing {count} clients that may not have all their replies"
             ));
         }
+        Ok(())
+    }
+
+    /// Waits for events and serves them. `round` was the latest round before the wait.
+    #[inline]
+    fn iterate(
+        &mut self,
+        round: u64,
+        timeout: Option<Timespec>,
+        clock: impl FnOnce() -> Now,
+    ) -> io::Result<()> {
+        let mut events = [const { MaybeUninit::uninit() }; EVENTS_MAX];
+        let ready: &[epoll::Event] = match epoll::wait(&self.backend.poll, &mut events[..], timeout.as_ref())
+        {
+            Ok((ready, _)) => ready,
+            Err(Errno::INTR) => &[],
+            Err(error) => return Err(error.into()),
+        };
+        self.backend.now = clock();
+        self.hangs.record_iteration(self.backend.now_us(), self.clients.len() > 0);
+        for event in ready {
+            let (token, flags) = (event.data.u64(), event.flags);
+            let is_readable = flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR);
+            match token {
+                WAKER_TOKEN => self.apply_updates(),
+                _ if token & LINK_TOKEN_BIT != 0 => {
+                    self.serve_link(Key::from_bits(token ^ LINK_TOKEN_BIT), flags)
+                }
+                _ => self.serve_client(Key::from_bits(token), is_readable),
+            }
+        }
+        if self.backend.now_us() >= self.next_timer_us.min(self.next_tick_us) {
+            self.run_timers();
+        }
+        if self.is_behind(round) {
+            // The round also waits for the subscriptions that new routes displace.
+            self.follow_routes();
+        }
+        let mut serving = std::mem::replace(&mut self.queued, std::mem::take(&mut self.spare_queue));
+        self.finish_iteration(&serving);
+        serving.clear();
+        self.spare_queue = serving;
+        self.advance_rounds(round);
         Ok(())
     }
 
@@ -175,6 +189,7 @@ impl Worker {
         let is_draining = shared.is_draining.load(Ordering::SeqCst);
         self.backend.settings = Arc::clone(&lock(&shared.settings));
         self.follow_routes();
+        self.close_evicted_clients();
         self.deliver_invalidations();
         let accepted = std::mem::take(&mut *lock(&self.handle().accepted));
         for (socket, claim) in accepted {
@@ -242,56 +257,42 @@ impl Worker {
         false
     }
 
+    /// Closes a client's connection and its own links at once.
+    fn remove_client(&mut self, key: Key) {
+        let Some(mut client) = self.clients.remove(key) else { return };
+        client.close_links(&mut self.backend, |_| true);
+        if self.backend.options.purpose == Purpose::Cache {
+            lock(&self.backend.shared.redirects).clients.remove(&client.id);
+        }
+        drop(client);
+        self.handle().clients.fetch_sub(1, Ordering::Relaxed);
+    }
+
     #[inline]
     fn serve_client(&mut self, key: Key, is_readable: bool) {
-        let Some(client) = self.clients.get_mut(key) else { return };
-        if is_readable {
-            client.receive(&mut self.backend, &mut self.spare);
-            // Parsing now frees the input buffer for the next client.
-            client.advance(&mut self.backend);
-            client.connection.release_input(&mut self.spare);
-        }
-        enqueue(&mut self.queued, client);
+        self.contain_client(key, |worker| {
+            let Some(client) = worker.clients.get_mut(key) else { return };
+            if is_readable {
+                client.receive(&mut worker.backend, &mut worker.spare);
+                // Parsing now frees the input buffer for the next client.
+                client.advance(&mut worker.backend);
+                client.connection.release_input(&mut worker.spare);
+            }
+            enqueue(&mut worker.queued, client);
+        });
+        self.check_buffers(key);
     }
 
     /// Advances the queued clients, and sends the output of all links and clients.
     #[inline]
     fn finish_iteration(&mut self, keys: &[Key]) {
         for key in keys {
-            let Some(client) = self.clients.get_mut(*key) else { continue };
-            client.is_queued = false;
-            client.advance(&mut self.backend);
-            client.connection.release_input(&mut self.spare);
-            if client.schedule.paused_until_us > self.backend.now_us() {
-                self.next_timer_us = self.next_timer_us.min(client.schedule.paused_until_us);
-                if !std::mem::replace(&mut client.has_timer, true) {
-                    self.paused.push(*key);
-                }
-            }
+            self.contain_client(*key, |worker| worker.advance_client(*key));
+            self.check_buffers(*key);
         }
         self.flush_links();
         for key in keys {
-            let Some(client) = self.clients.get_mut(*key) else { continue };
-            if let Some(since_us) = self.backend.draining_since_us.filter(|_| !client.is_leaving()) {
-                client.drain(&mut self.backend, since_us);
-            }
-            if client.flush(&self.backend) {
-                enqueue(&mut self.queued, client);
-            }
-            client.throttle_dedicated_link(&mut self.backend);
-            if client.buffered_bytes() > LARGE_BUFFERS_BYTES
-                && !std::mem::replace(&mut client.has_large_buffers, true)
-            {
-                self.large.push(*key);
-            }
-            if client.poll_close(&mut self.backend) {
-                client.close_links(&mut self.backend, |_| true);
-                if self.backend.options.purpose == Purpose::Cache {
-                    lock(&self.backend.shared.redirects).clients.remove(&client.id);
-                }
-                self.clients.remove(*key);
-                self.handle().clients.fetch_sub(1, Ordering::Relaxed);
-            }
+            self.contain_client(*key, |worker| worker.flush_client(*key));
         }
         if self.outbox.is_some() {
             self.export_clients(keys);
@@ -304,6 +305,37 @@ impl Worker {
         handle.requests.store(counters.requests, Ordering::Relaxed);
         handle.retries.store(counters.retries, Ordering::Relaxed);
         handle.timeouts.store(counters.timeouts, Ordering::Relaxed);
+    }
+
+    #[inline]
+    fn advance_client(&mut self, key: Key) {
+        let Some(client) = self.clients.get_mut(key) else { return };
+        client.is_queued = false;
+        client.advance(&mut self.backend);
+        client.connection.release_input(&mut self.spare);
+        if client.schedule.paused_until_us > self.backend.now_us() {
+            self.next_timer_us = self.next_timer_us.min(client.schedule.paused_until_us);
+            if !std::mem::replace(&mut client.has_timer, true) {
+                self.paused.push(key);
+            }
+        }
+    }
+
+    #[inline]
+    fn flush_client(&mut self, key: Key) {
+        let Some(client) = self.clients.get_mut(key) else { return };
+        if let Some(since_us) = self.backend.draining_since_us.filter(|_| !client.is_leaving()) {
+            client.drain(&mut self.backend, since_us);
+        }
+        if client.flush(&self.backend) {
+            enqueue(&mut self.queued, client);
+        }
+        client.throttle_dedicated_link(&mut self.backend);
+        if client.poll_close(&mut self.backend) {
+            self.remove_client(key);
+        } else if client.has_large_buffers() {
+            self.check_buffers(key);
+        }
     }
 }
 

@@ -107,10 +107,7 @@ impl Worker {
     pub(super) fn deliver_invalidations(&mut self) {
         let mailbox = lock(&self.backend.shared.redirects).mailboxes.remove(&self.index);
         for (key, keys) in mailbox.unwrap_or_default() {
-            if let Some(client) = self.clients.get_mut(key) {
-                client.hold_invalidation(&mut self.backend, keys, None);
-                enqueue(&mut self.queued, client);
-            }
+            self.with_client(key, |client, backend| client.hold_invalidation(backend, keys, None));
         }
     }
 }

@@ -8,6 +8,9 @@ use pycluster_system::clock::Now;
 
 use super::{Client, Interest, Session, SessionFlags};
 
+/// The size of a Redis client's fixed reply buffer (`obl`). Further output counts as `omem`.
+const FIXED_OUTPUT_BYTES_MAX: usize = 16 << 10;
+
 /// The data for one line of CLIENT LIST: the session plus buffer and socket state.
 pub struct ClientInfo<'a> {
     pub session: &'a Session,
@@ -95,9 +98,10 @@ impl<'a> ClientInfo<'a> {
         field("rbs", &queue.tail_capacity());
         field("rbp", &queue.tail_capacity());
         // Saturate, because some of the chunks may already have been sent.
-        field("obl", &queue.len().saturating_sub(queue.chunk_bytes()));
+        let fixed_bytes = queue.len().saturating_sub(queue.chunk_bytes()).min(FIXED_OUTPUT_BYTES_MAX);
+        field("obl", &fixed_bytes);
         field("oll", &queue.chunk_count());
-        field("omem", &queue.chunk_bytes());
+        field("omem", &(queue.len() - fixed_bytes));
         field("tot-mem", &self.total_bytes);
         field(
             "events",

@@ -7,6 +7,7 @@ use super::{Client, ClientKind, Session, SessionFlags};
 /// An unauthenticated client receives only a few short replies, so its limit is small.
 const UNAUTHENTICATED_OUTPUT_LIMIT: OutputLimit =
     OutputLimit { hard_bytes: 1 << 10, soft_bytes: 0, soft_seconds: 0 };
+const NO_OUTPUT_LIMIT: OutputLimit = OutputLimit { hard_bytes: 0, soft_bytes: 0, soft_seconds: 0 };
 
 impl Session {
     /// Returns the limit for this client's class. Monitors and the recipients of redirected or broadcast
@@ -31,6 +32,12 @@ impl Session {
                 ..limits.replica
             },
             ClientKind::Replica => limits.replica,
+            // The proxy applies the limit to each of its clients. It would take a closed link for a failure, and retry.
+            _ if self.flags & (SessionFlags::PROXY_LINK | SessionFlags::DEDICATED_LINK)
+                == SessionFlags::PROXY_LINK =>
+            {
+                NO_OUTPUT_LIMIT
+            }
             ClientKind::Normal | ClientKind::Primary => limits.normal,
         }
     }

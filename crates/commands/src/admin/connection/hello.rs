@@ -185,6 +185,11 @@ fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
         }
     }
     call.reply.bulk(call.session.user.name());
+    if call.server.has_dropped_subscriber(call.session) {
+        // This rejects the link's first request, so the proxy disconnects its client instead of hiding the gap.
+        call.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        call.reply.raw(b"?ERR the subscriber's messages have exceeded client-output-buffer-limit\r\n");
+    }
     Ok(())
 }
 

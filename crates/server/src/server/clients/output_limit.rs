@@ -1,6 +1,6 @@
 //! Enforces `client-output-buffer-limit`.
 
-use crate::clients::{Client, ClientKey, SessionFlags};
+use crate::clients::{Client, ClientKey, Session, SessionFlags};
 use crate::server::Server;
 
 impl Server {
@@ -48,10 +48,19 @@ impl Server {
         self.clients.kill(key);
     }
 
+    /// Returns whether a proxy's subscriber has lost messages, because its earlier link exceeded the output limit.
+    pub fn has_dropped_subscriber(&self, session: &Session) -> bool {
+        session.subscriber_id.is_some_and(|id| self.clients.dedicated.was_disconnected(id.get()))
+    }
+
     /// Records a disconnect for exceeding the output limit. A replica must then do a full sync, because a
     /// partial resync would exceed the limit again.
     pub fn record_output_limit_disconnect(&mut self, client: &Client) {
         self.monitoring.stats.output_buffer_limit_disconnections += 1;
+        let is_dedicated = client.session.flags.contains(SessionFlags::DEDICATED_LINK);
+        if let Some(id) = client.session.subscriber_id.filter(|_| !is_dedicated) {
+            self.clients.dedicated.record_disconnect(id.get());
+        }
         if let Some(link) = client.session.replica.as_deref().filter(|link| link.needs_log_retention()) {
             self.stream.log.forbid_resume_through(link.position);
         }
