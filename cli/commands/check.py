@@ -44,7 +44,7 @@ def check(*, path: Path, fix: bool, as_json: bool) -> None:
     Reports the contents of FILE and the offset of any corruption. FILE can also be an AOF manifest. Nothing
     is modified without --fix.
 
-    Exit status: 0 if the file is intact, 1 otherwise.
+    Exit status: 1 if the file is damaged, 0 otherwise.
 
     \b
     Examples:
@@ -103,6 +103,10 @@ def check_rdb_file(path: Path) -> CheckResult:
         "damage": None if damage is None else {"offset": damage[0], "reason": damage[1]},
     }
     verdict = "the file is intact"
+    if not report["has_checksum"]:
+        verdict = (
+            "the file's structure is valid, but it has no checksum, so a changed value cannot be detected"
+        )
     if damage is not None:
         offset, reason = damage
         verdict = f"damaged at offset {offset} of {report['total_bytes']}: {reason}"

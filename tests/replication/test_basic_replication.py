@@ -8,6 +8,8 @@ import redis
 from replication.servers import StartPeer, fill, run_writes, wait_in_sync
 from support.waiting import wait_until
 
+from pycluster.cli.commands.check import check_rdb_file
+
 
 @pytest.mark.parametrize(
     ("primary_kind", "replica_kind"),
@@ -106,3 +108,8 @@ def test_redis_cli_rdb_downloads_a_valid_snapshot(start: StartPeer, tmp_path: Pa
     target = tmp_path / "image.rdb"
     subprocess.run(["redis-cli", "-p", str(primary.port), "--rdb", str(target)], check=True, timeout=30)
     subprocess.run(["redis-check-rdb", str(target)], check=True, timeout=30, stdout=subprocess.DEVNULL)
+    assert check_rdb_file(target).verdict == "the file is intact"
+    data = target.read_bytes()
+    assert b"used-mem" in data
+    target.write_bytes(data.replace(b"used-mem", b"used-mex"))
+    assert "checksum mismatch" in check_rdb_file(target).verdict

@@ -39,7 +39,7 @@ def test_intact_file_is_summarized(tmp_path: Path) -> None:
         ["checksum", "none"],
     ):
         assert any(tokens[index : index + len(row)] == row for index in range(len(tokens))), row
-    assert output.endswith("the file is intact\n")
+    assert output.endswith("it has no checksum, so a changed value cannot be detected\n")
 
 
 def test_corruption_is_reported_with_offset_and_status_1(tmp_path: Path) -> None:

@@ -117,6 +117,12 @@ impl ReplicaLink {
             && matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading | ReplicaState::Online)
     }
 
+    /// Returns whether the receiver may keep its snapshot as a file, as tools and the replicas of Redis do. A
+    /// replica of pycluster, which alone announces the extended catalog, only loads it.
+    pub(crate) fn may_keep_snapshot(&self) -> bool {
+        self.snapshot_only || !self.supports_extended_catalog
+    }
+
     /// Returns whether the replica's pending output is a snapshot.
     pub(crate) fn is_receiving_snapshot(&self) -> bool {
         matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading)

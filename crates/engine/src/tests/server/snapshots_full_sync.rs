@@ -1,9 +1,57 @@
 //! Tests of `server::snapshots::full_sync` on a running node.
 
 use pycluster_server::clients::ReplicaState;
+use pycluster_store::rdb::crc64::Crc64;
 use pycluster_store::rdb::opcode::CHECKSUM_BYTES;
 
 use crate::testing::TestServer;
+
+/// Returns the stored and the computed checksum of a snapshot that follows a header line.
+fn checksums(sent: &[u8]) -> (u64, u64) {
+    let start =
+        sent.windows(6).position(|bytes| bytes == b"REDIS0").expect("a snapshot should have been sent");
+    let (body, stored) = sent[start..].split_last_chunk::<CHECKSUM_BYTES>().unwrap();
+    (u64::from_le_bytes(*stored), Crc64::of(body))
+}
+
+/// Returns the checksums of the snapshot for a client that sends `handshake`, with small and shared strings.
+fn checksums_after(handshake: &str, settings: impl FnOnce(&mut TestServer)) -> (u64, u64) {
+    let mut host = TestServer::standalone();
+    settings(&mut host);
+    let (mut client, mut tool) = (host.connect(), host.connect());
+    host.run(&mut client, "SET small value\nSETRANGE first 3000000 x\nSETRANGE second 3000000 y");
+    host.run(&mut tool, handshake);
+    tool.send("SYNC");
+    let mut sent = Vec::new();
+    let is_complete = |sent: &[u8]| {
+        let line = sent.iter().position(|byte| *byte == b'\r');
+        line.is_some_and(|at| sent[1..at] == *(sent.len() - at - 2).to_string().as_bytes())
+    };
+    while !is_complete(sent.strip_suffix(b"<closed>").unwrap_or(&sent)) {
+        host.run_until_idle();
+        sent.extend(tool.received_bytes());
+    }
+    checksums(sent.strip_suffix(b"<closed>").unwrap_or(&sent))
+}
+
+#[test]
+fn snapshot_that_may_be_kept_as_a_file_has_a_checksum() {
+    for handshake in
+        ["REPLCONF rdb-only 1", "REPLCONF capa psync2", "REPLCONF capa pycluster-catalog-2 rdb-only 1"]
+    {
+        let (stored, computed) = checksums_after(handshake, |_| {});
+        assert_eq!(stored, computed, "{handshake}");
+    }
+}
+
+#[test]
+fn snapshot_has_no_checksum_for_a_pycluster_replica_or_without_rdbchecksum() {
+    assert_eq!(checksums_after("REPLCONF capa pycluster-catalog-2", |_| {}).0, 0);
+    assert_eq!(
+        checksums_after("REPLCONF rdb-only 1", |host| host.core.server.config.rdb_checksum = false).0,
+        0
+    );
+}
 
 #[test]
 fn client_without_eof_capability_gets_a_length_prefixed_snapshot() {
@@ -24,7 +72,9 @@ fn client_without_eof_capability_gets_a_length_prefixed_snapshot() {
             + 1;
     let length: usize = std::str::from_utf8(&sent[1..line - 2]).unwrap().parse().unwrap();
     assert_eq!((sent[0], sent.len()), (b'$', line + length));
-    assert!(sent[line..].starts_with(b"REDIS0") && sent.ends_with(&[0; CHECKSUM_BYTES]));
+    assert!(sent[line..].starts_with(b"REDIS0"));
+    let (stored, computed) = checksums(&sent);
+    assert_eq!(stored, computed);
     assert_eq!(replica.received(), "");
     host.run(&mut client, "SET key other");
     let received = tool.received();
@@ -68,5 +118,6 @@ fn functions_filter_gets_a_snapshot_without_keys() {
     }
     let contains = |needle: &[u8]| sent.windows(needle.len()).any(|bytes| bytes == needle);
     assert!(contains(b"REDIS0") && !contains(b"somekey"));
-    assert!(sent.ends_with(&[&[0xff][..], &[0; CHECKSUM_BYTES], b"<closed>"].concat()));
+    let (stored, computed) = checksums(&sent[..sent.len() - b"<closed>".len()]);
+    assert_eq!(stored, computed);
 }

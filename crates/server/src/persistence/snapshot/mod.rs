@@ -4,6 +4,7 @@
 //! work in time slices granted by a [`Pacer`] and passes the output to a [`Sink`]. At most one snapshot is in
 //! progress at a time.
 
+mod checksum;
 mod file;
 mod pacer;
 mod replicas;

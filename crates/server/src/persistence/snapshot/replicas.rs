@@ -4,10 +4,10 @@ use std::io;
 use std::sync::Arc;
 
 use pycluster_store::rdb::Piece;
-use pycluster_store::rdb::opcode::CHECKSUM_BYTES;
 use pycluster_system::log_lines;
 
-use crate::clients::{Client, ClientKey, Clients, ReplicaState, SessionFlags};
+use super::checksum::StreamChecksum;
+use crate::clients::{Client, ClientKey, Clients, ReplicaLink, ReplicaState, SessionFlags};
 
 /// Backpressure threshold: the walk pauses while this many bytes are queued for the slowest replica.
 const UNSENT_BYTES_MAX: usize = 4 << 20;
@@ -21,6 +21,8 @@ const BUFFERED_BYTES_MAX: usize = 256 << 20;
 pub struct ReplicaSink {
     pub replicas: Vec<ClientKey>,
     pub(crate) framing: Framing,
+    /// `None` if the snapshot ends with zeros, which disable the verification.
+    checksum: Option<StreamChecksum>,
 }
 
 /// How the end of the snapshot is indicated to the replicas.
@@ -42,6 +44,27 @@ pub(crate) struct BufferedSnapshot {
 }
 
 impl ReplicaSink {
+    /// Creates a sink. With `rdb_checksum`, the snapshot has a checksum if any receiver may keep it as a file.
+    pub(crate) fn new(
+        replicas: Vec<ClientKey>,
+        framing: Framing,
+        clients: &Clients,
+        rdb_checksum: bool,
+    ) -> Self {
+        let mut links = replicas.iter().filter_map(|key| clients.get(*key)?.session.replica.as_deref());
+        let has_checksum = rdb_checksum && links.any(ReplicaLink::may_keep_snapshot);
+        Self { replicas, framing, checksum: has_checksum.then(StreamChecksum::default) }
+    }
+
+    /// Adds up to `budget_bytes` of queued output to the checksum. Returns false if there was none to add.
+    pub fn advance_checksum(&mut self, budget_bytes: usize) -> bool {
+        let Some(checksum) = self.checksum.as_mut().filter(|checksum| checksum.is_behind()) else {
+            return false;
+        };
+        checksum.advance(budget_bytes);
+        true
+    }
+
     /// Returns true if the walk must pause until a replica's socket drains.
     pub fn is_full(&self, clients: &Clients) -> bool {
         self.connected_replicas(clients).any(|client| client.reply.queue.len() >= UNSENT_BYTES_MAX)
@@ -70,7 +93,12 @@ impl ReplicaSink {
                 buffered.allocated_bytes += chunk.bytes.capacity();
             }
             match piece {
-                Piece::Bytes(chunk) => self.send(clients, &Arc::new(chunk.bytes)),
+                Piece::Bytes(chunk) => {
+                    let bytes = Arc::new(chunk.bytes);
+                    self.send(clients, &bytes);
+                    // The checksum keeps pace with the copied bytes, so it lags only by shared strings.
+                    self.advance_checksum(bytes.len());
+                }
                 Piece::Shared(string) => {
                     self.send(clients, &Arc::new(Piece::length_prefix(&string).as_bytes().to_vec()));
                     self.send(clients, &string);
@@ -91,6 +119,9 @@ impl ReplicaSink {
     }
 
     fn send(&mut self, clients: &mut Clients, bytes: &Arc<Vec<u8>>) {
+        if let Some(checksum) = &mut self.checksum {
+            checksum.push(bytes);
+        }
         match &mut self.framing {
             Framing::EofMarker(_) => self.queue(clients, bytes),
             Framing::Length(buffered) => {
@@ -111,13 +142,9 @@ impl ReplicaSink {
     }
 
     /// Queues the end of the snapshot. The replication stream follows once a replica has loaded the snapshot.
-    ///
-    /// # Errors
-    /// Fails if all replicas have disconnected or the snapshot is too large to buffer.
-    pub fn end(&mut self, clients: &mut Clients, rest: Vec<Piece>, now_us: u64) -> io::Result<()> {
-        self.write(clients, rest)?;
-        // A zero checksum disables verification. TCP has its own checksum.
-        self.send(clients, &Arc::new(vec![0; CHECKSUM_BYTES]));
+    pub fn end(&mut self, clients: &mut Clients, now_us: u64) {
+        let checksum = self.checksum.take().map_or(0, StreamChecksum::finish);
+        self.send(clients, &Arc::new(checksum.to_le_bytes().to_vec()));
         match &mut self.framing {
             Framing::EofMarker(marker) => {
                 let marker = Arc::new(std::mem::take(marker).into_bytes());
@@ -138,7 +165,6 @@ impl ReplicaSink {
                 client.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
             }
         }
-        Ok(())
     }
 
     /// Aborts the full sync by disconnecting the replicas, which then reconnect.

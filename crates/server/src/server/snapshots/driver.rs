@@ -48,7 +48,7 @@ impl Core {
         match more {
             // A full sync is finished at this point. A file stays pending until the disk thread reports
             // completion.
-            Ok(_) if running.complete && running.purpose == Purpose::Sync => false,
+            Ok(false) if running.complete && running.purpose == Purpose::Sync => false,
             Ok(more) => {
                 self.server.persistence.snapshots.running = Some(running);
                 more
@@ -61,10 +61,10 @@ impl Core {
     }
 
     fn write_snapshot_slice(&mut self, running: &mut RunningSnapshot, has_traffic: bool) -> io::Result<bool> {
-        if running.complete {
+        if running.complete && matches!(running.sink, Sink::File(_)) {
             return Ok(false);
         }
-        if !self.keyspace.has_snapshot() {
+        if !running.complete && !self.keyspace.has_snapshot() {
             return Err(io::Error::other("the keyspace was replaced during the snapshot"));
         }
         let start_us = monotonic_us();
@@ -73,6 +73,16 @@ impl Core {
         let mut now_us = start_us;
         let mut full = false;
         while now_us < start_us + slice_us {
+            if let Sink::Replicas(replicas) = &mut running.sink {
+                if replicas.advance_checksum(BYTES_PER_CLOCK_CHECK) {
+                    now_us = monotonic_us();
+                    continue;
+                }
+                if running.complete {
+                    replicas.end(&mut self.server.clients, self.server.now.monotonic_us);
+                    return Ok(false);
+                }
+            }
             full = is_full(&running.sink, &self.server) || self.is_delayed(running, now_us);
             if full {
                 break;
@@ -90,12 +100,11 @@ impl Core {
                     Sink::File(file) => {
                         file.write(&mut self.server.persistence.snapshots.disk, rest)?;
                         file.publish(&mut self.server.persistence.snapshots.disk)?;
+                        return Ok(false);
                     }
-                    Sink::Replicas(replicas) => {
-                        replicas.end(&mut self.server.clients, rest, self.server.now.monotonic_us)?
-                    }
+                    Sink::Replicas(replicas) => replicas.write(&mut self.server.clients, rest)?,
                 }
-                return Ok(false);
+                continue;
             }
             self.flush_to_sink(&mut running.sink)?;
             now_us = monotonic_us();

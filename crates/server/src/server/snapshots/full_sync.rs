@@ -83,15 +83,16 @@ fn send_keyless_snapshot(
     framing: Framing,
     functions: bool,
 ) {
-    let mut sink = ReplicaSink { replicas: vec![replica], framing };
+    let mut sink = ReplicaSink::new(vec![replica], framing, &server.clients, server.config.rdb_checksum);
     announce_full_resync(keyspace, server, &sink);
     let mut encoder = super::start::encode_base_header(keyspace, server, Purpose::Sync, Format::Redis10);
     if functions {
         super::start::write_libraries(server, &mut encoder);
     }
     write_eof(&mut encoder);
-    if sink.end(&mut server.clients, encoder.take_pieces(), server.now.monotonic_us).is_err() {
-        sink.abandon(&mut server.clients);
+    match sink.write(&mut server.clients, encoder.take_pieces()) {
+        Ok(()) => sink.end(&mut server.clients, server.now.monotonic_us),
+        Err(_) => sink.abandon(&mut server.clients),
     }
 }
 
@@ -113,7 +114,7 @@ fn begin_full_sync(
         format = replicas.first().map_or(format, format_of);
         replicas.retain(|key| format_of(key) == format);
     }
-    let sink = ReplicaSink { replicas, framing };
+    let sink = ReplicaSink::new(replicas, framing, &server.clients, server.config.rdb_checksum);
     announce_full_resync(keyspace, server, &sink);
     let header = super::start::encode_full_header(keyspace, server, Purpose::Sync, format);
     keyspace.begin_snapshot_walk(header, server.config.maxmemory_policy);
