@@ -38,6 +38,7 @@ COMPRESSED_MAXMEMORY_BYTES = 4 << 20
 FULL_MAXMEMORY_BYTES = 256 << 20
 """A snapshot buffers up to 16 MiB on a slow machine, which must be well below a tenth of this."""
 FULL_BACKLOG_BYTES = 1 << 20
+SHIFT_MAXMEMORY_BYTES = 48 << 20
 COMMAND_TIMEOUT_S = 180
 PLAN_TIMEOUT_S = 180
 PROTECTED_PREFIX = "kept:"
@@ -106,6 +107,16 @@ STORE = Profile(options=(*_DURABLE, "--maxmemory", "32mb"))
 CACHE = Profile(
     options=(*_DURABLE, "--cache", "212mb"), plain_port_settings=",maxmemory-policy=allkeys-s3fifo"
 )
+SHIFTING = Profile(
+    options=(
+        *("--consistency", "acknowledged", "--repl-backlog-size", str(FULL_BACKLOG_BYTES)),
+        *("--maxmemory", str(SHIFT_MAXMEMORY_BYTES), "--maxmemory-policy", "allkeys-s3fifo"),
+    ),
+    plain_port_settings=",maxmemory-policy=allkeys-s3fifo",
+    hosts=2,
+    disk_mb=0,
+)
+"""A cache for the event `shift-sizes` alone, which therefore always gets a new cluster."""
 PLACED = attrs.evolve(STORE, zones=("a", "b", "c"), replicas=1)
 REPLICA_PER_ZONE = attrs.evolve(STORE, hosts=4, zones=("a", "b", "c", "a"), replicas=2)
 """Accepts writes without zone `a`, which has half of the hosts."""

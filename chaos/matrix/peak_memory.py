@@ -117,10 +117,10 @@ def _find_pids(hosts: Sequence[ClusterDirectory]) -> dict[Process, int | None]:
 
 
 def _sample(pids: Mapping[Process, int | None]) -> dict[Process, int]:
-    return {process: _anonymous_bytes(pid) if pid else 0 for process, pid in pids.items()}
+    return {process: anonymous_bytes(pid) if pid else 0 for process, pid in pids.items()}
 
 
-def _anonymous_bytes(pid: int) -> int:
+def anonymous_bytes(pid: int) -> int:
     """Return the resident memory that the kernel cannot reclaim, or 0 if the process has exited."""
     try:
         _size, resident, file_backed, *_ = map(int, Path(f"/proc/{pid}/statm").read_text().split())

@@ -9,6 +9,7 @@ import redis
 from support.advice import follow_advice, wait_for_report
 from support.command_line import CommandLine
 from support.ports import free_port
+from support.value_sizes import changing_size
 
 MIB = 1 << 20
 
@@ -79,7 +80,7 @@ def test_lower_limit_does_not_evict_under_the_policy_that_it_replaces(
     port = up(nodes=1)
     command_line.succeed("up", "--maxmemory", "40mb", "--maxmemory-policy", "allkeys-lru")
     with redis.Redis(port=port) as client:
-        client.mset({f"{{a}}{number}": bytes(2_000) for number in range(4_000)})
+        client.mset({f"{{a}}{number}": bytes(changing_size(2_000, number // 500)) for number in range(4_000)})
         command_line.succeed("up", "--maxmemory", "4mb", "--maxmemory-policy", "noeviction")
         assert (limit(port), client.dbsize()) == ((4, "noeviction"), 4_000)
 
@@ -97,7 +98,7 @@ def test_redis_port_is_reported_before_it_is_full_and_its_limit_is_never_lowered
     with redis.Redis(port=jobs) as queue:
         queue.config_set("maxmemory", "50mb")
         while queue.info("memory")["used_memory"] < 47 * MIB:
-            queue.rpush("jobs", os.urandom(100_000))
+            queue.rpush("jobs", os.urandom(changing_size(100_000, queue.llen("jobs") // 50)))
         raised = command_line.run("up", "--cache", "180mb")
         assert f"maxmemory of port {jobs} keeps its value from CONFIG SET" in raised.stderr
         assert limit(jobs)[0] == 50

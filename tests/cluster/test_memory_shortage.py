@@ -15,6 +15,7 @@ from differential.wire import encode
 from support.machine_memory import RESERVE_MIB, TOTAL_MIB, MachineMemory
 from support.retries import NO_RETRY
 from support.slow_client import start_request
+from support.value_sizes import changing_size
 from support.waiting import wait_until
 
 from pycluster.supervisor.provisioning.ports import find_free_port_range
@@ -109,9 +110,15 @@ def test_lagging_replica_is_disconnected_when_memory_is_short(host: Host) -> Non
 
 
 def overwrite_keys(node: redis.Redis) -> None:
-    """Write 100 MB, always to the same keys."""
+    """Write 100 MB, always to the same keys, each of which changes its size."""
+    turn = node.incr("turns")
     for batch in range(100):
-        node.mset({f"{{k}}{batch}:{number}": os.urandom(1_000) for number in range(1_000)})
+        node.mset(
+            {
+                f"{{k}}{batch}:{number}": os.urandom(changing_size(1_000, batch + turn))
+                for number in range(1_000)
+            }
+        )
 
 
 def test_stalled_backup_is_disconnected_when_memory_is_short(host: Host) -> None:

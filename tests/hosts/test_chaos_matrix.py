@@ -59,6 +59,11 @@ def test_single_host_survives_a_crash_and_a_full_cache() -> None:
 
 
 @pytest.mark.timeout(600)
+def test_resident_memory_stays_near_maxmemory_when_value_sizes_shift() -> None:
+    assert _run_matrix("--single-host", "--workloads", "counters", "--events", "shift-sizes") >= 6
+
+
+@pytest.mark.timeout(600)
 def test_cache_that_fits_only_when_compressed_keeps_every_key() -> None:
     events = "compressed-crash-primary+replica,compressed-backup"
     assert _run_matrix("--single-host", "--ports", "node", "--events", events) == 2

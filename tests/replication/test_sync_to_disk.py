@@ -14,6 +14,7 @@ from differential.server import start_program
 from replication.servers import Peer, StartPeer, fill, run_writes, wait_in_sync
 from support.machine_memory import RESERVE_MIB, MachineMemory
 from support.retries import NO_RETRY
+from support.value_sizes import changing_size
 from support.waiting import wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
@@ -33,8 +34,10 @@ def _needs_disk(tmp_path: Path) -> None:
 
 
 def write_keys(client: redis.Redis, prefix: str, count: int = KEY_COUNT) -> None:
+    """Write values of changing sizes, 1 KiB on average. An old key and its successor differ in size."""
     for start in range(0, count, 1_000):
-        client.mset({f"{{k}}{prefix}:{n}": os.urandom(512).hex() for n in range(start, start + 1_000)})
+        size = changing_size(512, 3 * start // count + (prefix == "old"))
+        client.mset({f"{{k}}{prefix}:{n}": os.urandom(size).hex() for n in range(start, start + 1_000)})
 
 
 def start_pair(start: StartPeer, kind: str = "ours", **options: str) -> tuple[Peer, Peer]:

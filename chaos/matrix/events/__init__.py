@@ -6,7 +6,15 @@ from itertools import combinations
 
 import attrs
 
-from pycluster.chaos.matrix.deployments import CACHE, EVENTUAL, LOSSY, PLACED, REPLICA_PER_ZONE, STORE
+from pycluster.chaos.matrix.deployments import (
+    CACHE,
+    EVENTUAL,
+    LOSSY,
+    PLACED,
+    REPLICA_PER_ZONE,
+    SHIFTING,
+    STORE,
+)
 from pycluster.chaos.matrix.events import (
     connections,
     data,
@@ -17,6 +25,7 @@ from pycluster.chaos.matrix.events import (
     resources,
 )
 from pycluster.chaos.matrix.events.base import Event
+from pycluster.chaos.matrix.events.size_shift import shift_sizes
 from pycluster.chaos.matrix.ports import KEYSPACES, SHARDED_PORTS, Port, keyspace_of
 from pycluster.chaos.matrix.processes import PROCESSES, primary_ids, replica_ids
 from pycluster.chaos.matrix.workloads.compression import COMPRESSED_EVENTS
@@ -150,6 +159,7 @@ _WITH_FULL_CACHE = {
 
 EVENTS: Mapping[str, Event] = {
     **_UNCOMPRESSED,
+    "shift-sizes": Event(shift_sizes, profile=SHIFTING),
     **{f"compressed-{name}": _compressed(_UNCOMPRESSED[name]) for name in COMPRESSED_EVENTS},
     **{f"memory-{name}": _with_full_cache(event) for name, event in _WITH_FULL_CACHE.items()},
 }

@@ -1,6 +1,7 @@
 """Full memory, full disks and an overrun replication backlog."""
 
 import itertools
+import statistics
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
@@ -26,7 +27,7 @@ FULL_DISK_S = 4.0
 FILL_TIMEOUT_S = 60.0
 SYNC_TIMEOUT_S = 120.0
 BATCH = 100
-CACHED_VALUE_BYTES = 20_000
+CACHED_VALUE_BYTES = (36_000, 28_000, 20_000, 12_000, 4_000)
 
 
 def full_memory(stage: Stage) -> None:
@@ -49,8 +50,8 @@ def full_cache(stage: Stage) -> None:
     for port in (Port.NODE, Port.PLAIN):
         with closing(stage.deployment.connect(port)) as client:
             for _ in poll(FILL_TIMEOUT_S, 0.0):
-                for _ in range(5):
-                    _write_batch(client, names, CACHED_VALUE_BYTES)
+                for size in CACHED_VALUE_BYTES:
+                    _write_batch(client, names, size)
                 if all(map(_has_turned_over, client.execute_all("INFO").values())):
                     break
             else:
@@ -132,4 +133,6 @@ def _delete_fillers(client: Cluster[str]) -> None:
 
 def _has_turned_over(info: object) -> bool:
     fields = dict(line.split(":", 1) for line in str(info).splitlines() if ":" in line)
-    return int(fields.get("evicted_keys", 0)) * CACHED_VALUE_BYTES > int(fields.get("maxmemory", 0))
+    return int(fields.get("evicted_keys", 0)) * statistics.mean(CACHED_VALUE_BYTES) > int(
+        fields.get("maxmemory", 0)
+    )

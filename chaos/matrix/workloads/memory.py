@@ -8,7 +8,8 @@ from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.state.node_info import NodeInfo
 
-VALUE_BYTES = 16_000
+VALUE_BYTES = (28_000, 4_000, 16_000)
+"""The sizes, which change after each `BATCH` of keys."""
 BATCH = 1_000
 KEYS_PER_STEP = 2
 FILL_TIMEOUT_S = 120.0
@@ -22,7 +23,7 @@ class FullCache(Workload):
     needs_full_cache = True
 
     def prepare(self) -> None:
-        self._client = self.connect()
+        self._client, self._written_count = self.connect(), 0
         node_ids = self._node_ids()
         # The replicas must be full too, because the baseline of the check is taken next.
         for _ in poll(FILL_TIMEOUT_S, 0.0):
@@ -41,7 +42,9 @@ class FullCache(Workload):
         """Create values with short commands, which keeps the replication stream and the AOF small."""
         with self._client.pipeline() as pipeline:
             for _ in range(count):
-                pipeline.setrange(f"{self.name}:{self.unique()}", VALUE_BYTES, "x")
+                size = VALUE_BYTES[self._written_count // BATCH % len(VALUE_BYTES)]
+                pipeline.setrange(f"{self.name}:{self.unique()}", size, "x")
+                self._written_count += 1
             pipeline.execute()
 
     def _node_ids(self) -> list[str]:

@@ -143,6 +143,15 @@ fn every_eviction_policy_enforces_the_limit_without_over_evicting() {
         let keys = node.engine.dbsize();
         assert!((1_900..2_300).contains(&keys), "{policy}: {keys} keys");
         assert_eq!(node.evicted_keys(), 6_000 - keys);
+        // The limit also holds while smaller and then larger values replace these.
+        for (size, count) in [(VALUE_BYTES / 2, 5_000), (4 * VALUE_BYTES, 1_000)] {
+            for index in 0..count {
+                node.now.monotonic_us += 1;
+                assert_eq!(node.run(&format!("SET {size}:{index} {} EX 1000", "v".repeat(size))), "+OK\r\n");
+                assert!(node.used_bytes() <= limit + 8 * MEMORY_PER_KEY_BYTES + 2 * metadata_bytes, "{policy}");
+            }
+            assert!(node.used_bytes() > limit - 100 * MEMORY_PER_KEY_BYTES, "{policy}");
+        }
     }
 }
 
