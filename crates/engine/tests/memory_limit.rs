@@ -148,7 +148,10 @@ fn every_eviction_policy_enforces_the_limit_without_over_evicting() {
             for index in 0..count {
                 node.now.monotonic_us += 1;
                 assert_eq!(node.run(&format!("SET {size}:{index} {} EX 1000", "v".repeat(size))), "+OK\r\n");
-                assert!(node.used_bytes() <= limit + 8 * MEMORY_PER_KEY_BYTES + 2 * metadata_bytes, "{policy}");
+                assert!(
+                    node.used_bytes() <= limit + 8 * MEMORY_PER_KEY_BYTES + 2 * metadata_bytes,
+                    "{policy}"
+                );
             }
             assert!(node.used_bytes() > limit - 100 * MEMORY_PER_KEY_BYTES, "{policy}");
         }

@@ -9,6 +9,7 @@ use pycluster_system::clock::Now;
 use rustix::event::Timespec;
 
 use crate::acceptor::TICK_US;
+use crate::budget::Claim;
 use crate::handoff::Parcel;
 use crate::shared::{Shared, lock};
 use crate::worker::Worker;
@@ -41,7 +42,7 @@ impl Port {
         theirs.set_nonblocking(true).unwrap();
         let (_, worker) = self.shared.least_busy_worker();
         worker.clients.fetch_add(1, SeqCst);
-        lock(&worker.accepted).push(theirs.into());
+        lock(&worker.accepted).push((theirs.into(), Claim::for_passed_client()));
         worker.waker.wake();
         ours
     }
