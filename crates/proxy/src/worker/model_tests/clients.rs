@@ -153,8 +153,8 @@ impl TestClient {
                 {
                     history.refused.extend(writes);
                 }
-                self.final_error =
-                    (is_rejected || matches!(expected, Expected::StateChange(_))).then(describe);
+                // A client whose command finds no room for a link stays connected.
+                self.final_error = matches!(expected, Expected::StateChange(_)).then(describe);
                 history.errors_count += 1;
             }
             (None, Expected::Values { may_abort: true }) if is_null(reply) => history.refused.extend(writes),
