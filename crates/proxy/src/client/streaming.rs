@@ -40,6 +40,8 @@ impl Client {
             let scanned = FrameScanner::default().advance(&reply[*offset..]);
             let Some(length) = scanned.ok().flatten().filter(|_| *offset > 0) else {
                 let cause = String::from_utf8_lossy(reply.trim_ascii_end()).into_owned();
+                // The client would read the next response as the missing element.
+                self.is_output_closed = true;
                 return self
                     .abort(&format!("a part of its reply has failed after other parts were sent: {cause}"));
             };

@@ -37,6 +37,12 @@ const SETTLING_STEPS_MAX: usize = 20_000;
 const START_US: u64 = 1_000_000_000_000_000;
 
 #[test]
+fn next_response_does_not_complete_a_failed_streamed_array() {
+    // With this seed, a shard fails before the last value of an `MGET` reply of 1 MB, and another request follows.
+    assert!(Simulation::new(1_348).run().successes_count > 0);
+}
+
+#[test]
 fn each_request_gets_its_own_reply_or_a_closed_connection() {
     let setting = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let first_seed = setting("PYCLUSTER_MODEL_SEED").unwrap_or(0);
