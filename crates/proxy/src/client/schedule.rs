@@ -397,6 +397,11 @@ impl Client {
     #[cold]
     fn time_out(&mut self, backend: &mut Backend, index: usize) {
         backend.counters.timeouts += 1;
+        let is_part = self
+            .batch
+            .groups
+            .iter()
+            .any(|group| group.operations.len() > 1 && group.operations.contains(&index));
         let operation = &mut self.batch.operations[index];
         let shard = match operation.route {
             Route::Slot(slot) if backend.options.is_sharded => format!("The shard of slot {}", slot.get()),
@@ -410,7 +415,9 @@ impl Client {
         };
         let seconds = backend.options.timeout_us as f64 / 1e6;
         let cause = &operation.details_mut().failure;
-        let text = if code == "CLUSTERDOWN" && cause == MAX_CLIENTS_ERROR {
+        // The other parts of a split write may have run, which `Merge::write_error` reports from the full text.
+        let is_whole_refusal = code == "CLUSTERDOWN" && (outcome.is_empty() || !is_part);
+        let text = if is_whole_refusal && cause == MAX_CLIENTS_ERROR {
             cause.clone()
         } else {
             format!("{code} {shard} has been unavailable for {seconds} s ({cause}){outcome}")

@@ -103,7 +103,13 @@ impl TestClient {
             let reply = &input[start..start + length];
             start += length;
             // The client gives up, because its later requests assume that every state change succeeds.
-            if reply.starts_with(b"-WRONGPASS") && !self.is_strict {
+            // A sharded port reports a failed subscription, and leaves the client connected without it.
+            let expected = self.generator.unanswered.front().map(|request| &request.expected);
+            let is_subscribing =
+                options.is_sharded && matches!(expected, Some(Expected::StateChange(":1\r\n")));
+            if (reply.starts_with(b"-WRONGPASS") || is_subscribing && reply.starts_with(b"-"))
+                && !self.is_strict
+            {
                 self.peer.has_eof = true;
                 return;
             }
@@ -133,7 +139,9 @@ impl TestClient {
         assert_eq!(self.final_error, None, "{} after a final error", describe());
         let error =
             error_text(reply).or_else(|| reply.strip_prefix(b"SERVER_ERROR ").map(<[u8]>::trim_ascii_end));
-        let is_rejected = error == Some(MAX_CLIENTS_ERROR.as_bytes());
+        let is_rejected = error.is_some_and(|error| {
+            MAX_CLIENTS_ERROR.as_bytes().strip_suffix(error).is_some_and(|code| matches!(code, b"" | b"ERR "))
+        });
         let Some(request) = &request else {
             assert!(is_rejected && !self.is_strict, "{}", describe());
             self.final_error = Some(describe());

@@ -43,6 +43,12 @@ fn next_response_does_not_complete_a_failed_streamed_array() {
 }
 
 #[test]
+fn split_write_is_not_refused_if_only_one_shard_has_no_room() {
+    // With this seed, one node refuses the link for its part of an `MSET`.
+    assert!(Simulation::new(1_455).run().successes_count > 0);
+}
+
+#[test]
 fn each_request_gets_its_own_reply_or_a_closed_connection() {
     let setting = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let first_seed = setting("PYCLUSTER_MODEL_SEED").unwrap_or(0);
