@@ -249,11 +249,11 @@ impl Harness {
 
     /// Advances the snapshot, if there is one. Sometimes every movable block is relocated first.
     fn step(&mut self) {
-        if self.bytes.len() % 4 == 0 {
+        let budget_bytes = 1 << self.random_below(18);
+        if budget_bytes == 1 << 16 {
             self.keyspace().begin_defragmentation(DrainSelection::All);
             while self.keyspace().defragment_step(|| true) {}
         }
-        let budget_bytes = 1 << self.random_below(18);
         let progress = self.keyspace().snapshot_step(budget_bytes as usize);
         let pieces = if progress.complete {
             self.keyspace().finish_snapshot()
