@@ -6,7 +6,7 @@ use pycluster_hashing::Rng;
 use pycluster_testing::{case_count, resident_kb};
 
 use super::*;
-use crate::{SlabAllocator, heap_bytes, set_cache_limit};
+use crate::{heap_bytes, set_cache_limit};
 
 const MIB: usize = 1 << 20;
 
@@ -79,7 +79,7 @@ fn blocks_keep_their_contents_through_resizing_and_released_pages() {
 fn memory_of_freed_blocks_serves_the_slabs() {
     let idle_bytes = reset(MIB);
     let mut values: Vec<Vec<u8>> = (0..600).map(|_| vec![1; 80_000]).collect();
-    let (mut slabs, mut rng) = (SlabAllocator::new(), Rng::from_seed(2));
+    let (mut slabs, mut rng) = (crate::SlabAllocator::new(), Rng::from_seed(2));
     let full_bytes = resident_bytes() - idle_bytes;
     while !values.is_empty() {
         values.swap_remove(rng.next_below(values.len() as u64) as usize);
