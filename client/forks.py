@@ -20,7 +20,9 @@ FORK_DELAY_MAX_S: Final = 60
 
 _blocks: dict[object, int] = {}
 """The thread ID of each running :func:`defer_forks` block."""
-_forking = threading.RLock()
+_forking: set[int] = set()
+"""The threads that are forking. This is not a lock, which an interrupted call could leave held for ever."""
+_POLL_INTERVAL_S: Final = 0.001
 
 
 def after_fork(callback: Callable[[], object]) -> None:
@@ -35,34 +37,38 @@ def defer_forks() -> Iterator[None]:
 
     Blocks of different threads can overlap, so they cannot deadlock with the locks of modules.
     """
-    block = object()
+    block, thread_id = object(), threading.get_ident()
     try:
-        with _forking:
-            _blocks[block] = threading.get_ident()
+        # A block and a fork each register before they check for the other, so at most one of them proceeds.
+        _blocks[block] = thread_id
+        while _forking.copy() - {thread_id}:
+            del _blocks[block]
+            time.sleep(_POLL_INTERVAL_S)
+            _blocks[block] = thread_id
         yield
     finally:
         _blocks.pop(block, None)
 
 
 def _wait_for_blocks() -> None:
-    deadline_s = time.monotonic() + FORK_DELAY_MAX_S
-    _forking.acquire()
-    while {*_blocks.copy().values()} - {threading.get_ident()} and time.monotonic() < deadline_s:
-        _forking.release()  # a running block may enter another one
-        try:
-            time.sleep(0.001)
-        finally:
-            _forking.acquire()
+    deadline_s, thread_id = time.monotonic() + FORK_DELAY_MAX_S, threading.get_ident()
+    _forking.add(thread_id)
+    while {*_blocks.copy().values()} - {thread_id} and time.monotonic() < deadline_s:
+        _forking.discard(thread_id)  # a running block may enter another one
+        time.sleep(_POLL_INTERVAL_S)
+        _forking.add(thread_id)
+
+
+def _resume_in_parent() -> None:
+    _forking.discard(threading.get_ident())
 
 
 def _reset_in_child() -> None:
-    # The lock may not be held: a server that embeds Python can skip the handlers before a fork.
-    global _forking
-    _forking = threading.RLock()
+    _forking.clear()
     _blocks.clear()
 
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(
-        before=_wait_for_blocks, after_in_parent=lambda: _forking.release(), after_in_child=_reset_in_child
+        before=_wait_for_blocks, after_in_parent=_resume_in_parent, after_in_child=_reset_in_child
     )

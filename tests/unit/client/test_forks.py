@@ -1,14 +1,17 @@
 """A forked child inherits no held lock. `test_client_portability.py` checks the client's lazy imports."""
 
+import contextlib
 import re
 import subprocess
 import sys
+import threading
 
 import pytest
 from support.type_checkers import CHECKOUT
 
+from pycluster.client import forks
+
 RESET_LOCKS = {
-    "forks.py",
     "connections/wakeup.py",  # belongs to one waiting thread
     "patterns/database/installation.py",  # held only while forks are deferred
     "patterns/django/clients.py",
@@ -68,6 +71,34 @@ def test_child_proceeds_although_another_thread_held_a_lock_before_the_fork(case
     command = [sys.executable, "-W", "ignore", "-c", PROGRAM.format(**CASES[case])]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.stdout, done.stderr) == ("0\n", "")
+
+
+def test_block_proceeds_after_another_thread_was_interrupted_at_any_line():
+    def interrupt_at(count):
+        def trace(frame, event, _arg):
+            nonlocal count
+            count -= event == "line" and frame.f_globals is vars(forks)
+            if count < 0:
+                raise KeyboardInterrupt
+            return trace
+
+        return trace
+
+    def enter_block():
+        with forks.defer_forks():
+            pass
+
+    previous = sys.gettrace()
+    for count in range(10):
+        with contextlib.suppress(KeyboardInterrupt):
+            sys.settrace(interrupt_at(count))
+            enter_block()
+        sys.settrace(previous)
+        other = threading.Thread(target=enter_block, daemon=True)
+        other.start()
+        other.join(60)
+        forks._blocks.clear()
+        assert not other.is_alive()
 
 
 def test_every_lock_of_the_client_is_known_to_be_reset_after_a_fork():
