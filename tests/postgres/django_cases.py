@@ -27,6 +27,7 @@ from pycluster.client.errors import UsageError
 from pycluster.client.patterns import Database
 from pycluster.client.patterns.cache import holders
 from pycluster.client.patterns.database import transactions
+from pycluster.client.patterns.freshness import commits
 
 SITE = json.loads(os.environ["TEST_SITE"])
 DATABASE = {
@@ -205,7 +206,8 @@ def test_uncommitted_write_is_seen_only_by_its_transaction(user, name):
         assert "new" in items(user)
         assert in_thread(reads.is_hit, user)
         transaction.set_rollback(True)
-    db._tracker.last_commit, db._tracker.table_commits = None, {}  # as in another process
+    db._tracker.last_commit = None  # as in another process
+    commits.table_times_ns.clear()
     assert items(user) == ["old"]
 
 

@@ -76,13 +76,13 @@ def patches_follow_features():
 
     originals, db, engine = functions(), database(), sa.create_engine(URL("psycopg2"))
     counter = cached(lambda: scalar(engine), [db.rows("counters")])
-    assert is_cached(counter)
-    with contextlib.closing(engine.raw_connection()) as connection:
-        cursor = connection.cursor(cursor_factory=psycopg2.extras.RealDictCursor)
-        cursor.execute(f"{INCREMENT} RETURNING n")
-        assert isinstance(cursor.fetchone(), dict)
-        assert not is_cached(counter)
     assert patched() == set()
+    assert is_cached(counter)
+    for create in (psycopg2.extras.RealDictCursor, psycopg2.extensions.cursor, lambda one: one.cursor()):
+        with contextlib.closing(engine.raw_connection()) as connection:
+            create(connection.driver_connection).execute(INCREMENT)
+            assert not is_cached(counter)
+    assert patched() == {"psycopg2"}
 
     def in_thread():
         with ThreadPoolExecutor(1) as pool:
@@ -92,8 +92,6 @@ def patches_follow_features():
     cached(in_thread, [db.rows("counters")])()
     assert db._tracker.last_commit is not commit  # the first inner call has waited for the follower instead
     assert not is_cached(cached(in_thread, [db.rows("counters")]))
-    assert patched() == {"thread", "pool"}
-    psycopg2.connect(DSN).close()
     assert patched() == {"thread", "pool", "psycopg2"}
     cached(list, db)
     assert patched() == originals.keys() - {"anyio"}

@@ -1,5 +1,6 @@
 """The hooks patch only what the application's features need, and their failures never reach it."""
 
+import asyncio
 import contextlib
 import contextvars
 import datetime
@@ -9,12 +10,14 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 import psycopg
 import pytest
 import sqlalchemy as sa
 from psycopg.types.enum import EnumInfo, register_enum
+from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 from support.cached_reads import suspended
 from support.extra_packages import install_packages
@@ -202,3 +205,49 @@ def test_template_string_is_tracked(shop, caplog):
     assert_not_cached(
         shop.cached(query("SELECT {word}::date > '2000-01-01' FROM counters")), caplog, "relative"
     )
+
+
+def assert_write_is_seen(shop, write, commit):
+    """Assert that the writer bypasses the cache, and that all threads then reflect the commit."""
+    reads = shop.cached(COUNTER, depends=[shop.db.rows("public.counters")])
+    for _ in range(3):  # a repeated statement takes a shorter path through the hooks
+        shop.db.sync()
+        reads.warm()
+        with suspended(shop.follower):
+            write()
+            assert not reads.is_hit()
+            commit()
+            assert contextvars.Context().run(reads.function) == shop.rows(COUNTER)
+
+
+@pytest.mark.parametrize("autocommit", [False, True])
+def test_write_and_commit_behind_the_orm_are_seen(shop, engine, autocommit):
+    with contextlib.closing(engine.raw_connection()) as pooled:
+        (driver := pooled.driver_connection).autocommit = autocommit
+        assert_write_is_seen(shop, lambda: driver.cursor().execute(INCREMENT), driver.commit)
+
+
+def test_psycopg2_block_is_a_transaction_in_autocommit_mode(shop):
+    engine = sa.create_engine(shop.url("psycopg2"), poolclass=sa.NullPool, isolation_level="AUTOCOMMIT")
+    with contextlib.closing(engine.raw_connection()) as pooled, contextlib.ExitStack() as block:
+        driver: Any = pooled.driver_connection
+
+        def write():
+            block.enter_context(driver).cursor().execute(INCREMENT)
+            assert shop.db._tracker.transaction_state().name == "WRITING"
+
+        assert_write_is_seen(shop, write, block.close)
+
+
+def test_asyncpg_write_behind_the_orm_is_seen(shop):
+    async def main():
+        async with create_async_engine(shop.url("asyncpg"), poolclass=sa.NullPool).connect() as connection:
+            driver: Any = (await connection.get_raw_connection()).driver_connection
+            async with driver.transaction():
+                await driver.copy_records_to_table("cats", records=[(9,)])
+                assert shop.db._tracker.transaction_state().name == "WRITING"
+
+    (reads := shop.cached("TABLE cats")).warm()
+    with suspended(shop.follower):
+        asyncio.run(main())
+        assert [9] in reads.function()

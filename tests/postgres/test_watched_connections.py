@@ -26,7 +26,7 @@ from support.followed_database import FollowedDatabase
 from pycluster.client import AsyncCluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import AsyncCache, Cache, Database
-from pycluster.client.patterns.freshness import loads
+from pycluster.client.patterns.freshness import commits, loads
 
 INSERT = "INSERT INTO orders (user_id, item) VALUES (%s, 'new')"
 SELECT = "SELECT item FROM orders WHERE user_id = %s"
@@ -423,6 +423,7 @@ def test_async_sessions_of_concurrent_tasks_are_independent(shop, user):
                     await session.commit()
 
             db._tracker.last_commit = None  # it predates the suspension, but this instance cannot verify that
+            commits.table_times_ns.clear()
             await asyncio.gather(reader(), writer())
             async with AsyncSession(engine) as session:
                 assert "new" in await reads.function(user, session)

@@ -129,7 +129,7 @@ class Database(DependencySource, Generic[Done_co]):
             return cast(Done_co, None)
         if connection is not None and libraries.has_uncommitted_writes(connection):
             raise transactions.uncommitted_writes_error()
-        return self._cache.run(self._wait_for_follower(self._record_commit()))
+        return self._cache.run(self._wait_for_follower(self._tracker.record_commit()))
 
     async def sync_async(self, connection: object = None) -> None:
         """Like :meth:`sync`, but awaitable with every kind of cache, such as Django's in an async view."""
@@ -137,7 +137,7 @@ class Database(DependencySource, Generic[Done_co]):
             return
         if connection is not None and await libraries.has_uncommitted_writes_async(connection):
             raise transactions.uncommitted_writes_error()
-        steps = self._wait_for_follower(self._record_commit())
+        steps = self._wait_for_follower(self._tracker.record_commit())
         await (
             cast(Any, self._cache.run(steps))
             if self._is_async
@@ -149,12 +149,6 @@ class Database(DependencySource, Generic[Done_co]):
 
     def _is_unused(self) -> bool:
         return not self._cache.enabled or transactions.is_replaced_by_tests(self._tracker.keys.name)
-
-    def _record_commit(self) -> Barrier:
-        """Return the barrier that later calls must pass, so that they need no heartbeat of their own."""
-        self._tracker.record_commit()
-        assert self._tracker.last_commit is not None
-        return self._tracker.last_commit
 
     def _wait_for_follower(self, barrier: Barrier) -> Steps[None]:
         while self._cache.enabled:

@@ -114,21 +114,6 @@ def install_for_loads() -> None:
 
 
 @contained
-@functools.cache
-def _use_psycopg2_factory(backend: Any) -> None:
-    if getattr(backend.Database, "__name__", "") != "psycopg2" or (hooks := drivers.psycopg2_hooks()) is None:
-        return
-    get_new_connection = backend.get_new_connection
-
-    @functools.wraps(get_new_connection)
-    def get_hooked_connection(self: Any, conn_params: Any) -> Any:
-        hooks.add_factory(options := dict(conn_params))
-        return get_new_connection(self, options)
-
-    backend.get_new_connection = get_hooked_connection
-
-
-@contained
 def _before_transaction(wrapper: Any) -> WatchedConnection | None:
     watched = _watch(wrapper)
     return watched if watched and watched.is_autocommit() and not watched.in_transaction() else None
@@ -142,17 +127,10 @@ def _after_autocommit(wrapper: Any, autocommit: bool) -> None:
 
 
 def install() -> None:
-    """Wrap the methods that open connections and cursors, and that begin and end transactions."""
+    """Wrap the methods that open cursors, and that begin and end transactions."""
     base = BaseDatabaseWrapper
-    connect, prepare_cursor, set_autocommit = base.connect, base._prepare_cursor, base.set_autocommit
+    prepare_cursor, set_autocommit = base._prepare_cursor, base.set_autocommit
     watch = contained(_watch)
-
-    @functools.wraps(connect)
-    def connect_with_hooks(self: Any) -> Any:
-        if self.vendor == "postgresql":
-            backend: Any = type(self)
-            _use_psycopg2_factory(backend)
-        return connect(self)
 
     @functools.wraps(prepare_cursor)
     def prepare_watched_cursor(self: Any, cursor: Any) -> Any:
@@ -190,7 +168,6 @@ def install() -> None:
 
         return end_transaction
 
-    base.connect = connect_with_hooks
     base._prepare_cursor, base.set_autocommit = prepare_watched_cursor, set_watched_autocommit
     base.commit, base.rollback = observing(base.commit), observing(base.rollback)
     classes = [base]

@@ -22,15 +22,10 @@ def watch(connection: Any, driver: Any) -> WatchedConnection | None:
     if is_psycopg(driver := unwrap(driver)):
         watched = (hooks := require("psycopg", "psycopg_hooks.install")) and hooks.watch(driver)
     elif hasattr(driver, "pgconn_ptr"):
-        watched = (hooks := psycopg2_hooks()) and hooks.watch(driver)
+        watched = (hooks := require("psycopg2", "psycopg2_hooks.install")) and hooks.watch(driver)
     else:
         name = type(driver).__module__.partition(".")[0]
         if name in ("asyncpg", "pg8000") and not require(name, f"raw_statements.install_for_{name}"):
             return None
         watched = DbapiConnection(connection, driver)
     return watched
-
-
-def psycopg2_hooks() -> Any:
-    """Return the module for psycopg2 without patching anything, or None if that driver is unwatched."""
-    return require("psycopg2", "psycopg2_hooks.install")

@@ -42,14 +42,13 @@ _POOL_METHODS: Final = ("apply_async", "_map_async", "imap", "imap_unordered")
 """The methods that all jobs of a process pool pass through."""
 _HOOKS: Final = (
     *(_Hook(Feature.DATABASE, one, f"{one}_hooks.install") for one in ORMS),
-    *(_Hook(Feature.LOADS, one, f"{one}_hooks.install_for_loads") for one in (*ORMS, "psycopg2")),
-    _Hook(Feature.LOADS, "psycopg", "psycopg_hooks.install"),
+    *(_Hook(Feature.LOADS, one, f"{one}_hooks.install_for_loads") for one in ORMS),
+    *(_Hook(Feature.LOADS, one, f"{one}_hooks.install") for one in ("psycopg", "psycopg2")),
     *(_Hook(Feature.LOADS, one, f"raw_statements.install_for_{one}") for one in ("asyncpg", "pg8000")),
     _Hook(Feature.THREADS, "threading", "thread_hooks.install"),
     _Hook(Feature.THREADS, "gevent", "thread_hooks.install_for_gevent"),
     _Hook(Feature.THREADS, "gevent.threadpool", "thread_hooks.install_for_gevent_threads"),
     *(_Hook(Feature.AUTOMATIC, one, f"{one}_hooks.install_for_recordings") for one in ORMS),
-    _Hook(Feature.AUTOMATIC, "psycopg2", "psycopg2_hooks.patch_base_class"),
     *(
         _Hook(Feature.AUTOMATIC, names[0], "thread_hooks.reject_calls", names)
         for names in (

@@ -1,7 +1,7 @@
-"""Sees the statements of psycopg2's cursors.
+"""Sees the statements and commits of psycopg2.
 
-An ORM's connections get a ``connection_factory`` whose cursors have the hooks. Only the base class of all
-cursors covers other connections, so it is patched once one of them matters.
+Its factories miss every cursor and connection that is constructed from its class, as in
+``RealDictCursor(connection)``. Only the base classes cover those, so the hooks replace their methods.
 """
 
 from __future__ import annotations
@@ -14,13 +14,27 @@ from typing import Any, Final
 import psycopg2.extensions
 from psycopg2.sql import Composable
 
-from pycluster.client.patterns.database import installation, statement_hooks
-from pycluster.client.patterns.database.dbapi_hooks import SENDING_METHODS, DbapiConnection, watched_by_id
-from pycluster.client.patterns.database.transactions import contained, joined_transactions, plain_reads
+from pycluster.client.patterns.database import statement_hooks, written_tables
+from pycluster.client.patterns.database.dbapi_hooks import (
+    SENDING_METHODS,
+    DbapiConnection,
+    find_watched,
+    watched_by_id,
+)
+from pycluster.client.patterns.database.transactions import (
+    contained,
+    joined_transactions,
+    plain_statements,
+    record_commit,
+)
+from pycluster.client.patterns.freshness.commits import record_table_commit
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.tracker import known_servers
 
-SUBCLASSES_MAX: Final = 256
+_ENDING_METHODS: Final = (
+    *("commit", "rollback", "tpc_prepare", "tpc_commit", "tpc_rollback"),
+    *("reset", "set_isolation_level", "set_client_encoding"),  # these roll back
+)
 _IDLE, _INTRANS, _BUSY = 0, 2, (1, 2, 3)
 _SNAPSHOT_LEVELS: Final = (2, 3)
 _Connection: Final[Any] = psycopg2.extensions.connection
@@ -66,104 +80,87 @@ def _note_unwatched(connection: Any) -> None:
     statement_hooks.note_unwatched(statement_hooks.without_orm("psycopg2"), _is_standby(connection))
 
 
-def _wrap(name: str) -> Any:
+def _wrap_sending(name: str) -> Any:
     method = getattr(_Cursor, name)
-
-    is_execute = name.startswith("execute")
 
     @functools.wraps(method)
     def send(self: Any, /, *args: Any, **kwargs: Any) -> Any:
-        reference = watched_by_id.get(id(connection := self.connection))
-        if reference is None or (watched := reference()) is None:
-            if process_loads:
-                _note_unwatched(connection)
-            return method(self, *args, **kwargs)
-        sql = args[0] if is_execute and args and self.name is None and not connection.closed else None
-        if type(sql) is str and sql in plain_reads and not process_loads and watched._name in known_servers:
-            status = connection.get_transaction_status()
-            if (
-                status == _INTRANS and (watched, watched._number) in joined_transactions.get()
-                if watched._is_open
-                else status == _IDLE and connection.autocommit
-            ):
-                return method(self, *args, **kwargs)
-        if (finish := watched.start_untracked(sql)) is None:
+        if (watched := find_watched(self.connection)) is not None:
             return watched.send(self, name, method, (self, *args), kwargs)
-        try:
-            return method(self, *args, **kwargs)
-        finally:
-            finish()
+        if process_loads:
+            _note_unwatched(self.connection)
+        return method(self, *args, **kwargs)
 
     return send
 
 
-_WRAPPERS: Final = {name: _wrap(name) for name in SENDING_METHODS}
-_HookedCursor: Final = type("cursor", (_Cursor,), {"__slots__": (), **_WRAPPERS})
+def _with_shortcut(send: Any) -> Any:
+    """Wrap the hook of ``execute``, which ``plain_statements`` do not need."""
+
+    @functools.wraps(_execute)
+    def execute(self: Any, query: Any, vars: Any = None) -> Any:
+        if process_loads:
+            return send(self, query, vars)
+        reference = watched_by_id.get(id(connection := self.connection))
+        if reference is None or (watched := reference()) is None:
+            return _execute(self, query, vars)
+        table = plain_statements.get(query) if type(query) is str else None
+        if table is None or watched._name not in known_servers:
+            return send(self, query, vars)
+        if not table and (watched._default_is_snapshot is not None or connection.autocommit):
+            try:
+                return _execute(self, query, vars)
+            finally:
+                if connection.get_transaction_status() != (_INTRANS if watched._is_open else _IDLE) or (
+                    watched._is_open and (watched, watched._number) not in joined_transactions.get()
+                ):
+                    watched.observe()
+        if (tables := written_tables.reach(watched._name, table)) is None:
+            return send(self, query, vars)
+        try:
+            return _execute(self, query, vars)
+        finally:
+            # `with connection` begins a transaction even in autocommit mode.
+            if watched._is_open or connection.get_transaction_status() != _IDLE:
+                watched.finish_write(tables)
+            else:
+                record_table_commit(tables)
+
+    return execute
 
 
-class _HookedConnection(_Connection):  # type: ignore[misc]
-    def cursor(self, name: Any = None, cursor_factory: Any = None, *args: Any, **kwargs: Any) -> Any:
-        factory = cursor_factory or self.cursor_factory or _Cursor
-        factory = _HookedCursor if factory is _Cursor else _with_hooks(factory, _HookedCursor)
-        return _Connection.cursor(self, name, factory, *args, **kwargs)
+def _wrap_ending(name: str) -> Any:
+    method = getattr(_Connection, name)
+
+    @functools.wraps(method)
+    def end_transaction(self: Any, /, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return method(self, *args, **kwargs)
+        finally:
+            if (watched := find_watched(self)) is not None:
+                watched.observe()
+                if name == "tpc_commit":
+                    record_commit()
+
+    return end_transaction
 
 
-def _with_hooks(factory: Any, hooked: type) -> Any:
-    try:
-        return _subclass(factory, hooked)
-    except Exception:  # the factory is a function, or a class that refuses subclasses
-        _cover_all_connections()
-        return factory
-
-
-@functools.lru_cache(SUBCLASSES_MAX)
-def _subclass(factory: type, hooked: type) -> type:
-    """Return a subclass whose hooks come just before psycopg2's own methods."""
-    if issubclass(factory, hooked):
-        return factory
-    return hooked if issubclass(hooked, factory) else type(factory.__name__, (factory, hooked), {})
-
-
-def add_factory(options: dict[str, Any]) -> None:
-    """Change the keyword arguments of ``psycopg2.connect``, so that the connection has the hooks."""
-    factory = options.get("connection_factory") or _Connection
-    options["connection_factory"] = _with_hooks(factory, _HookedConnection)
-
-
-def watch(connection: Any) -> Psycopg2Connection | None:
-    """Start watching a connection. Return None if its statements cannot be seen."""
-    is_seen = isinstance(connection, _HookedConnection) or _cover_all_connections()
-    return Psycopg2Connection(connection, connection) if is_seen else None
-
-
-def _cover_all_connections() -> bool:
-    return installation.require("psycopg2", "psycopg2_hooks.patch_base_class") is not None
+def watch(connection: Any) -> DbapiConnection:
+    """Start watching a connection, unless it is watched, and return its state."""
+    return find_watched(connection) or Psycopg2Connection(connection, connection)
 
 
 def install() -> None:
-    """Do nothing, because :func:`add_factory` needs no patch. Requiring it checks psycopg2's version."""
+    """Wrap the methods that send statements and end transactions."""
+    sending = {name: _wrap_sending(name) for name in SENDING_METHODS}
+    _replace_methods(_Cursor, sending | {"execute": _with_shortcut(sending["execute"])})
+    _replace_methods(_Connection, {name: _wrap_ending(name) for name in _ENDING_METHODS})
 
 
-def install_for_loads() -> None:
-    """Patch the base class once the application has a connection of its own, which may be to a standby."""
-    connect = psycopg2._connect  # it also covers `from psycopg2 import connect`
-
-    def connect_and_check(*args: Any, **kwargs: Any) -> Any:
-        if not isinstance(connection := connect(*args, **kwargs), _HookedConnection):
-            _cover_all_connections()
-        return connection
-
-    psycopg2._connect = connect_and_check
-    kinds = set(map(type, gc.get_objects()))
-    if any(issubclass(one, _Connection) and not issubclass(one, _HookedConnection) for one in kinds):
-        _cover_all_connections()
-
-
-def patch_base_class() -> None:
-    """Put the hooks into the class that all cursors inherit from."""
+def _replace_methods(owner: type, methods: dict[str, Any]) -> None:
     # Python refuses to assign to an extension type. The C API permits it if `PyType_Modified` then clears the
     # interpreter's caches. None of these methods has a slot in the type, and the wrappers keep them alive.
-    (attributes,) = gc.get_referents(vars(_Cursor))
+    (attributes,) = gc.get_referents(vars(owner))
     notify = ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyType_Modified", ctypes.pythonapi))
-    attributes.update(_WRAPPERS)
-    notify(_Cursor)
+    attributes.update(methods)
+    notify(owner)

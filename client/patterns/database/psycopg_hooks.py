@@ -19,7 +19,7 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 from psycopg.sql import Composable
 
-from pycluster.client.patterns.database import statement_hooks
+from pycluster.client.patterns.database import statement_hooks, written_tables
 from pycluster.client.patterns.database.dbapi_hooks import unwrap
 from pycluster.client.patterns.database.statement_hooks import Statement, around
 from pycluster.client.patterns.database.statements import Effects
@@ -29,8 +29,9 @@ from pycluster.client.patterns.database.transactions import (
     WatchedConnection,
     contained,
     joined_transactions,
-    plain_reads,
+    plain_statements,
 )
+from pycluster.client.patterns.freshness.commits import record_table_commit
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.tracker import known_servers
 
@@ -196,16 +197,17 @@ def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> An
 def _wrap_execute(method: Any, is_plain: bool = True) -> Any:
     def execute(self: Any, *args: Any, **kwargs: Any) -> Any:
         watched, sql = getattr(self._conn, _ATTRIBUTE, None), args[0] if args and is_plain else None
-        if not process_loads and (
-            watched is None
-            or (
-                type(sql) is str
-                and sql in plain_reads  # `wait` notices if it begins a transaction
-                and watched._name in known_servers
-                and (watched._default_is_snapshot is not None or self._conn._autocommit)
-            )
-        ):
-            return method(self, *args, **kwargs)
+        if not process_loads:
+            if watched is None:
+                return method(self, *args, **kwargs)
+            table = plain_statements.get(sql) if type(sql) is str and watched._name in known_servers else None
+            if table == "" and (watched._default_is_snapshot is not None or self._conn._autocommit):
+                return method(self, *args, **kwargs)  # `wait` notices if it begins a transaction
+            if table and (tables := written_tables.reach(watched._name, table)):
+                try:
+                    return method(self, *args, **kwargs)
+                finally:
+                    (watched.finish_write if watched._is_open else record_table_commit)(tables)
         if not (watched and (finish := watched.start_untracked(sql))):
             with _statement(self, args, kwargs):
                 return method(self, *args, **kwargs)
@@ -281,14 +283,28 @@ def _wrap_close(method: Any) -> Any:
     return close, close_async
 
 
-def _observe(connection: Any) -> None:
-    # Most exchanges leave the transaction as it was.
-    if (watched := getattr(connection, _ATTRIBUTE, None)) is not None and (
-        connection.pgconn.transaction_status != (_INTRANS if watched._is_open else _IDLE)
-        or connection.pgconn.pipeline_status
-        or (watched._is_open and (watched, watched._number) not in joined_transactions.get())
-    ):
-        watched.observe()
+def _wrap_wait(method: Any) -> Any:
+    """Wrap the method that every exchange with the server passes through. Few change the transaction."""
+
+    def wait(self: Any, gen: Any, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return method(self, gen, *args, **kwargs) if args or kwargs else method(self, gen)  # faster
+        finally:
+            if (watched := getattr(self, _ATTRIBUTE, None)) is not None and (
+                self.pgconn.transaction_status != (_INTRANS if watched._is_open else _IDLE)
+                or self._pipeline is not None
+                or (watched._is_open and (watched, watched._number) not in joined_transactions.get())
+            ):
+                watched.observe()
+
+    async def wait_async(self: Any, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return await method(self, *args, **kwargs)
+        finally:
+            if (watched := getattr(self, _ATTRIBUTE, None)) is not None:
+                watched.observe()
+
+    return wait, wait_async
 
 
 @contained
@@ -298,9 +314,9 @@ def _record(effects: Effects, owner: Any) -> None:
         watched.finish(effects)
 
 
-def _wrap_control(method: Any, effects: Effects | None = None) -> Any:
-    """Wrap a method of a connection or a pipeline that can begin or end a transaction."""
-    report = _observe if effects is None else functools.partial(_record, effects)
+def _wrap_control(method: Any, effects: Effects) -> Any:
+    """Wrap a method of a connection or a pipeline that can end a transaction."""
+    report = functools.partial(_record, effects)
 
     def control(self: Any, *args: Any, **kwargs: Any) -> Any:
         try:
@@ -327,7 +343,7 @@ def install() -> None:
         (cursors, "stream", _wrap_stream),
         (_SERVER_CURSORS, "execute", functools.partial(_wrap_execute, is_plain=False)),
         (_SERVER_CURSORS, "close", _wrap_close),
-        (connections, "wait", _wrap_control),  # every exchange with the server passes through it
+        (connections, "wait", _wrap_wait),
         (connections, "commit", functools.partial(_wrap_control, effects=Effects(commits=True))),
         (connections, "tpc_commit", functools.partial(_wrap_control, effects=Effects(writes=True))),
         (

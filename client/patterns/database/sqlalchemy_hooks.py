@@ -67,8 +67,8 @@ def _watch(connection: Connection) -> WatchedConnection | None:
     watched: WatchedConnection | None = pooled.info.get(_KEY) or (
         _watch_pooled(pooled) if pooled.is_valid else None
     )
-    if _KEY not in vars(connection.dialect) and isinstance(watched, DbapiConnection):
-        _wrap_dialect(connection.dialect, watched.has_driver_hooks)
+    if watched is not None and not watched.has_driver_hooks and _KEY not in vars(connection.dialect):
+        _wrap_dialect(connection.dialect)
     return watched
 
 
@@ -79,7 +79,7 @@ def _watch_pooled(pooled: Any) -> WatchedConnection | None:
     return watched
 
 
-def _wrap_dialect(dialect: Any, has_driver_hooks: bool) -> None:
+def _wrap_dialect(dialect: Any) -> None:
     """Record the statements and commits of another driver. No event is sent after a commit."""
     setattr(dialect, _KEY, True)
 
@@ -106,17 +106,11 @@ def _wrap_dialect(dialect: Any, has_driver_hooks: bool) -> None:
         finally:
             transactions.record_commit()
 
-    for name in () if has_driver_hooks else _EXECUTE_METHODS:
+    for name in _EXECUTE_METHODS:
         setattr(dialect, name, functools.partial(execute, getattr(dialect, name)))
     for name in ("do_commit", "do_rollback"):
         setattr(dialect, name, functools.partial(end_transaction, getattr(dialect, name)))
     dialect.do_commit_twophase = functools.partial(commit_prepared, dialect.do_commit_twophase)
-
-
-@contained
-def _on_connect(dialect: Any, _record: Any, _args: Any, options: dict[str, Any]) -> None:
-    if dialect.driver == "psycopg2" and (hooks := drivers.psycopg2_hooks()) is not None:
-        hooks.add_factory(options)
 
 
 def _on_checkout(_dbapi_connection: Any, record: Any, _proxy: Any) -> None:
@@ -268,7 +262,6 @@ def install() -> None:
     event.listen(Session, "before_attach", _join_session)
     for name in _EXECUTE_METHODS:
         event.listen(Engine, name, _on_execute)
-    event.listen(Engine, "do_connect", _on_connect)
     event.listen(Pool, "checkout", _on_checkout)
     for existing in transactions.instances_of(Engine, RootTransaction, *RootTransaction.__subclasses__()):
         if getattr(existing, "is_active", False) and (watched := _watch(existing.connection)):

@@ -15,7 +15,7 @@ import logging
 import sys
 import time
 import weakref
-from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from contextvars import ContextVar
 from typing import Any, Final, ParamSpec, TypeAlias, TypeVar
 
@@ -23,6 +23,7 @@ from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache import holders
 from pycluster.client.patterns.database import worker_threads, written_tables
 from pycluster.client.patterns.database.statements import MEMOIZED_LENGTH_MAX, Effects, classify, is_query
+from pycluster.client.patterns.freshness import commits
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads, process_loads, running_loads
 from pycluster.client.patterns.freshness.subscription import SERVER_IDENTITY_SQL
 from pycluster.client.patterns.freshness.tracker import (
@@ -47,7 +48,8 @@ WRITING: Final = TransactionState.WRITING
 READ: Final = Effects(reads=True)
 _NOTHING: Final = int  # the cheapest call without an effect
 JOINED_UNPRUNED_MAX: Final = 8
-PLAIN_READS_MAX: Final = 1_024
+PLAIN_STATEMENTS_MAX: Final = 1_024
+TABLE_COMMITS_MAX: Final = 10_000
 HAS_WRITTEN_SQL: Final = "SELECT txid_current_if_assigned() IS NOT NULL"
 _SHOW_DEFAULT: Final = "SHOW default_transaction_isolation"
 _SHOW_CURRENT: Final = "SHOW transaction_isolation"
@@ -61,9 +63,12 @@ WHERE c.oid IN ({oids})
 
 joined_transactions: ContextVar[Mapping[Hashable, Report]] = ContextVar("joined", default={})  # noqa: B039
 """The transactions that the calling thread or task takes part in. A mapping is never mutated."""
-plain_reads: Final[set[str]] = set()
-"""Recent statements whose effects are ``READ``. A driver's hook can skip one if its connection's state cannot
-change, no load is running, and ``known_servers`` has the database."""
+plain_statements: Final[dict[str, str]] = {}
+"""Recent statements that only read or write rows, each with its ``Effects.table``, or "" for a read.
+
+If no load is running and ``known_servers`` has the database, a driver's hook can send one at once and check
+the transaction's status afterwards. Hooks do that inline, because each call adds about 3 % to a raw query.
+"""
 _adopted: dict[Hashable, Report] = {}
 _trackers: set[weakref.ref[FreshnessTracker]] = set()
 _may_identify: dict[str | None, bool] = {}
@@ -103,18 +108,21 @@ def register(tracker: FreshnessTracker) -> None:
     """Report this process's transactions and commits to ``tracker`` for as long as it exists."""
     tracker.transaction_checks.append(functools.partial(caller_state, tracker.keys.name))
     holders.transaction_checks.add(has_open_transaction)
-    _trackers.add(weakref.ref(tracker, _trackers.discard))
-    if _last_commit_ns:
-        tracker.last_commit = Barrier(_last_commit_ns)
+    with commits.lock:
+        _trackers.add(weakref.ref(tracker, _trackers.discard))
+        if _last_commit_ns:
+            tracker.last_commit = Barrier(_last_commit_ns)
 
 
-def record_commit(tables: Collection[str] | None = None) -> None:
-    """Make later cached calls in this process reflect the commits so far, to these tables or to all."""
+def record_commit() -> None:
+    """Make all later cached calls in this process reflect the commits so far."""
     global _last_commit_ns
-    _last_commit_ns = time.monotonic_ns()
-    for reference in _trackers.copy():
-        if (tracker := reference()) is not None:
-            tracker.record_commit(tables)
+    with commits.lock:
+        _last_commit_ns = time.monotonic_ns()
+        for reference in _trackers.copy():
+            if (tracker := reference()) is not None:
+                tracker.record_commit()
+        commits.table_times_ns.clear()
 
 
 def is_followed(database: str) -> bool:
@@ -204,10 +212,11 @@ class WatchedConnection(abc.ABC):
     """The transaction state of one connection.
 
     For each statement, a hook tries :meth:`start_untracked`, or else performs ``statement_hooks.around``.
-    After anything else that can begin or end a transaction, it calls :meth:`observe`.
+    After anything else that can begin or end a transaction, it calls :meth:`observe`. Threads can share a
+    connection, so its writes are recorded and reset under ``commits.lock``.
 
     Attributes:
-        has_driver_hooks: Whether the driver's hooks record all statements, so that the ORM's must not.
+        has_driver_hooks: Whether the driver's hooks record all statements and commits, not the ORM's.
     """
 
     has_driver_hooks = True
@@ -280,7 +289,7 @@ class WatchedConnection(abc.ABC):
             self._fail()
 
     def _fail(self) -> None:
-        self._wrote, self._written = True, None
+        self._add_written(None)
         hook_failed()
 
     def start_untracked(self, sql: object) -> Callable[[], object] | None:
@@ -301,24 +310,28 @@ class WatchedConnection(abc.ABC):
             is_single = not is_open and self.is_autocommit()
             if self._default_is_snapshot is None and not is_single and self._isolation_probe():
                 return None
+            if (effects == READ or effects.table) and len(sql) <= MEMOIZED_LENGTH_MAX:
+                if len(plain_statements) >= PLAIN_STATEMENTS_MAX:
+                    plain_statements.clear()
+                plain_statements[sql] = effects.table or ""
             if effects == READ:
-                if len(plain_reads) >= PLAIN_READS_MAX:
-                    plain_reads.clear()
-                if len(sql) <= MEMOIZED_LENGTH_MAX:
-                    plain_reads.add(sql)
-                return _NOTHING if is_open or is_single else self.observe
+                return _NOTHING if is_open else self.observe
             if effects.table and (tables := written_tables.reach(self._name or "", effects.table)):
-                if is_single:
-                    return functools.partial(record_commit, tables)
-                if self._wrote and (self._written is None or tables <= self._written):
-                    return _NOTHING
-            elif effects.table and self.next_probe(effects):
+                return functools.partial(self.finish_write, tables)
+            if effects.table and self.next_probe(effects):
                 return None
             self.start(effects)
             return functools.partial(self.finish, effects)
         except Exception:
             self._fail()
             return None
+
+    def finish_write(self, tables: frozenset[str]) -> None:
+        """Record that a statement without :meth:`start` has written to these tables, or has failed to."""
+        self._add_written(tables)
+        if not self._is_open and self.is_autocommit():  # another caller's statement may be running already
+            commits.record_table_commit(tables)
+        self.observe()
 
     def next_probe(self, effects: Effects) -> str | None:
         """Return a query to run before a statement, if any. Pass its result to :meth:`learn`."""
@@ -348,6 +361,8 @@ class WatchedConnection(abc.ABC):
             self._name = result
         elif table:
             written_tables.learn(self._name or "", table, result)
+            if len(commits.table_times_ns) >= TABLE_COMMITS_MAX:
+                record_commit()
 
     def name_probe(self, effects: Effects) -> str | None:
         """Return the query for the name of the database, unless that is known."""
@@ -381,24 +396,24 @@ class WatchedConnection(abc.ABC):
     def search_path(self, path: tuple[str, ...]) -> None:
         self._search_path = self._path_version, path
 
-    def note_settings(self, effects: Effects) -> None:
+    def _note_settings(self, effects: Effects) -> None:
         """Record the settings that a statement may change."""
         if effects.sets_path:
             self._path_version += 1
             self._set_path = True
         if effects.sets_default:
             self._set_default = True
-            if not self._running:  # `finish` will not follow
-                self._default_is_snapshot = None
-        self._set_snapshot |= effects.sets_snapshot
+        if effects.sets_snapshot:
+            self._set_snapshot = True
 
     def start(self, effects: Effects) -> None:
         """Record that a statement is about to be sent."""
         self.observe()
-        self._running += 1
+        with commits.lock:
+            self._running += 1
         if not self._is_open:
             self._started_ns = time.monotonic_ns()
-        self.note_settings(effects)
+        self._note_settings(effects)
         for load in running_loads.get():
             if (effects.reads or is_query(effects)) and load.unqualified_names:
                 load.search_paths.setdefault((self, self._path_version), False)
@@ -412,16 +427,21 @@ class WatchedConnection(abc.ABC):
                 load.writing.add((self, self._number))
         if effects.writes:
             self._record_write(effects)
-        self._began_by_sql |= effects.begins
+        if effects.begins:
+            self._began_by_sql = True
 
     def _record_write(self, effects: Effects) -> None:
-        self._wrote = True
-        self._has_altered |= effects.alters
-        if effects.table is None:
-            self._written = None
-        elif effects.table and self._written is not None:
-            tables = written_tables.reach(self._name or "", effects.table)
-            self._written = None if tables is None else self._written | tables
+        if effects.alters:
+            self._has_altered = True
+        if effects.table:
+            self._add_written(written_tables.reach(self._name or "", effects.table))
+        else:
+            self._add_written(None if effects.table is None else frozenset())
+
+    def _add_written(self, tables: frozenset[str] | None) -> None:
+        with commits.lock:
+            self._wrote = True
+            self._written = None if tables is None or self._written is None else self._written | tables
 
     def checks(self, effects: Effects) -> Iterator[tuple[str, Callable[[Any], None]]]:
         """Yield the queries to run after a statement, each with the recipient of its result."""
@@ -488,7 +508,8 @@ class WatchedConnection(abc.ABC):
 
         With ``key``, a load is stored only after :meth:`close_cursor`.
         """
-        self._has_writing_cursor |= effects.writes
+        if effects.writes:
+            self._has_writing_cursor = True
         if key is not None and (self._is_open or not self.is_autocommit()):
             for load in running_loads.get():
                 load.writing.add((self, self._number, key))
@@ -500,7 +521,8 @@ class WatchedConnection(abc.ABC):
 
     def finish(self, effects: Effects) -> None:
         """Record that the statement has succeeded or failed."""
-        self._running = max(0, self._running - 1)  # `start` may have failed
+        with commits.lock:
+            self._running = max(0, self._running - 1)  # `start` may have failed
         if effects.commits and self._wrote:
             contained(self._record_commit)()
         self.observe()
@@ -508,29 +530,36 @@ class WatchedConnection(abc.ABC):
     def observe(self) -> None:
         """Detect the start or the end of a transaction. A rollback counts as a commit, which is harmless."""
         try:
-            if self.in_transaction():
+            with commits.lock:
+                if not self.in_transaction():
+                    self._end_transaction()
+                    return
                 if not self._is_open:
                     # Outside a load, the statement may have begun before any load of another thread.
                     self._started_ns = self._started_ns or (time.monotonic_ns() if running_loads.get() else 1)
                     self._is_open = True
-                if (self, self._number) not in joined_transactions.get():
-                    self.join()
-                return
-            if self._wrote:
-                self._record_commit()
-            if not self._running and (self._is_open or self._started_ns or self._wrote):
-                if self._set_default:
-                    self._default_is_snapshot = None
-                self._number += 1
-                self._path_version += self._set_path  # SET LOCAL has ended
-                self._reset()
+            if (self, self._number) not in joined_transactions.get():
+                self.join()
         except Exception:
             self._fail()
+
+    def _end_transaction(self) -> None:
+        if self._wrote:
+            self._record_commit()
+        if not self._running and (self._is_open or self._started_ns or self._wrote):
+            if self._set_default:
+                self._default_is_snapshot = None
+            self._number += 1
+            self._path_version += self._set_path  # SET LOCAL has ended
+            self._reset()
 
     def _record_commit(self) -> None:
         if self._has_altered:
             written_tables.forget()
-        record_commit(self._written)
+        if (tables := self._written) is None:
+            record_commit()
+        else:
+            commits.record_table_commit(tables)
 
     def join(self) -> None:
         """Make the caller take part in the open transaction, or else in the next one."""

@@ -230,11 +230,7 @@ def loading() -> Iterator[None]:
 def _latest_barrier(
     tracker: FreshnessTracker, tables: Iterable[str], ignores_load: bool = False
 ) -> Barrier | None:
-    commit, load = tracker.last_commit, None if ignores_load else _enclosing_load.get()
-    for table in tables:
-        other = tracker.table_commits.get(table)
-        if other is not None and (commit is None or other.at_ns > commit.at_ns):
-            commit = other
+    commit, load = tracker.latest_commit(tables), None if ignores_load else _enclosing_load.get()
     return commit if load is None or (commit is not None and commit.at_ns > load.at_ns) else load
 
 

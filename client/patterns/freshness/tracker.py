@@ -14,6 +14,7 @@ import attrs
 
 from pycluster.client.errors import NoPermissionError, ResponseError, WrongTypeError
 from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.freshness import commits
 from pycluster.client.patterns.freshness.subscription import (
     CLOCK_EXPIRY_MS,
     LEASE_GENERATION_OFFSET,
@@ -34,7 +35,6 @@ CLOCK_TOLERANCE_MS: Final = 50
 _MARGIN_MS: Final = CLOCK_TOLERANCE_MS + 2  # the two readings are also rounded down
 WARNING_INTERVAL_NS: Final = 60_000_000_000
 WARNINGS_MAX: Final = 1_000
-TABLE_COMMITS_MAX: Final = 10_000
 _ACL_FIX: Final = (
     "database dependencies read and write the keys cdc:* with GET, MGET, PTTL, SET, PEXPIREAT and XADD, so "
     "allow those commands and add ~cdc:* to the ACL user"
@@ -95,7 +95,6 @@ class FreshnessTracker:
         subscription: The subscription at the last poll, if there was one.
         primary: The identity of the followed server at the last poll, or "" if it is unknown.
         last_commit: The latest commit of this process that may have changed any table, if any.
-        table_commits: The latest of its other commits to each table, by ``table_key``.
         moved_names: The table names that a loader has resolved differently from the follower.
         transaction_checks: Functions that report on the calling thread's or task's transactions.
         install_hooks: Installs the database hooks that a feature needs.
@@ -108,7 +107,7 @@ class FreshnessTracker:
         self.subscription: Subscription | None = None
         self.primary = ""
         self.last_commit: Barrier | None = None
-        self.table_commits: dict[str, Barrier] = {}
+        self._table_barriers: dict[str, Barrier] = {}
         self.moved_names: set[str] = set()
         self.transaction_checks: list[Callable[[], TransactionState]] = []
         self.install_hooks: Callable[[Feature], object] = lambda _feature: None
@@ -117,21 +116,22 @@ class FreshnessTracker:
         self._polled_ns = self._poll_due_ns = 0
         self._warned_ns: dict[str, int] = {}
 
-    def record_commit(self, tables: Collection[str] | None = None) -> None:
-        """Make later calls in this process reflect everything that has been committed by now. Does no I/O.
+    def record_commit(self) -> Barrier:
+        """Make later calls in this process reflect everything that has been committed by now. Does no I/O."""
+        with commits.lock:
+            self.last_commit = barrier = Barrier()
+        return barrier
 
-        With ``tables``, this applies only to calls that depend on one of them.
-        """
-        barrier, commits = Barrier(), self.table_commits
-        if tables is not None and len(commits) < TABLE_COMMITS_MAX:
-            for table in tables:
-                if table not in commits or commits[table].at_ns <= barrier.at_ns:
-                    commits[table] = barrier
-            return
-        # Another thread may have recorded a later commit meanwhile. No call separates this comparison from
-        # the assignment, so the interpreter cannot switch threads between them.
-        if self.last_commit is None or self.last_commit.at_ns <= barrier.at_ns:
-            self.last_commit = barrier
+    def latest_commit(self, tables: Iterable[str]) -> Barrier | None:
+        """Return the latest commit of this process that may have changed one of these tables, if any."""
+        latest = None
+        for table in tables:
+            if (at_ns := commits.table_times_ns.get(table)) and (latest is None or at_ns > latest.at_ns):
+                latest = self._table_barriers.get(table)
+                if latest is None or latest.at_ns != at_ns:
+                    latest = self._table_barriers[table] = Barrier(at_ns)
+        other = self.last_commit  # read last, because it is recorded before the tables' times are discarded
+        return other if latest is None or (other is not None and other.at_ns >= latest.at_ns) else latest
 
     def transaction_state(self) -> TransactionState:
         """Return the worst state of the caller's transactions."""
@@ -228,6 +228,8 @@ class FreshnessTracker:
         return False
 
     def _request_heartbeat(self, barrier: Barrier) -> Steps[None]:
+        if time.monotonic_ns() <= barrier.at_ns:
+            return  # on a coarse clock, as on Windows, a later commit could still get the barrier's time
         # A heartbeat with a later time was sent after this reading, whatever the hosts' clocks show.
         reference_ms = yield from self.poll()
         if reference_ms is None:

@@ -15,6 +15,7 @@ RESET_LOCKS = {
     "connections/wakeup.py",  # belongs to one waiting thread
     "patterns/database/installation.py",  # held only while forks are deferred
     "patterns/django/clients.py",
+    "patterns/freshness/commits.py",
     "patterns/near/near_cache.py",
     "patterns/near/store.py",
     "patterns/steps/blocking_driver.py",
@@ -54,6 +55,12 @@ CASES = {
         "lock": "CLIENTS._lock",
         "while_held": FOREVER,
         "in_child": "CLIENTS.close_stale_clients()",
+    },
+    "commits": {
+        "setup": "from pycluster.client.patterns.freshness import commits",
+        "lock": "commits.lock",
+        "while_held": FOREVER,
+        "in_child": "commits.record_table_commit(['orders'])",
     },
     "background refresh": {
         "setup": "from pycluster.client import Cluster; from pycluster.client.patterns import Cache\n"
@@ -102,7 +109,7 @@ def test_block_proceeds_after_another_thread_was_interrupted_at_any_line():
 
 
 def test_every_lock_of_the_client_is_known_to_be_reset_after_a_fork():
-    creates_lock = re.compile(r"threading\.(R?Lock|Condition|(Bounded)?Semaphore)\b").search
+    creates_lock = re.compile(r"(threading|_thread)\.(R?Lock|Condition|(Bounded)?Semaphore)\b").search
     folder = CHECKOUT / "client"
     sources = {str(path.relative_to(folder)): path.read_text() for path in folder.rglob("*.py")}
     assert {name for name, text in sources.items() if creates_lock(text)} == RESET_LOCKS
