@@ -164,7 +164,7 @@ impl Arena {
             let (rest, rest_size) = (block.after(size), total - size);
             let mut used = self.spare_pages(block, total);
             used.end -= self.spare_pages(rest, rest_size).len();
-            let faulted = self.pages.mark_resident(used.clone());
+            let (faulted, first_zero_page) = self.pages.mark_resident(used.clone());
             self.resident_pages += faulted;
             block.set(Word::Header, size);
             if rest_size > 0 {
@@ -172,8 +172,7 @@ impl Arena {
             } else {
                 rest.set(Word::Header, rest.get(Word::Header) & !PREVIOUS_FREE);
             }
-            let end = if faulted == used.len() { rest.0.min(used.end << self.pages.shift) } else { 0 };
-            used.start << self.pages.shift..end
+            first_zero_page << self.pages.shift..rest.0.min(used.end << self.pages.shift)
         }
     }
 

@@ -57,22 +57,25 @@ impl Pages {
         (addresses.start + (1 << self.shift) - 1) >> self.shift..addresses.end >> self.shift
     }
 
-    /// Records that `pages` are resident, and returns how many of them were not.
+    /// Records that `pages` are resident, and returns how many of them were not, and the first page from which none was.
     ///
     /// # Safety
     /// The pages must be in one segment, whose bitmap no other thread accesses.
-    pub(super) unsafe fn mark_resident(self, pages: Range<usize>) -> usize {
-        let (mut page, mut count) = (pages.start, 0);
+    pub(super) unsafe fn mark_resident(self, pages: Range<usize>) -> (usize, usize) {
+        let (mut page, mut count, mut first_zero_page) = (pages.start, 0, pages.start);
         while page < pages.end {
             let end = pages.end.min((page / WORD_BITS + 1) * WORD_BITS);
             let mask = (u64::MAX >> (WORD_BITS - (end - page))) << (page % WORD_BITS);
             // SAFETY: the caller guarantees exclusive access to the bitmap of the page's segment.
             let word = unsafe { &mut *self.bitmap_word(page) };
             count += (mask & !*word).count_ones() as usize;
+            if let Some(last_bit) = (mask & *word).checked_ilog2() {
+                first_zero_page = page - page % WORD_BITS + last_bit as usize + 1;
+            }
             *word |= mask;
             page = end;
         }
-        count
+        (count, first_zero_page)
     }
 
     /// Returns the last `count` resident pages among `pages` to the kernel.

@@ -118,8 +118,14 @@ fn usage_matches_the_resident_memory_and_relocation_reduces_it() {
 #[cfg(not(feature = "asan"))]
 fn zeroed_allocation_does_not_become_resident() {
     let idle_bytes = reset(MIB);
+    // This leaves cached pages at the start of the gap that the next block takes.
+    let mut used = Vec::with_capacity(20 * MIB);
+    used.resize(MIB / 8, 1u8);
+    drop(std::hint::black_box(used));
+    release_cached_pages(MIB as u64 / 8, u64::MAX);
     let zeros = std::hint::black_box(vec![0u8; 20 * MIB]);
     assert!(owns(zeros.as_ptr()) && resident_bytes() < idle_bytes + MIB);
+    assert!(zeros.iter().all(|byte| *byte == 0));
 }
 
 #[test]
