@@ -119,6 +119,17 @@ def test_slow_subscriber_is_reported_and_then_disconnected(ports: dict[str, int]
         assert read_until_closed(subscriber) < 16 * MEBIBYTE
 
 
+@pytest.mark.parametrize("kind", ["cache", "redis"])
+def test_client_list_includes_a_message_that_waits_in_the_proxy(ports: dict[str, int], kind: str) -> None:
+    with connect(ports[kind]) as other, stalled_subscriber(ports[kind]) as subscriber:
+        other.publish("news", b"m" * 12 * MEBIBYTE)
+        # The proxy sends a message only after it has read all of it from the node.
+        assert subscriber.recv(1) == b"*"
+        address = "{}:{}".format(*subscriber.getsockname())
+        [client] = [each for each in other.client_list("pubsub") if each["addr"] == address]
+        assert int(client["tot-mem"]) >= int(client["omem"]) > 4 * MEBIBYTE
+
+
 def test_subscriber_is_disconnected_if_a_node_drops_its_messages(
     cluster: ProxiedCluster, ports: dict[str, int]
 ) -> None:

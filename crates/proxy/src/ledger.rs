@@ -49,15 +49,15 @@ impl Account {
         let (mut ledger, usage) = (lock(&LEDGER), BufferUsage::default());
         ledger.latest_id += 1;
         let id = ledger.latest_id;
-        ledger.entries.insert(id, Entry { port: Arc::clone(port), worker, client, usage });
+        ledger.entries.insert(id, Entry { port: Arc::clone(port), worker, client, client_id: 0, usage });
         Self { id, usage }
     }
 
     /// Records the client's usage, and applies the limits if it has grown. Returns whether evictions are pending.
-    pub(crate) fn update(&mut self, usage: BufferUsage, port_limit_bytes: usize) -> bool {
+    pub(crate) fn update(&mut self, client_id: u64, usage: BufferUsage, port_limit_bytes: usize) -> bool {
         let (mut ledger, previous) = (lock(&LEDGER), std::mem::replace(&mut self.usage, usage));
         let Some(entry) = ledger.entries.get_mut(&self.id) else { return false };
-        entry.usage = usage;
+        (entry.client_id, entry.usage) = (client_id, usage);
         let port = Arc::as_ptr(&entry.port);
         ledger.total_bytes = ledger.total_bytes + usage.total_bytes() - previous.total_bytes();
         ledger.untrimmed_peak_bytes = ledger.untrimmed_peak_bytes.max(ledger.total_bytes);
@@ -103,14 +103,14 @@ pub(crate) fn wait_for_evictions(port: &Shared, worker: usize, timeout: Duration
     has_own(&waited.unwrap_or_else(std::sync::PoisonError::into_inner).0)
 }
 
-/// Returns the usage of each of a port's clients that has an entry.
-pub(crate) fn usages(port: &Shared) -> Vec<BufferUsage> {
+/// Returns the ID and the usage of each of a port's clients that has an entry.
+pub(crate) fn usages(port: &Shared) -> Vec<(u64, BufferUsage)> {
     let ledger = lock(&LEDGER);
     ledger
         .entries
         .values()
         .filter(|entry| std::ptr::eq(&*entry.port, port))
-        .map(|entry| entry.usage)
+        .map(|entry| (entry.client_id, entry.usage))
         .collect()
 }
 
@@ -129,6 +129,8 @@ struct Entry {
     port: Arc<Shared>,
     worker: usize,
     client: Key,
+    /// The ID in CLIENT LIST. A node assigns it at a Redis port, possibly after the entry was opened.
+    client_id: u64,
     usage: BufferUsage,
 }
 

@@ -63,7 +63,7 @@ impl Client {
                 self.replace_dedicated_link(backend);
             }
         }
-        is_visible && !redis::write_adjusted_reply(self, backend, index, role)
+        is_visible && !redis::write_adjusted_reply(self, backend, index, role, name)
     }
 
     /// Updates the rest of the client after the commands with these names have changed its state.

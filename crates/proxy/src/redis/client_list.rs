@@ -1,6 +1,7 @@
 //! CLIENT INFO and CLIENT LIST, which describe the port's own clients. Each worker lists its clients during a round
 //! (`worker/rounds.rs`).
 
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
 use pycluster_protocol::{CommandError, DEFAULT_USER, SubscriptionKind};
@@ -11,6 +12,7 @@ use pycluster_system::sockets::{format_address, unknown_address};
 use super::Completion;
 use crate::backend::Backend;
 use crate::client::{Client, Kind, Operation};
+use crate::ledger;
 use crate::routes::Route;
 use crate::shared::{ClientLine, lock};
 
@@ -62,6 +64,25 @@ pub(super) fn complete(client: &mut Client, backend: &Backend, index: usize, num
     });
     lines.sort_unstable_by_key(|line| line.id);
     client.output.verbatim(lines.into_iter().map(|line| line.text).collect::<String>().as_bytes());
+}
+
+/// Adds the proxy's large buffers to `omem` and `tot-mem` in a node's list of the clients of a Redis port.
+pub(super) fn add_proxy_buffers(list: &[u8], backend: &Backend) -> Vec<u8> {
+    let usages: HashMap<_, _> = ledger::usages(&backend.shared).into_iter().collect();
+    let number = |field: &[u8], name: &str| parse_i64(field.strip_prefix(name.as_bytes())?.trim_ascii_end());
+    let mut adjusted = Vec::with_capacity(list.len());
+    for line in list.split_inclusive(|byte| *byte == b'\n') {
+        let mut fields = line.split_inclusive(|byte| *byte == b' ').peekable();
+        let usage = fields.peek().and_then(|field| usages.get(&number(field, "id=")?.unsigned_abs()));
+        for field in fields {
+            let plus = |name, bytes: usize| Some(format!("{name}{} ", number(field, name)? + bytes as i64));
+            let sum = usage.and_then(|usage| {
+                plus("omem=", usage.output_bytes).or_else(|| plus("tot-mem=", usage.total_bytes()))
+            });
+            adjusted.extend_from_slice(sum.as_ref().map_or(field, String::as_bytes));
+        }
+    }
+    adjusted
 }
 
 /// Returns a client's line, with the fields that the proxy knows.

@@ -8,9 +8,9 @@ use pycluster_protocol::{CommandError, CommandSpec, Flags, Group, is_http_reques
 use pycluster_resp::Args;
 use pycluster_resp::frames::{error_text, string};
 
-use super::blocking;
 use super::keyed::{Placement, is_data_command, kind_of, operation_for};
 use super::merge::Merge;
+use super::{blocking, client_list};
 use crate::backend::{Backend, Lane, parse_digest};
 use crate::client::{
     Access, Client, Encoding, Kind, Operation, Role, Scope, SessionState, changes_session,
@@ -87,12 +87,18 @@ pub(crate) fn write_adjusted_reply(
     backend: &mut Backend,
     index: usize,
     role: Role,
+    name: &str,
 ) -> bool {
     let reply = client.batch.reply(index);
     match role {
         // A monitor's reply is followed by a line.
         Role::Info { has_proxy_section } if string(reply).is_some_and(|text| !text.ends_with(b"\"")) => {
             Merge::Info { has_proxy_section, needs_sums: false }.write(&[reply], backend, &mut client.output);
+            true
+        }
+        Role::Session if name == "client|list" => {
+            let Some(list) = string(reply).filter(|list| list.ends_with(b"\n")) else { return false };
+            client.output.verbatim(&client_list::add_proxy_buffers(list, backend));
             true
         }
         Role::Wait if error_text(reply).is_none() => blocking::write_unconfirmed_wait(client, backend, index),

@@ -33,7 +33,7 @@ pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: boo
     let mut sections = merge_sections(texts.iter().map(String::as_str));
     sections.retain(|(title, _)| texts.len() == replies.len() || !is_summed(title.as_bytes()));
     let shared = &backend.shared;
-    let usages = ledger::usages(shared);
+    let usages: Vec<_> = ledger::usages(shared).into_iter().map(|(_, usage)| usage).collect();
     let plus = |value: &str, count: &AtomicU64| add("", value, &count.load(Ordering::Relaxed).to_string());
     let largest = |value: &str, bytes: fn(&BufferUsage) -> usize| {
         usages.iter().map(bytes).fold(value.parse().unwrap_or(0), usize::max).to_string()

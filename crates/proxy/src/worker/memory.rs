@@ -46,13 +46,14 @@ impl Worker {
             client.account = None;
             return;
         }
+        let id = client.dedicated.as_ref().map_or(client.id, |dedicated| dedicated.state.id);
         let account =
             client.account.get_or_insert_with(|| Account::open(&self.backend.shared, self.index, key));
         let change_bytes = (usage.total_bytes().abs_diff(account.usage.total_bytes()))
             .max(usage.used_bytes().abs_diff(account.usage.used_bytes()));
         let port_limit_bytes =
             (self.backend.settings.config.client_query_buffer_limit as usize).saturating_mul(2);
-        if change_bytes >= CHANGE_BYTES_MIN && account.update(usage, port_limit_bytes) {
+        if change_bytes >= CHANGE_BYTES_MIN && account.update(id, usage, port_limit_bytes) {
             // Each repetition closes a client.
             while ledger::wait_for_evictions(&self.backend.shared, self.index, EVICTION_WAIT) {
                 self.close_evicted_clients();
