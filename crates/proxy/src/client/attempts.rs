@@ -106,7 +106,8 @@ impl Client {
 
     /// Marks an operation for a retry, unless that could deliver a message twice.
     pub(super) fn fail(&mut self, backend: &mut Backend, index: usize, cause: &str, may_have_run: bool) {
-        let operation = &self.batch.operations[index];
+        let operation = &mut self.batch.operations[index];
+        let may_have_run = !operation.take_probe() && may_have_run;
         match operation.kind {
             Kind::Publish if may_have_run => return self.batch.complete(index, b":0\r\n"),
             // A server confirms SHUTDOWN by closing the connection.
@@ -152,6 +153,11 @@ impl Client {
         let is_drained = backend.draining_since_us.is_some() && !self.is_leaving();
         let operation = &mut self.batch.operations[index];
         let is_shortened = operation.blocking().is_some_and(|blocking| blocking.is_shortened);
+        if operation.take_probe() {
+            // The next attempt needs no backoff.
+            (operation.state, self.schedule.retries) = (State::Waiting, 0);
+            return true;
+        }
         if reply == LARGE_REPLY {
             self.schedule.isolated_until_us = backend.now_us() + ISOLATION_US;
         } else if is_shortened && is_null(reply) && is_drained {

@@ -39,7 +39,12 @@ impl Client {
     pub(crate) fn is_exportable(&self) -> bool {
         let is_wait =
             |completion: &Completion| matches!(completion, Completion::Redis(redis::Completion::Waited));
+        let is_probe = |operation: &Operation| {
+            operation.state == State::Sent
+                && operation.details.as_ref().is_some_and(|details| details.is_probe)
+        };
         self.parser.can_reassemble()
+            && !self.batch.operations.iter().any(is_probe)
             && self.batch.groups.iter().all(|group| is_wait(&group.completion))
             && self.state.as_ref().is_none_or(|state| state.invalidations.is_empty())
     }
@@ -271,6 +276,7 @@ fn import_operation(batch: &mut Batch, record: OperationRecord, key_of: &impl Fn
                 has_caching: details.has_caching,
                 ask: details.ask,
                 is_rerouted: details.is_rerouted,
+                is_probe: false,
                 failure: details.failure,
             })
         }),

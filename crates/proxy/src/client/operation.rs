@@ -130,6 +130,8 @@ pub(crate) struct Details {
     pub(crate) ask: Option<Route>,
     /// An attempt has gone to another shard than the token's first attempt.
     pub(crate) is_rerouted: bool,
+    /// The attempt in flight only checks that the node serves a new link, and does not contain the command.
+    pub(crate) is_probe: bool,
     /// The reason why the latest attempt failed.
     pub failure: String,
 }
@@ -204,6 +206,11 @@ impl Operation {
 
     pub(crate) fn details_mut(&mut self) -> &mut Details {
         self.details.get_or_insert_default()
+    }
+
+    /// Returns whether the attempt in flight was a probe, and ends that probe.
+    pub(crate) fn take_probe(&mut self) -> bool {
+        self.details.as_mut().is_some_and(|details| std::mem::take(&mut details.is_probe))
     }
 
     #[inline]

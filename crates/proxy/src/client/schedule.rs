@@ -11,7 +11,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use pycluster_protocol::proxy_link::{CACHING_COMMAND, RETRIED_COMMAND};
+use pycluster_protocol::proxy_link::{CACHING_COMMAND, READY_COMMAND, RETRIED_COMMAND};
 use pycluster_resp::Reply;
 use pycluster_resp::slot::SlotSet;
 use pycluster_store::once::TOKEN_ARGS;
@@ -49,7 +49,7 @@ pub(crate) struct Schedule {
     is_only_publishing: bool,
     pub(crate) has_failures: bool,
     /// The number of times that the batch has been retried.
-    retries: u32,
+    pub(super) retries: u32,
     /// Nothing is sent before this time, unless the routes change.
     pub(crate) paused_until_us: u64,
     /// Until this time, the client sends one operation at a time on private links, because its replies are large.
@@ -221,7 +221,7 @@ impl Client {
         }
     }
 
-    /// Writes an operation to a link. Returns false if no link can be opened.
+    /// Writes an operation to a link. Returns false if the later operations must wait.
     #[inline]
     fn send_to(&mut self, backend: &mut Backend, index: usize, node: usize, lane: Lane) -> bool {
         let operation = &self.batch.operations[index];
@@ -255,6 +255,10 @@ impl Client {
                 return false;
             }
         };
+        if kind == Kind::Publish && backend.links.get(key).is_some_and(|link| link.awaits_handshake) {
+            self.send_probe(backend, index, key);
+            return false;
+        }
         let operation = &mut self.batch.operations[index];
         // Each rejection closes the link, so a pipeline would otherwise renew only one token per reconnection.
         if has_details && !operation.may_have_run {
@@ -278,6 +282,21 @@ impl Client {
         self.schedule.read_mask |= if kind == Kind::Read { scope.mask() } else { 0 };
         self.schedule.is_only_publishing &= kind == Kind::Publish;
         true
+    }
+
+    /// Sends a request without effect in place of a PUBLISH, which follows the reply. An exiting node closes new links
+    /// without reading them. That is indistinguishable from a lost reply, after which a PUBLISH cannot be retried.
+    #[cold]
+    fn send_probe(&mut self, backend: &mut Backend, index: usize, key: Key) {
+        let now_us = backend.now_us();
+        let Some(link) = backend.link_for_writing(key) else { return };
+        link.output.array(1);
+        link.output.bulk(READY_COMMAND);
+        link.push_pending(Pending { client: self.key, operation: index as u32, leading_replies: 0 }, now_us);
+        let operation = &mut self.batch.operations[index];
+        (operation.state, operation.details_mut().is_probe) = (State::Sent, true);
+        self.schedule.in_flight += 1;
+        self.schedule.has_failures = true;
     }
 
     #[inline]

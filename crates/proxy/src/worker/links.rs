@@ -17,17 +17,14 @@ use rustix::io::Errno;
 
 use super::{Worker, enqueue};
 use crate::backend::{Lane, Link, Pending};
-use crate::client::Kind;
 use crate::redis;
 use crate::shared::Purpose;
 use crate::table::Key;
 
 /// The reason why a link is closed.
 pub(super) enum LinkFailure {
-    /// The node may have executed the requests that were sent.
+    /// The node may have executed the requests that were sent, even if its reply to the handshake is missing.
     Lost(String),
-    /// The node has closed the link. It has executed nothing unless it has answered the handshake.
-    Closed,
     /// The node has executed none of the pending requests.
     Halted(String),
     /// The node has not replied within the timeout.
@@ -101,7 +98,9 @@ impl Worker {
     fn read_frames(&mut self, key: Key) -> Result<(), LinkFailure> {
         let Some(link) = self.backend.links.get_mut(key) else { return Ok(()) };
         match link.connection.receive(&mut self.spare) {
-            Ok(0) | Err(Errno::CONNRESET) => return Err(LinkFailure::Closed),
+            Ok(0) | Err(Errno::CONNRESET) => {
+                return Err(LinkFailure::Lost("its primary closed the connection".to_owned()));
+            }
             Ok(_) => link.active_us = self.backend.now.monotonic_us,
             Err(Errno::AGAIN | Errno::INTR) => {}
             Err(error) => {
@@ -303,13 +302,6 @@ impl Worker {
             let (index, was_sent) = (pending.operation as usize, position < sent_count);
             self.with_client(pending.client, |client, backend| match failure {
                 LinkFailure::Lost(cause) => client.lose_link(backend, index, cause, was_sent, false),
-                LinkFailure::Closed => {
-                    // A command such as SHUTDOWN can end the node before it sends any reply.
-                    let may_have_run = was_sent
-                        && (!link.awaits_handshake
-                            || client.batch.operations[index].kind == Kind::Unrepeatable);
-                    client.lose_link(backend, index, "its primary closed the connection", may_have_run, false)
-                }
                 LinkFailure::Halted(cause) => client.lose_link(backend, index, cause, false, false),
                 LinkFailure::Stalled => {
                     client.lose_link(backend, index, "its primary does not reply", was_sent, true)

@@ -130,7 +130,9 @@ impl NodeLink {
             },
         };
         if !self.is_halted && node.dice.injects_fault(weight) {
-            match node.dice.below(4) {
+            match node.dice.below(5) {
+                // The node crashes before it sends the replies to the requests that it has run.
+                4 => (self.peer.output, reply, self.is_halted) = (Vec::new(), Vec::new(), true),
                 0 => self.stalled_until_us = node.now_us + node.dice.delay_us(),
                 1 => (reply, self.is_halted) = (b"invalid\r\n".to_vec(), true),
                 _ => {
