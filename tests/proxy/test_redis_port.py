@@ -154,6 +154,20 @@ def test_dropped_token_session_does_not_abort_watch(port: int) -> None:
     assert b"".join(reply.raw for reply in replies) == b"+OK\r\n:0\r\n:0\r\n:0\r\n+OK\r\n*0\r\n"
 
 
+def test_dropped_token_session_does_not_disconnect_a_client_with_an_old_password(port: int) -> None:
+    with Wire(port) as wire:
+        for line in ("ACL SETUSER old on >1 ~* +@all", "AUTH old 1", "ACL SETUSER old resetpass >2"):
+            assert call(wire, line) == b"+OK\r\n"
+        with connect(port) as admin:
+            admin.config_set("maxmemory", 1)
+            try:
+                replies = wire.exchange(commands("DEL a", "DEL b", "DEL c"))
+            finally:
+                admin.config_set("maxmemory", 0)
+                admin.acl_deluser("old")
+    assert [reply.raw for reply in replies] == [b":0\r\n"] * 3
+
+
 def test_client_list_has_the_real_clients_and_no_shared_link(port: int) -> None:
     with connect(port, client_name="worker", db=3) as worker, Wire(port) as busy, connect(port) as observer:
         worker_id, connection = worker.client_id(), worker.connection_pool.get_connection()

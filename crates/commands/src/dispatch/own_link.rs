@@ -90,15 +90,17 @@ pub(super) fn ignores_token(core: &Core, session: &Session, entry: Entry, args: 
 
 /// Returns whether a command runs although the node has dropped its token's session or later records. A first attempt
 /// is safe without them. Rejecting it makes the proxy renew its session, but also replace the link, so that is reserved
-/// for links without watched keys, queued commands or pushes, and for proxies that must correct their clock.
+/// for links without watched keys, queued commands, pushes or an outdated login, and for proxies that must correct
+/// their clock.
 #[cold]
 pub(super) fn runs_with_expired_token(core: &Core, session: &Session, entry: Entry, token: Token) -> bool {
-    const PUSH_FLAGS: SessionFlags = SessionFlags::SUBSCRIBED.union(SessionFlags::TRACKING);
+    const IRREPLACEABLE: SessionFlags =
+        SessionFlags::SUBSCRIBED.union(SessionFlags::TRACKING).union(SessionFlags::OUTDATED_LOGIN);
     let age_ms = core.server.now.unix_ms() - token.session.created_ms();
     session.flags.contains(SessionFlags::DEDICATED_LINK)
         && !session.flags.contains(SessionFlags::RETRIED_TOKEN)
         && !entry.spec.flags.contains(Flags::BLOCKING)
-        && (session.transaction.is_some() || session.flags.intersects(PUSH_FLAGS))
+        && (session.transaction.is_some() || session.flags.intersects(IRREPLACEABLE))
         && age_ms.abs() <= core.server.config.once_limits().ttl_ms / 5
 }
 

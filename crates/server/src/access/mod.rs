@@ -166,6 +166,7 @@ impl AccessControl {
         new: Option<&Arc<User>>,
     ) {
         let loses_channels = new.is_none_or(|new| !new.covers_channels_of(old));
+        let loses_logins = new.is_none_or(|new| !new.accepts_logins_of(old));
         let default = self.users.default_user().clone();
         let mut to_disconnect = Vec::new();
         let replace = |session: &mut Session| {
@@ -178,6 +179,9 @@ impl AccessControl {
                 SessionFlags::UNAUTHENTICATED,
                 retained_user.is_none() || session.flags.contains(SessionFlags::UNAUTHENTICATED),
             );
+            if loses_logins {
+                session.flags.insert(SessionFlags::OUTDATED_LOGIN);
+            }
             retained_user.is_none()
         };
         if let Some(session) = current_client
@@ -205,7 +209,7 @@ impl AccessControl {
 fn mark_authenticated(session: &mut Session, user: &Arc<User>, is_internal: bool) {
     session.flags.set(SessionFlags::INTERNAL, is_internal);
     session.set_user(user);
-    session.flags.remove(SessionFlags::UNAUTHENTICATED);
+    session.flags.remove(SessionFlags::UNAUTHENTICATED | SessionFlags::OUTDATED_LOGIN);
 }
 
 /// Compares `given` with `secret` in constant time. An empty secret never matches.

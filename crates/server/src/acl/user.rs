@@ -85,6 +85,13 @@ impl User {
         self.is_unrestricted
     }
 
+    /// Returns whether every password that authenticates `old` also authenticates this user.
+    pub(crate) fn accepts_logins_of(&self, old: &Self) -> bool {
+        let is_kept = |hash| self.passwords.iter().any(|known| known.constant_time_eq(hash));
+        self.is_enabled
+            && (self.needs_no_password || !old.needs_no_password && old.passwords.iter().all(is_kept))
+    }
+
     /// Returns whether `password` authenticates this user.
     ///
     /// The hashes are compared in constant time.

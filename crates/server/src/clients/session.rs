@@ -109,6 +109,8 @@ bitflags! {
         const INTERRUPTED = 1 << 43;
         /// The connection is not admitted yet; see [`super::Admission::Provisional`].
         const PROVISIONAL = 1 << 44;
+        /// The user has changed since the login, so the same credentials may be refused on another connection.
+        const OUTDATED_LOGIN = 1 << 45;
         /// With any of these flags, the client of a closed link may continue on another link.
         const RESUMABLE = Self::INTERRUPTED.bits() | Self::INPUT_CLOSED.bits();
         /// The session runs the commands of a script that a proxy has sent.
