@@ -206,6 +206,8 @@ def test_hosts_share_one_description_through_an_upgrade_and_a_rollback(
     second.join(first)
     wait_for_replicas(first, 1)
     first.machine.run(lambda: connect(first.machine.address, 6379).set("job", "queued"))
+    # Only a host that has a backup directory stores the schedule.
+    second.cli.succeed("up", "--backup-dir", str(tmp_path / "daily"))
     backups = ("--backup-dir", str(tmp_path / "hourly"), "--backup-every", "1h", "--backup-keep", "2")
     first.cli.succeed("up", *backups)
 
