@@ -1,8 +1,8 @@
-"""``scripts/bench publish``: write saved results into the complete report, the summary and the goals."""
+"""``scripts/bench publish``: write saved results into the complete report and the summary."""
 
 import itertools
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import attrs
@@ -18,8 +18,8 @@ from pycluster.bench.results import Comparison, format_estimate, judge, markdown
 from pycluster.bench.servers import REPOSITORY_ROOT
 
 RUNS, SECTIONS = "bench/published/runs.json", "bench/published/sections.toml"
-GOALS, CHANGELOG = "bench/goals.md", "CHANGELOG.md"
-INPUTS = (RUNS, SECTIONS, GOALS, CHANGELOG, pages.PAGE)
+CHANGELOG = "CHANGELOG.md"
+INPUTS = (RUNS, SECTIONS, CHANGELOG, pages.PAGE)
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
@@ -31,8 +31,8 @@ def main(paths: tuple[Path, ...], root: Path) -> None:
     """Write the results of `scripts/bench --json FILE` into the documentation.
 
     Each file gets its own table, even if files have rows in common. Rows that no file has keep their
-    published values. Goals are judged from the first file that can judge them. The CPU table and its chart
-    come from the first file that has all headline rows. The speed goals also need the floor server.
+    published values. The CPU table and its chart come from the first file that has all headline rows. If a
+    file has those rows and the floor server, its comparison with the speed goals is printed.
 
     Without FILE, only regenerates the pages from bench/published/.
     """
@@ -43,20 +43,16 @@ def main(paths: tuple[Path, ...], root: Path) -> None:
         published = published_runs.from_json(files[RUNS])
         peer_names = _release_names(files[CHANGELOG])
         published = update_runs(published, comparisons, headline, peer_names)
-        goals = files[GOALS]
-        for comparison in reversed(comparisons):
-            goals = update_goals(goals, comparison)
-        reports = (each for each in comparisons if _has_headline(each) and FLOOR_SERVER in each.peers)
-        if (report := next(reports, None)) is not None:
-            goals = pages.replace_block(GOALS, goals, "speed", _peer_goals(report, peer_names))
         generated = pages.render(published, files[SECTIONS], files[pages.PAGE])
-        for name, text in {**generated, RUNS: published_runs.to_json(published), GOALS: goals}.items():
+        for name, text in {**generated, RUNS: published_runs.to_json(published)}.items():
             (root / name).write_text(text, encoding="utf-8")
     except (BenchError, OSError, ValueError) as exc:
         raise click.ClickException(str(exc)) from exc
     for path, comparison in zip(paths, comparisons, strict=True):
         suffix = " and the headline" if comparison is headline else ""
         click.echo(f"{path}: published {len(comparison.rows)} rows{suffix}")
+        if _has_headline(comparison) and FLOOR_SERVER in comparison.peers:
+            click.echo(_peer_goals(comparison, peer_names))
 
 
 def _load_publishable(path: Path) -> Comparison:
@@ -89,22 +85,6 @@ def update_runs(
     )
 
 
-def update_goals(goals: str, comparison: Comparison) -> str:
-    """Update the "reached" column for the metrics that the comparison can judge."""
-    verdicts = {
-        (row.work.name, f"{result.figure.name} ({result.figure.unit})"): comparison.verdict(result)
-        for row in comparison.rows
-        for result in row.figures
-    }
-    lines = []
-    for name, line in _with_row_names(goals.split("\n")):
-        cells = line.split("|")
-        if name and (verdict := verdicts.get((name, cells[2].strip()))):
-            cells[-2] = f" {verdict} "
-        lines.append("|".join(cells))
-    return "\n".join(lines)
-
-
 def _has_headline(comparison: Comparison) -> bool:
     return {row.work.name for row in comparison.rows}.issuperset(HEADLINE_ROWS)
 
@@ -117,15 +97,6 @@ def _release_names(changelog: str) -> dict[str, str]:
     """Map the peer name of each release's commit to a name with its version."""
     releases = re.findall(r"^## (\S+) \(([0-9a-f]{8})[0-9a-f]*\)$", changelog, re.MULTILINE)
     return {f"{COMMIT_PREFIX}{commit}": f"pycluster {version}" for version, commit in releases}
-
-
-def _with_row_names(lines: list[str]) -> Iterator[tuple[str | None, str]]:
-    """Pair each line with its benchmark. A table line with an empty first cell continues the previous one."""
-    name = None
-    for line in lines:
-        if not line.startswith("|  |"):
-            name = found[1] if (found := re.match(r"\| `([^`]+)` \|", line)) else None
-        yield name, line
 
 
 def _peer_goals(comparison: Comparison, peer_names: Mapping[str, str]) -> str:

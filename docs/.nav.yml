@@ -10,7 +10,6 @@ nav:
       - benchmarks.md
       - Complete results: repository/bench/results.md
       - Method: repository/bench/README.md
-      - Goals: repository/bench/goals.md
   - Internals:
       - architecture.md
       - In depth: internals

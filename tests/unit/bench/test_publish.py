@@ -11,7 +11,7 @@ from pycluster.bench import results_file
 from pycluster.bench.definitions.report import HEADLINE_ROWS, REPORT_STAGES, SUMMARY_STAGES
 from pycluster.bench.definitions.table import BENCHMARKS
 from pycluster.bench.pages import PAGE, RESULTS, SUMMARIES
-from pycluster.bench.publish import GOALS, INPUTS, main
+from pycluster.bench.publish import INPUTS, main
 from pycluster.bench.results import Comparison, build_row_result
 from pycluster.bench.servers import REPOSITORY_ROOT
 
@@ -75,32 +75,30 @@ def test_commit_of_a_release_is_published_under_its_version(tmp_path: Path) -> N
     assert "18d3e021" not in report
 
 
-def test_headline_rows_update_the_goals_and_the_chart(tmp_path: Path) -> None:
-    page = publish(tmp_path, HEADLINE_ROWS, "first machine")
-    assert "| Floor |" not in page
-    goals = (tmp_path / GOALS).read_text()
+def test_headline_rows_print_the_goals_and_update_the_chart(tmp_path: Path) -> None:
+    result = run_publish(tmp_path, save_run(tmp_path / "results.json", HEADLINE_ROWS))
+    assert result.exit_code == 0, result.output
+    assert "| Floor |" not in (tmp_path / RESULTS).read_text()
+    goals = result.output
     assert "| `get-100-p16` | the floor server | 1.25x (1.25 to 1.25) | 1.3x | 1.2x | floor |" in goals
     assert "| the faster of Valkey and Redis | 0.62x (0.62 to 0.62) | 0.65x | 0.55x | floor |" in goals
     assert "- **Missed:** `get-100-p16`, " in goals
-    assert "| 1x | 0.65x | target |\n|  | throughput (op/s) | 1x | 1.3x | missed |" in goals
     assert list(ElementTree.parse(tmp_path / CHARTS[0]).getroot().itertext()).count("0.50") == len(
         HEADLINE_ROWS
     )
 
 
-def test_summary_replaces_every_generated_table_but_not_the_speed_goals(tmp_path: Path) -> None:
+def test_summary_replaces_every_generated_table_and_prints_no_speed_goals(tmp_path: Path) -> None:
     names = tuple(name for stage in SUMMARY_STAGES for name in stage.rows)
     path = save_run(tmp_path / "summary.json", names, machine="new machine", further_peers=())
-    assert run_publish(tmp_path, path).exit_code == 0
+    result = run_publish(tmp_path, path)
+    assert result.exit_code == 0
     page = (tmp_path / PAGE).read_text()
     assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 1
     assert (
         "| CPU per GET, one client | 2.00 us | 1.00 us (0.50x) | 1.00 us (0.50x) | 1.00 us (0.50x) |" in page
     )
-    speed_goals = {
-        (root / GOALS).read_text().partition("<!-- end: speed")[0] for root in (tmp_path, REPOSITORY_ROOT)
-    }
-    assert len(speed_goals) == 1
+    assert "| Floor |" not in result.output
 
 
 def test_rows_that_a_run_lacks_stay_under_their_own_machine(tmp_path: Path) -> None:
@@ -149,6 +147,6 @@ def test_files_published_together_keep_their_common_rows(tmp_path: Path) -> None
     page = (tmp_path / RESULTS).read_text()
     assert server_results(page).count("| `set-100-p1` |") == 2
     assert "first machine" in (tmp_path / PAGE).read_text()
-    assert "| median gap, one replica (ms) | 45 ms | 25 ms | target |" in (tmp_path / GOALS).read_text()
+    assert "| median gap, one replica (ms) | 1.00 (1.00 to 1.00) |" in page
     assert run_publish(tmp_path, *paths).exit_code == 0
     assert (tmp_path / RESULTS).read_text() == page
