@@ -5,6 +5,5 @@ nav:
   - eviction.md
   - eviction-policies.md
   - exactly-once.md
-  - once-protocol.md
   - security.md
   - glossary.md

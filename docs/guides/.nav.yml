@@ -14,7 +14,6 @@ nav:
       - client.md
       - patterns.md
       - locks.md
-      - rate-limits.md
       - postgresql.md
       - database-writes.md
       - hot-keys.md

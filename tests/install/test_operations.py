@@ -16,7 +16,6 @@ PAGES = (
     "reference/cli/shell.md",
     "reference/cli/status.md",
     "reference/cli/processes.md",
-    "reference/cli/node.md",
     "reference/cli/chaos.md",
     "reference/cli/files.md",
     "guides/users.md",

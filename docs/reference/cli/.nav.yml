@@ -4,6 +4,5 @@ nav:
   - status.md
   - shell.md
   - processes.md
-  - node.md
   - files.md
   - chaos.md

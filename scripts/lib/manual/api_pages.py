@@ -100,7 +100,7 @@ def _pages() -> dict[str, Page]:
         ),
         "locks.md": Page(
             "Locks and rate limiters",
-            "See [locks](../../guides/locks.md) and [rate limiting](../../guides/rate-limits.md) "
+            "See [locks](../../guides/locks.md) and [rate limiting](../../guides/locks.md#rate-limiting) "
             "for examples.",
             {
                 PATTERNS: "Lock AsyncLock Held TokenBucket AsyncTokenBucket "

@@ -26,7 +26,7 @@ SEE_ALSO: Final = {
     ),
     "down": "[Signals](processes.md#signals)",
     "restart": "[Restarts](processes.md#restart), [upgrading](../../guides/upgrading.md)",
-    "node": "[Standalone nodes](node.md)",
+    "node": "[Standalone nodes](../../guides/redis-server.md#standalone-nodes)",
     "witness": "[Multiple hosts](../../guides/hosts.md)",
     "remove-host": "[Remove a host](../../guides/hosts.md#remove-a-host)",
     "recover": "[Remove a lost host](../../guides/hosts.md#remove-a-lost-host)",

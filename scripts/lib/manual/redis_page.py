@@ -67,11 +67,30 @@ def _describe_unsupported() -> str:
         f"These commands are not supported: {', '.join(names)}, time series (`TS.*`), Redis 8's arrays "
         "(`AR*`) and Sentinel's administrative commands. See the "
         "[alternatives](compatibility.md#unsupported-commands). The cache port "
-        "[refuses some more commands](compatibility-cache-port.md#unsupported-commands)."
+        "[refuses some more commands](compatibility-ports.md#unsupported-commands)."
     )
 
 
 def _rows(name: str, docs: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for full_name, each in sorted(docs.get("subcommands", {name: docs}).items()):
         if not full_name.endswith("|help"):
-            yield f"`{full_name.upper().replace('|', ' ')}`", markup.escape(each["summary"])
+            # Valkey's documentation lacks most commands of the modules, so their rows include the syntax.
+            arguments = each.get("arguments", ()) if docs["group"] == "module" else ()
+            syntax = " ".join((full_name.upper().replace("|", " "), *map(_syntax, arguments)))
+            yield f"`{syntax}`", markup.escape(each["summary"])
+
+
+def _syntax(argument: dict[str, Any]) -> str:
+    """Format an argument of `COMMAND DOCS` in the notation of Redis's documentation."""
+    kind, flags, token = argument["type"], argument.get("flags", ()), argument.get("token", "")
+    parts = map(_syntax, argument.get("arguments", ()))
+    if kind == "oneof":
+        value = " | ".join(parts)
+        if token or "optional" not in flags or "multiple" in flags:
+            value = f"<{value}>"
+    else:
+        value = "" if kind == "pure-token" else " ".join(parts) or argument["name"]
+    text = f"{token} {value}".strip()
+    if "multiple" in flags:
+        text += f" [{text if 'multiple_token' in flags else value} ...]"
+    return f"[{text}]" if "optional" in flags else text

@@ -18,7 +18,6 @@ TIMEOUT_S = 120
 PATTERN_PAGES = (
     "patterns.md",
     "locks.md",
-    "rate-limits.md",
     "database-writes.md",
     "hot-keys.md",
     "cache-penetration.md",
