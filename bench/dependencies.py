@@ -23,7 +23,7 @@ _ORDERS = sa.Table("orders", sa.MetaData(), sa.Column("id", sa.Integer), schema=
 
 
 def hit_cpu_ratio(dsn: str, cache: Cache, db: Database[None], key_count: int) -> float:
-    """Return the median ratio of the client's CPU time per hit, over laps that take turns."""
+    """Return the median ratio of the client's CPU time per hit, over alternating laps."""
     with _cached_functions(dsn, cache, db) as functions:
         users = [itertools.cycle(range(key_count)) for _ in functions]
 
@@ -67,7 +67,7 @@ def async_hit_cpu_ratio(dsn: str, address: tuple[str, int], db: Database[None]) 
 
 
 def miss_cost(dsn: str, cache: Cache, db: Database[None]) -> dict[str, float]:
-    """Return what a miss with one statement of a known shape adds, compared with declared dependencies."""
+    """Return the extra cost of automatic dependencies for a miss with one statement of a known shape."""
     with _cached_functions(dsn, cache, db) as functions:
         costs = [_miss_cost(function) for function in functions]
     return {name: costs[0][name] - costs[1][name] for name in costs[0]}

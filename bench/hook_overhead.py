@@ -1,6 +1,6 @@
 """Measures the CPU time that the database hooks add to queries outside cached functions.
 
-Hooks cannot be removed, so a process with all of them and a process without any take turns.
+Hooks cannot be removed, so the laps alternate between a process with hooks and a process without.
 """
 
 import contextlib

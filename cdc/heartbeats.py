@@ -147,7 +147,7 @@ class HeartbeatSender:
 
 
 class _ParentWatch:
-    """The prepared statement that detects partitions which have come and gone."""
+    """The prepared statement that detects partitions that were attached and then removed."""
 
     def __init__(self, control: Connection, plan: Plan) -> None:
         self._control, self._tables, self._name = control, set(plan.parents), f"parents_{clock.new_token()}"

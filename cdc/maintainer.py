@@ -1,6 +1,6 @@
 """Reacts to DDL in the background: updates the publication, and creates the slot of the next stream.
 
-Both can wait for the application's transactions, so the current stream keeps running meanwhile.
+Both steps can block on the application's transactions, so the current stream keeps running meanwhile.
 """
 
 from __future__ import annotations

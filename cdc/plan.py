@@ -90,7 +90,7 @@ class Plan:
 
     @property
     def is_usable(self) -> bool:
-        """Whether a follower can run. It needs no table if it only waits for those of a schema."""
+        """Whether a follower can run. A followed schema suffices, even if it has no tables yet."""
         return not self.server_problems and bool(self.tables or not self.problems)
 
     @property
@@ -201,7 +201,8 @@ def _repair(relation: Relation, catalog: Catalog) -> Problem:
 def _default_columns(tree: list[Relation], columns: Mapping[str, Column]) -> Iterator[str]:
     """Yield the indexed columns that can be followed without changing the table.
 
-    Each followed column costs up to two deletions per changed row, and few queries select by the others.
+    Each followed column costs up to two deletions per changed row, and few queries filter by unindexed
+    columns.
     """
     for name in {name for one in tree for name in one.indexed} & columns.keys():
         if (

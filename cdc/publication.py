@@ -92,7 +92,8 @@ def _alter(control: Connection, catalog: Catalog, relation: Relation, action: st
     """Add or drop one relation. A transaction that locked several could deadlock with a migration."""
     if not _begin(control, statement := alter_publication(action, [relation])):
         return
-    # The statement's lock now blocks DDL, but not writes. The table may have changed before it.
+    # The statement's lock now blocks DDL, but not writes. The table may have changed before the lock was
+    # granted.
     locked = read_relation(control, relation.oid)
     if locked is None or locked.full_name != relation.full_name:
         control.query("ROLLBACK")

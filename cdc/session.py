@@ -33,7 +33,7 @@ HEARTBEAT_INTERVAL_S: Final = 0.2
 BARRIER_INTERVAL_S: Final = 0.005
 """The minimum time between a heartbeat and the next one for a barrier, which bounds the cost of a flood."""
 BARRIER_INTERVAL_S_PER_RELATION: Final = 0.000_1
-"""With many tables that time grows, because each heartbeat reads their catalog rows."""
+"""The interval grows with the number of tables, because each heartbeat reads their catalog rows."""
 BARRIER_INTERVAL_S_MAX: Final = 0.1
 READ_INTERVAL_S: Final = 0.002
 """The minimum time between two reads of a busy stream, so that its commits share round trips."""
@@ -55,7 +55,7 @@ class _InFlight:
 
 @attrs.define(kw_only=True, eq=False)
 class Session:
-    """A publisher, and streams that continue each other. Any error ends the session."""
+    """One publisher, fed by consecutive replication streams without a gap. Any error ends the session."""
 
     control: Connection
     stream: ReplicationStream
@@ -75,7 +75,9 @@ class Session:
     _is_ready: bool = attrs.field(default=False, init=False)
     """Whether loaders see all commits that precede the stream."""
     _unsettled: set[str] = attrs.field(factory=set, init=False)
-    """The tables that the previous stream did not cover, until loaders see the commits before this one."""
+    """The tables that the previous stream did not cover. Cleared once all commits from before the current
+    stream are visible to loaders.
+    """
     _start_lsn: int = attrs.field(default=0, init=False)
     _started_s: float = attrs.field(factory=time.monotonic, init=False)
     _heartbeat_s: float = attrs.field(default=0, init=False)
@@ -179,8 +181,8 @@ class Session:
             batch.invalid_tables |= self._unsettled
             self._publish(batch)
             self._progress_s = time.monotonic()
-            # The stream omits commits that precede its start, but those too can still be invisible. They have
-            # lower IDs than the first heartbeat, and precede the stream's batches in the WAL.
+            # The stream omits the commits before its start, which may still be invisible. Their transaction
+            # IDs are below the first heartbeat's, and they precede the stream's batches in the WAL.
             if snapshot.xmin > self._first_xid > 0 and batch.lsn > self._start_lsn:
                 self._unsettled.clear()
                 if not self._is_ready:

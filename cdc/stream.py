@@ -19,7 +19,7 @@ READ_MESSAGES_MAX: Final = 5_000
 READ_BYTES_MAX: Final = 4 << 20
 
 _SETTINGS: Final = {
-    # These two end the session, and with it the slot, if the follower is suspended or has disappeared.
+    # These two timeouts end the session and drop the slot if the follower is suspended or unreachable.
     "wal_sender_timeout": f"{TIMEOUT_S}s",
     "idle_session_timeout": f"{TIMEOUT_S}s",
     # Creating a slot waits for open transactions, and blocks nobody.

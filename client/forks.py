@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 FORK_DELAY_MAX_S: Final = 60
-"""Breaks the deadlock of a thread that forks during an import which another thread is waiting for."""
+"""Limits a fork's wait. Without it, forking during an import that another thread awaits would deadlock."""
 
 _blocks: dict[object, int] = {}
 """The thread ID of each running :func:`defer_forks` block."""

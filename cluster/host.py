@@ -102,7 +102,7 @@ class Host:
         self._replication = ReplicationHealth(rules.ack_replicas)
         self._expected_wake_ms: int | None = None
         self._healthy_inputs: object = None
-        """The inputs of the last complete health check, if it found no fault. They last a node timeout."""
+        """The inputs of the last complete health check, if it found no fault. Valid for one node timeout."""
         self._is_start_persisted = False
         """Whether this start has been persisted. Until then, the next start would reuse this start's sequence
         numbers.

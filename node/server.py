@@ -33,8 +33,8 @@ An iteration ends immediately when a command needs Python.
 HOSTED_TURN_BUDGET_US = 100_000
 """The longer budget used with a :class:`HostLoop`, which ends an iteration as soon as a trio task is ready.
 
-Each return to Python costs as much CPU time as several requests, because the interpreter is no longer cached.
-With a budget this long, an idle engine sleeps between its ticks instead of returning.
+Each return to Python costs as much CPU time as several requests, because the interpreter has left the CPU
+cache. With a budget this long, an idle engine sleeps between its ticks instead of returning.
 """
 
 SHORT_TURN_BUDGET_US = 250

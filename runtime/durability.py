@@ -23,7 +23,7 @@ an array, or an error with a leading `-`.
 
 
 class DiskError(Exception):
-    """The server cannot write its files. The message continues a sentence about the server."""
+    """The server cannot write its files. The caller prefixes the message with the server's name."""
 
 
 class UnconfirmedError(Exception):
@@ -102,7 +102,7 @@ def _wait_for_fsync(offset: int) -> Generator[tuple[str, ...] | None, str, bool]
 
 
 def _write_file(kind: _FileKind, before: Mapping[str, str]) -> Steps:
-    """Write a complete file. One that is already being written may lack the latest data."""
+    """Write a new, complete file. A save that is already in progress may lack the latest data."""
     is_started = False
     while True:
         info = yield from _info()

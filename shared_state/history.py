@@ -26,7 +26,7 @@ HISTORY_BYTES_MAX = 16 * 1024 * 1024
 class HistoryFile:
     """Appends JSON lines to a file. A write error is logged and loses only that line.
 
-    With `is_rotated`, the file is the predecessor of another one, and is not rotated itself.
+    With `is_rotated`, this is the older file of a rotation, and is never rotated again.
     """
 
     def __init__(self, path: Path, *, is_rotated: bool = False) -> None:

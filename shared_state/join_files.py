@@ -1,4 +1,4 @@
-"""The two files by which `up` and `witness` direct the bus's contact with other hosts.
+"""The two files through which `up` and `witness` control the bus's connections to other hosts.
 
 Either file can be written whether or not the bus is running. All functions raise `OSError`.
 """

@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 
 SIDE_FILE_NAMES = ("history.proposed", "history.pending", "history.replica")
 COMPARED_BYTES_MAX = 2 * 1024 * 1024
-"""How much of the history is searched for the side files' records, of which there are about 2,000 at most."""
+"""The size of the history's tail that is searched for the side files' records (at most about 2,000)."""
 _MARKER_REASON = "marker"
 """Marks a line of `history.replica` that only names a shard's last primary."""
 

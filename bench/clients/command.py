@@ -116,7 +116,7 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
     Examples:
       scripts/bench client
       scripts/bench client --only client-get --quick
-      scripts/bench client --commit 36cf50a3   (compare with our client of that commit)
+      scripts/bench client --commit HEAD~1   (compare with our client of that commit)
     """
     console = results.wide_console()
     for name in only:

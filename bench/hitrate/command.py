@@ -161,7 +161,7 @@ def _replay(traces: list[Trace], entries: tuple[int, ...], caches: list[Cache]) 
 def _replay_failovers(
     traces: list[Trace], entries: tuple[int, ...], caches: list[ServerCache]
 ) -> list[ReplayResult]:
-    # One at a time, because a replica that lags makes its primary buffer the replication stream.
+    # Run sequentially, because a lagging replica makes its primary buffer the replication stream.
     rows = []
     for trace in traces:
         for size in dict.fromkeys(entries or trace.entries):

@@ -26,7 +26,7 @@ class AddressBook:
         self._learned: dict[HostId, tuple[Address, Address | None]] = {}
         """Maps each host to its last learned address, and to its address in the cluster map at that time."""
         self._current_map: ClusterMap | None = None
-        """The cluster map that is known to have every learned address."""
+        """The last cluster map that was checked and contained every learned address."""
 
     def address_of(self, host_id: HostId) -> Address | None:
         """Return a host's bus address, or None if it is unknown."""

@@ -50,7 +50,7 @@ class AddressReply:
 
 
 class Discovery:
-    """Looks for the unreachable hosts while :meth:`run` is running.
+    """Discovers the new addresses of unreachable hosts while :meth:`run` is running.
 
     `connect` opens a connection that claims no membership, so that a wrong seed disturbs no other cluster.
     """
@@ -105,7 +105,7 @@ class Discovery:
             self._links.send(Envelope(to=sender, message=AddressReply(hosts=hosts)))
             return
         for each in message.hosts:
-            # An address that this host knows but has not tried may be better than the sender's.
+            # Replace only an address that has failed. An untried address may be newer than the sender's.
             if each.host_id in self._links.problems:
                 self._addresses.learn(each.host_id, (each.bus_host, each.bus_port))
 

@@ -88,7 +88,7 @@ class PeerLinks:
         self.connected: dict[HostId, Address] = {}
         """The address of each host whose link is up."""
         self.on_other_host: Callable[[HostId, Address], None] = lambda _host_id, _address: None
-        """Receives a host of this cluster that has responded at the address of another."""
+        """Called when a host of this cluster responds at another host's address."""
         self._tasks: trio.Nursery | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

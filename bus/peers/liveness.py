@@ -36,7 +36,7 @@ class StallDetector:
     def record_send(self) -> None:
         """Schedule a check, unless one is pending. Call this before and after each send."""
         now_s = trio.current_time()
-        # If all earlier data is acknowledged, a check that is nearly due would wake the task for nothing.
+        # Postpone a nearly due check if all earlier data is acknowledged, to avoid a useless wakeup.
         if self._check_s == inf or (self._check_s - now_s < POSTPONE_WITHIN_S and self._is_acknowledged()):
             self._check_s = self._receiving.deadline = now_s + SILENCE_MAX_S
 

@@ -22,7 +22,7 @@ FIRST_WRITE_DELAY_S = RECONNECT_DELAY_MAX_MS / 1_000 + 0.1
 """A new cluster refuses writes until each running former peer has had time to reconnect."""
 POLL_INTERVAL_S = 0.5
 CLAIM_EXPIRY_S = 5.0
-"""How long a claim is reported. A host repeats its connection attempts at least once a second."""
+"""How long another cluster's connection attempt is reported. Hosts retry at least once a second."""
 STARTING_MESSAGE = "The cluster is starting"
 JOIN_REFUSAL = "the host at --join has founded a second cluster; run `pycluster doctor` there"
 
@@ -43,7 +43,9 @@ class Probation:
         self._directory = directory
         self._runner = runner
         self._recorded = read_probation(directory)
-        """The claimant that stops writes; empty if there is none, and None if the cluster is established."""
+        """The other cluster whose connection has stopped writes. Empty if there is none, and None once this
+        cluster is established.
+        """
         self._is_starting = self._recorded is not None and runner.host.incarnation == 1
         self._last_claim = "", 0.0
         self._limited_log = LimitedLog(log, interval_ms=60_000)

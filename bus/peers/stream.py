@@ -150,8 +150,8 @@ class PeerStream:
         """
         while True:
             if isinstance(self._stream, trio.SocketStream) and not self._handshake.buffered_bytes:
-                # Without sends and partial frames no timeout applies, whose setup would cost as much as a
-                # small frame.
+                # No send or partial frame is pending, so skip the timeout. Setting it up costs as much as
+                # handling a small frame.
                 if not (data := await _receive_when_readable(self._stream.socket)):
                     return
                 self._handshake.receive(data)

@@ -31,7 +31,7 @@ async def send_port_replica(runner: HostRunner, frames: FrameStream) -> None:
 
     async def reply() -> None:
         await runner.wait_until(lambda: bool(_wanted_ports(runner.host)))
-        # A random choice keeps a port that the supervisor refuses from blocking the other ports.
+        # Choose at random, so that one refused port does not block the other ports.
         port = clock.new_rng().choice(_wanted_ports(runner.host))
         await frames.send(encode(StartPortReplica(plain_port=port)))
 

@@ -1,7 +1,8 @@
 """Appends the committed failover records to this host's history file.
 
-A record is durable in `bus.state` for as long as the map's log retains it. The history file is therefore
-fsynced only before a save that drops a record, and a starting bus appends whatever the file lacks.
+The cluster map's failover log retains the recent records, so they are already durable in `bus.state`. The
+history file needs an fsync only before the log drops a record. At startup, the bus appends any logged records
+that are missing from the file.
 """
 
 import logging
@@ -43,13 +44,15 @@ FIRST_WRITE_POLL_S = 0.005
 COLD_START_POLL_S = 0.05
 """The polling interval after a shard starts, when there is no outage to measure and usually no write."""
 REPLICATED_DELAY_S = 0.05
-"""The delay before another coordinator's record is written, so that the failover gets the CPU first."""
+"""The delay before writing another coordinator's record, which leaves the CPU to the failover."""
 TAIL_MARGIN_BYTES = 256 * 1024
-"""How much more than the size of the log's records a starting bus reads from the end of the file."""
+"""At startup, the bus reads the file's tail to find the records already written. This margin is added to the
+estimated size of those records.
+"""
 
 
 class HistoryWriter:
-    """Supplies the local facts for new records, and writes the committed ones.
+    """Adds this host's observations to new failover records, and writes committed records to the file.
 
     Args:
         host: The state machine.
@@ -64,9 +67,9 @@ class HistoryWriter:
         self._file = HistoryFile(directory / HISTORY_FILE_NAME)
         self._exits: dict[NodeId, tuple[Incarnation, Observation]] = {}
         self._pending: dict[trio.Event, FailoverRecord] = {}
-        """The records that are not written yet, each under the event that is set when it is."""
+        """The unwritten records. Each key is an event that is set once its record is written."""
         self._unsynced = [*logged_records(host.cluster_map, host.host_id)]
-        """The records that may not be durable in the file."""
+        """The records that may not have been fsynced to the history file."""
         self._recorder.observe = self._observe
         migrate_side_files(directory, host.cluster_map)
         tail_bytes = TAIL_MARGIN_BYTES + 2 * sum(len(to_json_line(each)) for each in self._unsynced)
@@ -98,7 +101,7 @@ class HistoryWriter:
                 self._pending[written := trio.Event()] = record
                 tasks.start_soon(self._write_later, written, each.change)
             else:
-                # The map has no log, so nothing else would survive a crash of this bus.
+                # The map has no failover log. Write at once, or a crash of the bus would lose the record.
                 self._file.append(record)
 
     async def wait_until_written(self) -> None:
@@ -107,7 +110,7 @@ class HistoryWriter:
             await written.wait()
 
     async def prepare_save(self, cluster_map: ClusterMap) -> None:
-        """Make the file durable if this committed map, which is about to be saved, lacks a record."""
+        """Fsync the history file if saving `cluster_map` would drop an unsynced record from the log."""
         kept = cluster_map.failover_log
 
         def is_dropped(record: FailoverRecord) -> bool:

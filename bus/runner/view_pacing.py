@@ -1,4 +1,4 @@
-"""Batches the views of a large cluster for the nodes that a change does not concern.
+"""In a large cluster, delays and batches view updates for the nodes that a change does not affect.
 
 Each view wakes every node, so the cost of a change grows with the cluster, and so does the number of changes.
 """
@@ -14,7 +14,7 @@ DELAY_S = 1.0
 
 
 class ViewPacer:
-    """Decides which view a node must have, while :meth:`run` is running.
+    """Decides when each node receives a new view, while :meth:`run` is running.
 
     A node receives changes to its own shard and to the routing of requests at once, and others within
     `DELAY_S`. `on_release` is called when delayed views may be sent.

@@ -130,7 +130,7 @@ LOSSY = Profile(options=())
 
 @attrs.frozen(kw_only=True)
 class Capabilities:
-    """Why this machine cannot provide each of these. Empty means that it can."""
+    """For each requirement, the reason why this machine cannot meet it; empty if it can."""
 
     no_hosts: str = ""
     no_disks: str = ""

@@ -69,7 +69,7 @@ class PeakMemory:
         is_proxy, own = process.name == PROXY, self.baseline.get(process, 0)
         if own > (0 if is_proxy else self.maxmemory_bytes):
             return own
-        # A new or empty process may grow to the size of the largest of its kind.
+        # A new or empty process may grow as large as the largest process of the same kind.
         return max(size for each, size in self.baseline.items() if (each.name == PROXY) == is_proxy)
 
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 LEASE_POLL_INTERVAL_S = 0.02
 FAILOVER_TIMEOUT_S = 10.0
-"""How long to wait for failovers that need no help, in addition to two node timeouts."""
+"""How long to wait for automatic failovers, in addition to two node timeouts."""
 REMOVE_TIMEOUT_S = 50.0
 """Timeout for a request to the bus; longer than the bus needs for any reply."""
 
@@ -84,7 +84,7 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
         lines.append(f"{gaps}: the data is lost, because no remaining host has a copy")
         lines += _describe_recreation(directory, config, lost_ids, gaps)
     if gaps or emptied:
-        # This precedes the first change, because a repeated `recover` cannot know what is already recreated.
+        # Print this before the first change: a repeated `recover` cannot identify the recreated shards.
         lines.append(f"afterwards, fill only the lost data from a backup with `{restore}`")
     for line in lines:
         click.echo(escape_line(line), err=True)
@@ -128,7 +128,9 @@ def _find_lost_hosts(
 
 
 def _check_quorum(directory: ClusterDirectory, cluster_map: "ClusterMap", lost: set[str]) -> bool:
-    """Return whether the cluster has a quorum. Raise `InputError` if other than `lost` hosts prevent it."""
+    """Return whether the cluster has a quorum. Raise `InputError` if the quorum is missing because of hosts
+    that are not in `lost`.
+    """
     loses_quorum = not cluster_map.has_quorum(cluster_map.hosts_by_id.keys() - lost)
     has_quorum = has_lease(directory.path, renewed=loses_quorum)
     if not has_quorum and not loses_quorum:
@@ -237,7 +239,7 @@ def _confirm(*, has_hosts: bool, has_quorum: bool, gaps: KeyspaceGaps) -> None:
 
 
 def _recreate(directory: ClusterDirectory, config: ClusterConfig, path: Path, restore: str) -> None:
-    """Have the supervisor recreate the shards. It completes that even if this command is interrupted."""
+    """Request that the supervisor recreate the shards. It continues if this command is interrupted."""
     from pycluster.supervisor.state.convergence import wait_for_view
 
     try:

@@ -77,7 +77,7 @@ def remove_host(
         if secret_file or any(tls.values()):
             raise InputError("--secret-file and the TLS options require --via")
         directory, config = open_running_cluster(path)
-        # Joining hosts inherit `--cache`, so this host stands for all of them.
+        # Joining hosts inherit `--cache`, so assume that all hosts match this host.
         shares_cache = shard_settings(config, 0).source("maxmemory") is Source.CACHE
         client, known_map = local_client(directory), partial(load_cluster_map, directory)
     elif secret_file is None:

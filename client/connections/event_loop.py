@@ -21,7 +21,7 @@ asyncio_loop = asyncio._get_running_loop
 
 @defer_forks()
 def import_anyio_backends() -> None:
-    """Import anyio's backend for each async library in use, or else any later call of anyio might."""
+    """Import anyio's backend for each async library in use, so that no later call imports it lazily."""
     for library in ("asyncio", "trio"):
         if sys.modules.get(library) is not None:
             importlib.import_module(f"anyio._backends._{library}")

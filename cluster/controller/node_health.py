@@ -349,7 +349,7 @@ class NodeHealth:
         )
 
     def record_healthy_check(self, *, now_ms: int) -> None:
-        """Replace :meth:`check` while :attr:`are_all_healthy` holds and all nodes are responsive."""
+        """A shortcut for :meth:`check`, valid while :attr:`are_all_healthy` holds and all nodes respond."""
         self._last_check_ms = now_ms
 
     def set_kill_deferred(self, incarnations: Collection[Incarnation]) -> None:

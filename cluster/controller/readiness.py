@@ -1,7 +1,7 @@
 """Decides whether an in-sync replica is ready to be promoted by a planned step.
 
-It must be able to do everything that its primary can. A failover after a crash does not wait for that. A
-node of an earlier release counts as ready in each respect that it does not report.
+A ready replica can serve everything that its primary can. A failover after a crash does not wait for
+readiness. A node of an earlier release passes each check for which it reports no data.
 """
 
 from collections.abc import Iterator

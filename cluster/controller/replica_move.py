@@ -60,7 +60,7 @@ class ReplicaMove:
         """
         member = cluster_map.members_by_id.get(self.node_id)
         if member is None or member.shard_id == self.shard_id or member.host_id in cluster_map.lost_hosts:
-            # No files are given up.
+            # The shard loses no usable files, so no save is needed.
             return None
         if self._is_saved or self.is_done or not source.holds_data:
             return None

@@ -35,7 +35,7 @@ class ReplicationHealth:
 
     @property
     def is_healthy(self) -> bool:
-        """Whether the last :meth:`check` found no condition that is a fault or may become one."""
+        """Whether the last :meth:`check` found neither a fault nor an early sign of one."""
         return not self._since_ms
 
     def needs_check(self, nodes: NodeHealth, cluster_map: ClusterMap) -> bool:

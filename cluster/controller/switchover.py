@@ -197,8 +197,8 @@ class Switchover:
 def _remote_or_all(
     replicas: Sequence[IncarnationReport], shard: ShardRecord, members: Sequence[MemberRecord]
 ) -> set[Incarnation]:
-    """Return the replicas on other hosts than the primary, or else all. The primary's entire host may be
-    stopping, and a replica on that host would usually catch up first.
+    """Return the replicas that are not on the primary's host, or all replicas if there are none. A local
+    replica would usually catch up first, but its entire host may be stopping.
     """
     hosts = {member.node_id: member.host_id for member in members}
     every = {report.incarnation for report in replicas}

@@ -132,7 +132,7 @@ class FailoverRecorder:
             and shard.entry_version == each.promotion.entry_version
         ]
         log = cluster_map.failover_log
-        # A map that an older host has relayed lacks the log, which the next version may have again.
+        # A map relayed by an older host lacks the log. The next version may include the log again.
         if log.log_id and log is not self._log:
             for record in logged_records(cluster_map, self._host_id, skipped=frozenset(self._log.entries)):
                 promotion = own.pop(record.shard_id, None)

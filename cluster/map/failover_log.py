@@ -61,7 +61,7 @@ class FailoverLog:
         return hashlib.blake2b(cbor2.dumps(fields), digest_size=8).digest()
 
     def append(self, entry: LogEntry, *, loss_unix_ms: int = 0) -> "FailoverLog":
-        """Return the log with one more entry, and without the earlier versions' entries that do not fit."""
+        """Return the log with an entry appended, dropping earlier versions' entries that do not fit."""
         entries, start = (*self.entries, entry), 0
         size = sum(len(each.data) for each in entries)
         while size > LOG_BYTES_MAX and entries[start].version < entry.version:
@@ -80,7 +80,7 @@ NO_FAILOVER_LOG = FailoverLog()
 
 @attrs.frozen(kw_only=True)
 class LogDelta:
-    """The change of a log: it keeps its last `kept_count` entries, followed by the entries of `added`."""
+    """A delta between two logs: keep the last `kept_count` entries, and append the entries of `added`."""
 
     kept_count: int = attrs.field(validator=is_counter)
     added: FailoverLog
@@ -94,6 +94,6 @@ class LogDelta:
         return cls(kept_count=kept_count, added=attrs.evolve(newer, entries=newer.entries[kept_count:]))
 
     def apply(self, log: FailoverLog) -> FailoverLog:
-        """Return the newer log, if `log` is the older one."""
+        """Apply this delta to the older `log`, and return the newer log."""
         kept = log.entries[-self.kept_count :] if self.kept_count else ()
         return attrs.evolve(self.added, entries=(*kept, *self.added.entries))

@@ -62,7 +62,7 @@ def without_nodes(draft: ClusterMap, node_ids: Collection[NodeId]) -> ClusterMap
     for shard in draft.shards:
         if shard.shard_id not in staying:
             continue
-        # Closing a slot deletes the keys that its importer has, so slots between survivors stay open.
+        # Closing a slot deletes the importer's keys, so migrations between surviving shards stay open.
         open_slots = tuple(each for each in shard.open_slots if each.peer_id not in dropped)
         if shard.imports or open_slots != shard.open_slots:
             shard = attrs.evolve(shard, entry_version=draft.version, imports=(), open_slots=open_slots)

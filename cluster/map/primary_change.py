@@ -1,4 +1,4 @@
-"""The controller's account of a promotion, from which its history record is built."""
+"""The controller's description of a promotion, from which the history record is built."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""Tracks, from the cluster map alone, how far a new host has restored the cluster's redundancy."""
+"""Detects replaced hosts and missing redundancy after a host joins, using only the cluster map."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,9 @@ FAULT_TOLERANT_VOTERS_MIN = 3
 
 
 def replaced_hosts(cluster_map: ClusterMap, host_id: HostId) -> list[HostRecord]:
-    """Return the other hosts that have this host's bus address, as after it rejoined with an empty disk."""
+    """Return the other hosts with this host's bus address. A host that rejoins with an empty disk gets a new
+    id, so its old record is among them.
+    """
     own = cluster_map.hosts_by_id.get(host_id)
     if own is None or not own.bus_port:
         return []
@@ -22,7 +24,8 @@ def replaced_hosts(cluster_map: ClusterMap, host_id: HostId) -> list[HostRecord]
 def is_primary_replaced(cluster_map: ClusterMap, shard: ShardRecord) -> bool:
     """Return whether the primary's host has rejoined with an empty disk, so that its files are gone.
 
-    An older host, or one with an in-sync replica, that has the same address has only been renumbered.
+    Hosts can also swap addresses. A host at the same address is therefore not a replacement if it joined
+    before the primary's host, or if it has an in-sync replica.
     """
     members = cluster_map.members_by_id
     old = cluster_map.hosts_by_id[members[shard.primary_id].host_id]
@@ -34,7 +37,7 @@ def is_primary_replaced(cluster_map: ClusterMap, shard: ShardRecord) -> bool:
 
 def shards_without_failover(cluster_map: ClusterMap, host_id: HostId) -> list[str]:
     """Return the names of a lost host's shards that have no primary on another reachable host. The lost
-    host's disk may hold their only copy, or their newest.
+    host's disk may hold the only copy or the newest copy of these shards.
     """
     others = {each.host_id for each in cluster_map.hosts if not each.is_fenced} - {host_id}
     return [
@@ -47,10 +50,10 @@ def shards_without_failover(cluster_map: ClusterMap, host_id: HostId) -> list[st
 
 
 def recover_command(cluster_map: ClusterMap, host_id: HostId) -> str:
-    """Return the command that gives up a lost host's data.
+    """Return the `recover` command that removes a lost host and accepts the loss of its data.
 
-    The command also names the other replaced hosts that block a failover, because `recover` refuses to give
-    up a shard while a host that it does not remove may have a copy.
+    The command also names every other replaced host that blocks a failover. `recover` abandons a shard only
+    if it removes all hosts that may have a copy.
     """
     blocking = {
         old.host_id
@@ -65,7 +68,8 @@ def recover_command(cluster_map: ClusterMap, host_id: HostId) -> str:
 def pending_redundancy(cluster_map: ClusterMap, host_id: HostId) -> Iterator[str]:
     """Describe the replicas and voters that the cluster is about to add, if this host was the last to join.
 
-    One unready host exhausts a disruption budget, so the other hosts report nothing and keep their clients.
+    The result makes this host unready, which is enough for a Kubernetes disruption budget to block evictions.
+    The other hosts report nothing, so they stay ready and keep their clients.
     """
     reachable = [
         each.host_id

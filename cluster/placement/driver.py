@@ -37,7 +37,7 @@ REPLAN_INTERVAL_MS = 10_000
 BACKOFF_MIN_MS, BACKOFF_MAX_MS = 1_000, 300_000
 """The delay before a failed step is retried. It doubles with each failure."""
 REFUSAL_BACKOFF_MS = 4 * BACKOFF_MIN_MS
-"""From this delay on, which follows the third failure, the plan tries other steps instead of waiting."""
+"""The delay after the third failure. From then on, the plan tries other steps instead of waiting."""
 RETRY_WAIT = "the retry of a failed step"
 
 

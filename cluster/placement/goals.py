@@ -155,8 +155,8 @@ def _goal(layout: Layout, assignment: Assignment, group_id: GroupId) -> ShardGoa
 def choose_port_replicas(layout: Layout) -> Iterator[PortReplica]:
     """Choose a host for one more replica of each plain port that lacks the required redundancy.
 
-    Such a replica is a process of its own and stays for good, so it shares a host with another copy only to
-    replace a leaving one or to acknowledge writes. Hosts that have refused come last, and take turns.
+    Each such replica is an additional, permanent process. It therefore shares a host with another copy only
+    to replace a leaving node or to acknowledge writes. Hosts that have refused are tried last, in rotation.
     """
     hosts = {node.host_id: node for shard in layout.shards for node in shard.staying_nodes}
     load = Counter(node.host_id for shard in layout.shards if shard.plain_port for node in shard.nodes)
@@ -178,7 +178,7 @@ def choose_port_replicas(layout: Layout) -> Iterator[PortReplica]:
 
 
 def _useful_hosts(layout: Layout, shard: Shard, hosts: Sequence[Node]) -> Sequence[Node]:
-    """Return the `hosts`, each given by one of its nodes, on which a further replica of a port helps."""
+    """Return the `hosts` on which a new replica would add redundancy. One node represents each host."""
     staying = shard.staying_nodes
     if len(staying) <= layout.ack_replicas:
         return hosts

@@ -116,7 +116,7 @@ class Redundancy(NamedTuple):
 class Layout:
     """All shards. Each should have `copies` nodes, of which `ack_replicas` must acknowledge a write.
 
-    `refused` holds the replicas of ports that their hosts have not started, the latest refusal last.
+    `refused` holds the port replicas that hosts have refused to start, oldest refusal first.
     """
 
     copies: int
@@ -163,8 +163,8 @@ def has_room(node: Node, shard: Shard) -> bool:
 
 
 def may_replicate(node: Node, shard: Shard, copies: int) -> bool:
-    """Whether a node has room for a shard, or the shard is a cache that lacks some of its `copies` and should
-    evict keys to gain this one.
+    """Whether a node can hold a shard's data. A cache shard with fewer than `copies` nodes may evict keys to
+    fit the node.
     """
     may_shrink = shard.evicts_any_key and node.has_limit and len(shard.running_nodes) < copies
     return has_room(node, shard) or (may_shrink and node.capacity_bytes >= KEPT_SHARE_MIN * shard.data_bytes)

@@ -98,8 +98,8 @@ def _shard(
 
 
 def _is_catching_up(replica: IncarnationReport, primary: IncarnationReport | None) -> bool:
-    """Whether the plan must wait for a replica. One that only refuses writes must not hold up other steps,
-    so its promotion is attempted, and fails.
+    """Whether the plan must wait for a replica. It does not wait for a replica that only refuses writes,
+    because that would delay other steps. The promotion of such a replica fails instead.
     """
     obstacle = promotion_obstacle(replica.data, readiness_of(primary))
     if obstacle is Obstacle.REFUSES_WRITES:

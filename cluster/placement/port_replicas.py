@@ -6,7 +6,9 @@ from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement import PortReplica
 
 START_TIMEOUT_MS = 60_000
-"""This much silence counts as a refusal. The supervisor may be down, or of a release that reports none."""
+"""A request without a reply counts as refused after this time. The supervisor may be down, or too old to
+report refusals.
+"""
 TIMEOUT_REASON = "its supervisor has not responded; run `pycluster doctor` and `pycluster logs` there"
 
 

@@ -54,8 +54,8 @@ def preview_plan(layout: Layout, goals: Goals | None = None) -> Preview:
 
 
 def with_shared_port_replicas(layout: Layout) -> Layout | None:
-    """Return the layout after hosts that divide a budget among their nodes have started the missing replicas
-    of ports. Return None if all hosts would refuse a replica, because their smaller nodes would lose data.
+    """Return the layout after the missing port replicas have started on hosts that use `--cache`. Return None
+    if every host would refuse a replica, because the reduced limits would lose data.
     """
     while replica := next(choose_port_replicas(layout), None):
         if replica in layout.refused:
@@ -113,7 +113,7 @@ def _after_sync(shard: Shard) -> Shard:
 
 
 def _with_smaller_shares(layout: Layout, host_id: HostId) -> Layout:
-    """Return the layout after the nodes of a host have given up an equal share for one more node."""
+    """Return the layout after a host's nodes have shrunk equally to make memory available for a new node."""
     count = sum(node.host_id == host_id for node in layout.nodes_by_id.values())
 
     def shrink(node: Node) -> Node:

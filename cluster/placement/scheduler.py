@@ -69,7 +69,7 @@ def schedule_steps(
 ) -> Schedule:
     """Return the next steps. They involve no shard that is `on_hold` or part of a `running` step.
 
-    A step in `refused` is replaced by another if possible, and otherwise awaited.
+    A step in `refused` is replaced by an alternative. Without one, the plan waits to retry the step.
     """
     return _Scheduler(layout, goals, running, on_hold, refused).run()
 
@@ -269,7 +269,7 @@ class _Scheduler:
                 return f"{target.missing_nodes[0].name} cannot take a copy of {name}; {NO_ROOM_HINT}"
             if unwanted := target.surplus_nodes or [node for node in target.nodes if node.is_leaving]:
                 return f"no node can replace {unwanted[0].name} in {name}; {NO_ROOM_HINT}"
-            # A complete cache shard lacks slots only because it is full, which more slots would not improve.
+            # A cache shard with all its replicas lacks slots only because it is full, which is not a fault.
             is_full_cache = target.shard.evicts_any_key and target.shard.slots and target.is_complete
             if -target.surplus_slots > SHARE_TOLERANCE * target.slots_count and not is_full_cache:
                 return f"{name} lacks the room or the replicas for its share of the slots; {NO_ROOM_HINT}"

@@ -81,7 +81,7 @@ def shard_ids_of(step: Step) -> set[str]:
 
 
 def key_of(step: Step) -> StepKey:
-    """Return a value that is equal for all attempts at a step, whichever slots they move."""
+    """Return a key that identifies a step across retries, even if the retries move different slots."""
     if isinstance(step, Replicate | MoveSlots):
         return type(step), step.shard.shard_id, step.target.shard_id
     return type(step), step.shard.shard_id, "" if isinstance(step, Disband) else step.node.node_id

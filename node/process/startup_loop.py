@@ -20,7 +20,9 @@ TURN_BUDGET_US = 1_000_000
 the ``with`` block exits.
 """
 LOADING_TURN_BUDGET_US = 50_000
-"""Too short for an idle engine to sleep through its ticks, which would hide the end of the load."""
+"""A short budget, because an idle engine would sleep through a longer one and report the end of the load
+late.
+"""
 
 
 class StartupLoop:

@@ -35,7 +35,7 @@ class LocalNode:
             return None
 
     def leave(self, core: int) -> None:
-        """Return the threads that are pinned to `core` to the node's own cores. New threads inherit a pin."""
+        """Restore the node's original affinity for all threads pinned to `core`, including inherited pins."""
         if self.process.is_alive():
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
                 threads = [int(each.name) for each in Path(f"/proc/{self.process.pid}/task").iterdir()]

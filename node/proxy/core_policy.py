@@ -16,9 +16,11 @@ BUSY_CORES_MAX = 0.95
 about a quarter of it is spent on wake-ups.
 """
 IDLE_SHARE_MIN = 0.15
-"""A core that is idle for a smaller share of the time is busy, whichever process uses it."""
+"""A core counts as busy if its idle share is below this value, whichever process uses it."""
 REQUEST_CPU_S_MAX = 0.000_4
-"""A longer request, such as one with a large value, gains more from a second core than its wake-ups cost."""
+"""The maximum CPU time per request on a shared core. Longer requests, such as for large values, are faster on
+two cores.
+"""
 RETRY_DELAY_INITIAL_S = 0.25
 RETRY_DELAY_MAX_S = 8.0
 STABLE_S = 2.0
@@ -60,7 +62,7 @@ class CorePolicy:
             if now_s >= self._retry_at_s and _has_capacity(load, core):
                 self._core, self._since_s = core, now_s
         elif not _has_capacity(load, self._core):
-            # Without the backoff, a load that fits only two cores would spend every other interval on one.
+            # Without the backoff, a load that needs two cores would be pinned to one in every other interval.
             self._core, self._retry_at_s = None, now_s + self._backoff.next_delay()
         return self._core
 

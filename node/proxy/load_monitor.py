@@ -21,7 +21,7 @@ UTILIZATION_WINDOW_S = 2.0
 
 @attrs.frozen(kw_only=True)
 class _Sample:
-    """The counters at one time. Only a port that is in use and has local primaries reads the last two."""
+    """A sample of the counters. The last two are read only for an active port with local primaries."""
 
     at_s: float
     requests: int

@@ -93,7 +93,7 @@ class BackupScheduler:
             Schedule.load(self._directory).with_failure(problem).store(self._directory)
         else:
             log.info("backup %s is complete", destination)
-            # A host that has just returned may have learned of a higher count meanwhile.
+            # Reload the retention count: a host that has just rejoined may have received a higher one.
             keep = Schedule.load(self._directory).keep
             await trio.to_thread.run_sync(_remove_old_backups, folder, cluster_id, keep)
         return 0

@@ -99,7 +99,7 @@ class ClusterMonitor:
     async def query_usage(self, credentials: Credentials) -> list[dict[str, Any]]:
         """Sample the key patterns of each port as this user. Raises `SupervisorError` if the bus is down."""
         await self._has_data.wait()
-        # Concurrent requests take turns, which bounds this process's memory and the load on the nodes.
+        # Concurrent requests are serialized, which bounds this process's memory and the load on the nodes.
         async with self._usage_lock:
             config, bus = self._poller.collector.config, self._poller.collector.bus
             ports = await collect_usage(config, bus, credentials, count=PATTERNS_MAX, budget=Budget())

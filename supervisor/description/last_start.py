@@ -1,8 +1,9 @@
-"""Keeps a start command from undoing a later change of the description, and a restart from losing one.
+"""Records the previous start, so that an outdated start command cannot undo a newer change of the cluster's
+description. It also preserves uncommitted changes across a restart.
 
-A start changes a fact only if its command has changed since the previous start, and the cluster's fact has
-not. `last-start.json` holds both for that comparison, and the changes that the host has not committed yet.
-The file is not part of `cluster.json`, because earlier releases reject unknown fields there.
+A start changes a fact only if the command's value has changed since the previous start, and the cluster's
+value has not. `last-start.json` holds both previous values, and the host's uncommitted changes. The file is
+not part of `cluster.json`, because earlier releases reject unknown fields there.
 """
 
 import json

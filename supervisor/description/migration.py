@@ -1,7 +1,7 @@
 """Builds the description from the files of release 0.5.0, whose hosts may disagree. No I/O.
 
-Once all hosts have upgraded, each commits the facts that the cluster map lacks. The first value of a fact
-stands, unless another host's value protects more data.
+Once all hosts have upgraded, each commits the facts that the cluster map lacks. The first committed value
+wins, unless another host's value protects more data.
 """
 
 from math import ceil
@@ -27,7 +27,7 @@ def resolve_disagreements(own: Facts, cluster: Facts) -> dict[str, str]:
             names = [each for facts in (own, cluster) for each in scope_of(facts, database, kind)]
             resolved |= describe_scope(database, **{kind: names})
     if own.get(BACKUP_INTERVAL) and cluster.get(BACKUP_INTERVAL):
-        # The shorter interval, and enough backups to reach as far back as either schedule.
+        # Use the shorter interval, and keep enough backups to cover the longer retention period.
         schedules = [(int(facts[BACKUP_INTERVAL]), int(facts[BACKUP_COUNT])) for facts in (own, cluster)]
         every_s, _keep = min(schedules)
         keep = max(ceil(interval_s * count / every_s) for interval_s, count in schedules)

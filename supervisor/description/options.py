@@ -60,7 +60,7 @@ def changed_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfi
 
 
 def without_port_options(options: UpOptions, ports: Collection[int]) -> UpOptions:
-    """Return `options` without those for `ports`, except for their settings."""
+    """Return `options` without the options that open or close `ports`. Per-port settings are kept."""
     if not ports:
         return options
 

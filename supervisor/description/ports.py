@@ -66,7 +66,7 @@ def shard_port(facts: Facts, port: int) -> int:
 
 
 def conflicting_ports(config: ClusterConfig, facts: Facts) -> list[int]:
-    """Return the ports that identify a shard on this host, but serve other data according to `facts`."""
+    """Return the ports that have their own shard on this host, but a different target in `facts`."""
     described = (port for port in config.plain_ports if facts.get(f"port {port}"))
     return [port for port in described if shard_port(facts, port) != port]
 
@@ -114,7 +114,7 @@ def _describe_proxy_port(port: ProxyPort) -> str:
 
 
 def _with_definition(config: ClusterConfig, port: int, facts: Facts) -> ClusterConfig:
-    """Open, convert or close one port. A kind of port that only a later release has changes nothing."""
+    """Open, convert or close one port. Unknown kinds of port, from later releases, are ignored."""
     proxied = {each.port: each for each in config.proxy_ports}
     memcached = {each.port: each for each in config.memcached_ports}
     timeout_ms = int(facts.get(f"port {port} timeout") or TIMEOUT_MS_DEFAULT)

@@ -19,7 +19,7 @@ def facts_to_commit(own: Facts, cluster: Facts, cluster_map: ClusterMap, host_id
     else:
         # A joining or upgraded host with `--cache` must not make the other hosts evict.
         facts = {name: value for name, value in own.items() if name not in (*cluster, CACHE_POLICY)}
-        # A port was closed, and opened again by a host that ran an earlier release.
+        # Find the closed ports that a host with an earlier release has reopened.
         reopened = {
             shard.plain_port
             for shard in cluster_map.shards

@@ -22,14 +22,15 @@ LIMIT_REFUSAL = "cannot apply the port's maxmemory"
 def ports_needing_replicas(before: ClusterConfig, after: ClusterConfig, facts: Facts) -> list[int]:
     """Return the new ports for which this host starts a replica under manual placement.
 
-    A port that the migration has described gets none, because nobody has confirmed the memory that it takes.
+    Ports that were migrated from the files of release 0.5.0 get no replica, because no operator has confirmed
+    the additional memory use.
     """
     opened = (port for port in after.plain_ports if port not in before.plain_ports)
     return [port for port in opened if facts.get(f"port {port} replica")]
 
 
 def predict_replica_losses(directory: ClusterDirectory, config: ClusterConfig, facts: Facts) -> list[str]:
-    """Describe the keys that this host evicts for the ports' new limits and replicas. Blocks.
+    """Describe the evictions that the ports' new limits and replicas would cause on this host. Blocks.
 
     Raises:
         InputError: a new limit leaves a node too little memory.
@@ -49,7 +50,7 @@ def predict_replica_losses(directory: ClusterDirectory, config: ClusterConfig, f
 def plan_replica(
     directory: ClusterDirectory, config: ClusterConfig, cluster_map: ClusterMap, port: int
 ) -> tuple[NodePlan, ...]:
-    """Plan a replica of a port's shard. Blocks; raises `InputError` if this host cannot hold it."""
+    """Plan a replica of a port's shard. Blocks. Raises `InputError` if this host cannot hold the replica."""
     [primary_id] = (shard.primary_id for shard in cluster_map.shards if shard.plain_port == port)
     plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
     after = config.with_nodes(plans)

@@ -25,7 +25,7 @@ def saved_duties(directory: ClusterDirectory, kind: str) -> tuple[list[Duty], Fa
 
 
 def dismissed_duties(directory: ClusterDirectory, kind: str) -> dict[str, str]:
-    """Return the facts that end the duties of one kind whose hosts have left the cluster."""
+    """Return the facts that remove the duties of one kind from hosts that have left the cluster."""
     cluster_map = _saved_map(directory)
     return {each.fact: "" for each in (ended_duties(cluster_map) if cluster_map else ()) if each.kind == kind}
 
@@ -48,7 +48,7 @@ def review_own_duty(
     """
     name = Duty(own_host_id(directory), kind, stated).fact
     reviewed, outdated = review_duties(directory, start, {name: stated}, {name: current or ""})
-    # The supervisor commits a host's duties in any case.
+    # Do not mark the duty as changed, because the supervisor always commits its host's duties.
     return attrs.evolve(reviewed, changed=start.changed), bool(outdated) and current is not None
 
 

@@ -25,7 +25,7 @@ def check_backups(directory: Path, cluster_id: str, format_cmd: CommandFormatter
 
 
 def check_duties(cluster_map: ClusterMap, format_cmd: CommandFormatter) -> Iterator[Finding]:
-    """Report the backups and the followers that only a host that has left was running."""
+    """Report the backups and followers that stopped because their only host has left the cluster."""
     for duty in ended_duties(cluster_map):
         start, end = (format_cmd(f"up --detach {option}") for option in duty.options)
         remedy = Remedy(f"to accept that, run `{end}`; otherwise continue on this host", start)

@@ -140,7 +140,7 @@ def run_checks(
 def _unchecked_processes_finding(
     directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
 ) -> Finding:
-    """Report that no process was checked. A stopped host is only a note, so that a check can precede `up`."""
+    """Report that no process was checked. A stopped host is only a note, so `doctor` can pass before `up`."""
     if adoption.processes_in_other_namespace(directory, config):
         return Finding(
             kind="namespace",

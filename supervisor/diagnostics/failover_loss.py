@@ -1,4 +1,4 @@
-"""Finds the data that failovers have given up since hosts were lost, for `recover`. No I/O.
+"""Finds the data that failovers have discarded since hosts were lost, for `recover`. No I/O.
 
 With a quorum, a shard continues with the best remaining node, even if that node has restarted empty. The
 cluster map then shows a healthy shard, and only the failover history shows the loss.

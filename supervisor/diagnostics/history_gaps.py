@@ -55,8 +55,8 @@ def collect_recent_history(directory: ClusterDirectory) -> tuple[FailoverHistory
 
 
 def collect_gaps(directory: ClusterDirectory, *, with_doubts: bool = False) -> list[str]:
-    """Describe each gap in the history of all hosts. `with_doubts` adds the unavailable hosts, and the oldest
-    records if they are missing, which needs no fault.
+    """Describe each gap in the history of all hosts. `with_doubts` also reports unavailable hosts and missing
+    oldest records, although the oldest records can be missing without any fault.
     """
     try:
         cluster_map = load_cluster_map(directory)
@@ -93,7 +93,7 @@ def _numbered_gaps(failovers: Sequence[FailoverRecord]) -> Iterator[Gap]:
 
 
 def _unnumbered_gaps(failovers: Sequence[FailoverRecord], cluster_map: ClusterMap) -> Iterator[Gap]:
-    """Find the primaries without a record from the times when the map had no log."""
+    """Find the promotions that lack a record and occurred while the map had no failover log."""
     recorded = {each.after_run_id for each in failovers}
     # A record of a release before 0.5.0 has no run ids, so it may fill any earlier gap.
     unlinked_unix_ms = max((each.unix_ms for each in failovers if not each.shard_id), default=-1)

@@ -1,4 +1,4 @@
-"""Determines which data the removal of lost hosts gives up, for `recover`."""
+"""Determines which data is lost by removing lost hosts, for `recover`."""
 
 from collections.abc import Callable, Collection
 

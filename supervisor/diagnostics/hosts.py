@@ -96,8 +96,8 @@ def fenced_hosts(host: "HostState") -> tuple[str, ...]:
 def recover_subcommand(cluster_map: "ClusterMap", disconnected: Collection[str] = ()) -> str:
     """Return a `recover` that names all unreachable hosts, as together they may hold every copy of a shard.
 
-    `disconnected` holds the ids of the hosts that this bus cannot connect to. If the other hosts are no
-    quorum, the map's fenced hosts are out of date and are ignored.
+    `disconnected` holds the ids of the hosts that this bus cannot connect to. If the remaining hosts do not
+    form a quorum, the map's list of fenced hosts is outdated and is ignored.
     """
     lost = cluster_map.hosts_by_id.keys() & disconnected
     if cluster_map.has_quorum(cluster_map.hosts_by_id.keys() - lost):

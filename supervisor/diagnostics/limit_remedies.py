@@ -124,7 +124,8 @@ def _nodes_with_limit_of(config: ClusterConfig, port: int) -> list[NodePlan]:
 def _reserved_mib(config: ClusterConfig, ports: list[int]) -> int:
     """Return the memory that the nodes with these plain ports must keep.
 
-    The shares of `--cache` shrink together. If all of them evict, they may give up half to a full port.
+    All shares of `--cache` shrink equally. If all those nodes evict, their shares may be halved to enlarge a
+    full port.
     """
     limits = {port: math.ceil(maxmemory_bytes(config, port) / _MIB) for port in set(ports)}
     shares = [port for port in limits if shard_settings(config, port).source("maxmemory") is Source.CACHE]

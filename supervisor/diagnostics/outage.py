@@ -88,7 +88,7 @@ def find_outage(directory: ClusterDirectory, *, waits_for_renewal: bool = True) 
 
 
 def wait_for_discovery(directory: ClusterDirectory) -> None:
-    """Give a running host that has no lease the time to find the other hosts through `--join`. Blocks."""
+    """Wait for a running host without a lease to find the other hosts through `--join`. Blocks."""
     for _ in poll(DISCOVERY_TIMEOUT_S, POLL_INTERVAL_S):
         if not lease_problem(directory):
             return

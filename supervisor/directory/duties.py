@@ -1,7 +1,7 @@
 """The duties that only some hosts perform: the scheduled backups and the PostgreSQL followers. No I/O.
 
-A folder and a connection string stay with their host, whose fact `host ID DUTY` tells the other hosts that it
-performs the duty.
+Backup folders and connection strings are local to a host. The fact `host ID DUTY` records in the cluster map
+that the host performs the duty.
 """
 
 from collections.abc import Collection, Iterator
@@ -33,7 +33,7 @@ class Duty:
         return f"host {self.host_id} {self.kind}"
 
     def replaces(self, other: "Duty") -> bool:
-        """Return whether this duty makes `other` dispensable."""
+        """Return whether this duty can replace `other`."""
         return self.kind == other.kind and (self.kind == BACKUPS or self.subject == other.subject)
 
     @property

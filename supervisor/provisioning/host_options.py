@@ -131,7 +131,8 @@ class HostOptions:
     def _with_current_address(self, config: ClusterConfig) -> ClusterConfig:
         """Replace a detected address that the host no longer has.
 
-        Without a replacement, the other hosts use the address of `--bind`, or that of its connections.
+        If no new address is found, the other hosts use this host's `--bind` address, or the source address of
+        its connections.
         """
         from pycluster.cluster.view import WILDCARD_HOSTS
         from pycluster.supervisor.provisioning.joining import JoinTarget

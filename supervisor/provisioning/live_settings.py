@@ -164,7 +164,7 @@ def apply_to_running_nodes(
 
 
 def _startup_inputs(config: ClusterConfig, plan: NodePlan) -> object:
-    """Return what determines a node's announced address and its sockets, which it only gets at startup."""
+    """Return the startup-only options that determine a node's announced address and its sockets."""
     port = plan.plain_port
     return config.public_host, config.memcached_databases(port), port in config.redis_ports
 
@@ -176,7 +176,7 @@ def _describe_silence(reason: str) -> str:
 def _with_changes(
     known: NodeProgress, before: ClusterConfig, after: ClusterConfig, plan: NodePlan, dropped: Collection[str]
 ) -> NodeProgress:
-    """Add a change to the pending names. A node before release 0.6.0 cannot determine them itself."""
+    """Add a change to the pending settings, for a node before release 0.6.0, which does not track them."""
     names = [*changed_settings(before, after, plan, dropped)]
     if users := users_in_setting_names(dropped):
         names = [name for name in names if name != USERS] + [USER_SETTING_PREFIX + name for name in users]

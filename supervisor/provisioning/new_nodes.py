@@ -112,8 +112,8 @@ class AddNodesOptions:
 def plan_missing_shards(config: ClusterConfig, cluster_map: ClusterMap) -> list[NodePlan]:
     """Plan a shard for each of this host's ports that has none, and one for slots that no shard can take.
 
-    Each gets only the replicas that must acknowledge its writes, and none if automatic placement can start
-    them on other hosts. Raises `InputError`.
+    A new shard gets only the replicas that must acknowledge its writes. It gets none if automatic placement
+    can start them on other hosts. Raises `InputError`.
     """
     gaps = KeyspaceGaps.find(config, cluster_map.shards)
     ports = [*gaps.ports, *([0] if gaps.slots and not slot_recipients(cluster_map) else [])]

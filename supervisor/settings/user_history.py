@@ -1,4 +1,4 @@
-"""Distinguishes changed password and user options of a start from outdated ones. No I/O.
+"""Decides whether a start's password and user options are new changes or outdated values. No I/O.
 
 A service manager passes the same options at every start, while the cluster's users can also change in other
 ways. A start therefore applies only what differs from the host's previous start, as in a three-way merge.

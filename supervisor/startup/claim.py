@@ -331,7 +331,7 @@ def _resume_cluster(
     check_ports(directory, config)
     config = without_weak_secrets(directory, before, config, takes_guests=up_options.hosts.takes_guests)
     if new_history is not None:
-        # Before the config, so that a crash cannot leave a changed user on this host only.
+        # Write the history before the config, so that a crash cannot leave a changed user on this host only.
         store_user_history(directory, new_history)
     dropped = drop_node_overrides(directory, before, up_options.settings_for)
     outcome = ApplyResult()

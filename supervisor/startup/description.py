@@ -47,7 +47,7 @@ def review_start(
     new_shards, wanted = {*after.plain_ports} - {*before.plain_ports}, describe_ports(after)
     deferred = {port for port in after.held_ports if shard_port(wanted, port) in new_shards}
     if (previous := start.last.stated) is not None:
-        # A command that omits a closed port is no longer outdated if it names the port again.
+        # Forget a closed port once the command omits it, so that a later command can open it again.
         kept = {
             name: value
             for name, value in previous.items()

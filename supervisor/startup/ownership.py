@@ -1,4 +1,4 @@
-"""Keeps a cluster directory usable when root, or another user than its owner, starts the cluster."""
+"""Keeps a cluster directory usable when root or any user other than its owner starts the cluster."""
 
 import os
 import pwd
@@ -50,7 +50,7 @@ class StartNeeds:
     pid_file: str = ""
 
     def including_stored(self, directory: ClusterDirectory) -> Self:
-        """Add the stored options. A running supervisor needs no check of those, or of its ports."""
+        """Add the stored options. If a supervisor is running, its options and ports need no check."""
         if (config := directory.load_config()) is None:
             return self
         if is_supervised(directory):

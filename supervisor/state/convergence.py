@@ -115,7 +115,7 @@ async def wait_for_lease_renewal(directory: ClusterDirectory) -> None:
 async def has_quorum(directory: ClusterDirectory, *, timeout_s: float) -> bool:
     """Return whether a quorum renews this host's lease in time, or the host needs no lease.
 
-    A valid lease proves nothing, because it outlives the voters that granted it.
+    A valid lease does not prove a quorum, because it stays valid after its voters have failed.
 
     Raises:
         OSError: the lease page cannot be read.

@@ -82,7 +82,7 @@ class CompressionSync:
         config, entries = self._tree.config, {}
         is_local = config.resolved.source(COMPRESSION_SETTING) is Source.HOST
         if config.bus_port and is_local and is_compression_on(config.settings):
-            # A cluster-wide value would otherwise replace the values that clients have set at ports.
+            # Commit the clients' per-port values again, or the cluster-wide value would replace them.
             at_ports = entries_for_settings(config.common, [COMPRESSION_SETTING])
             entries = {COMPRESSION_SETTING: "yes", **{name: config.common[name].value for name in at_ports}}
         for plan in config.active_nodes:

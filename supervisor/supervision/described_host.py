@@ -31,7 +31,7 @@ from pycluster.supervisor.supervision.reconfiguration import Reconfiguration
 log = logging.getLogger(__name__)
 
 TURN_TIMEOUT_S = 45.0
-"""How long a host waits for the hosts before it, which restart their bus and nodes first."""
+"""How long a host waits for the hosts that precede it in the map to restart their bus and nodes."""
 
 
 @attrs.frozen
@@ -65,7 +65,7 @@ class DescribedHost:
         )
 
     async def apply(self, facts: Facts) -> list[str]:
-        """Make this host match `facts`, and return what it still lacks. Raises `SupervisorError`."""
+        """Apply `facts` to this host, and return the remaining differences. Raises `SupervisorError`."""
         schedule, follower = self._duties()
         if schedule.folder and (wanted_schedule := schedule_with(schedule, facts)) != schedule:
             log.info("cluster-wide change: %s", wanted_schedule)
@@ -101,7 +101,8 @@ class DescribedHost:
         obstacles = port_obstacles(config, facts, state.committed_map)
         facts = without_ports(facts, obstacles)
         if bus_startup_settings(with_port_facts(config, facts)) != bus_startup_settings(config):
-            # The hosts take turns, so that the cluster keeps its quorum and each shard its replicas.
+            # Hosts apply the change one at a time, so that the quorum and each shard's replicas stay
+            # available.
             versions = (each.version for name, each in config.common.items() if name.startswith(FACT_PREFIX))
             since = max(versions, default=1) - 1
             await wait_for_hosts(directory, since, timeout_s=TURN_TIMEOUT_S, before_host=state.host_id)

@@ -174,7 +174,8 @@ class DescriptionSync:
             result = cluster | facts
             return ChangeSettings(since=settings.version, given=as_entries(facts))
 
-        # Only hosts of an earlier release reject facts. Once those are gone, a quorum suffices.
+        # Only hosts of an earlier release reject facts. Once a fact has been committed, there are no such
+        # hosts, so validation is skipped.
         is_enabled = bool(committed_facts(state.committed_map.settings))
         since = commit_cluster_settings(directory, build_change, validates=not is_enabled)
         record = self._record if self._start is None else self._start.completed(own, result)
@@ -199,7 +200,8 @@ class DescriptionSync:
         return {name: value for name, value in facts.items() if cluster.get(name) != value}
 
     async def _apply(self) -> None:
-        # A host that has not compared its facts with the cluster's may have the ones that must prevail.
+        # Apply nothing before this host has compared its facts with the cluster's, because its own values may
+        # take precedence.
         if self._settings.version < self._committed_version or self._record.stated is None:
             return
         facts, error = self._wanted(), ""

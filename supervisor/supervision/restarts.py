@@ -147,7 +147,7 @@ class NodeRestarter:
         return state is None or node.name in unreplicated_primaries(state)
 
     async def _wait_until_promotable(self, node: Child) -> bool:
-        """Wait until a replica has the indexes and settings to take over. Return whether that took waiting.
+        """Wait until a replica has the indexes and settings to take over. Return whether a wait was needed.
 
         If the replicas only refuse writes, the node does not switch over, and restarts from its files.
         """

@@ -1,4 +1,4 @@
-"""Reconciles this host's nodes with its settings, and those with the cluster map."""
+"""Applies the cluster map's settings to this host, and this host's settings to its nodes."""
 
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
@@ -148,7 +148,7 @@ class SettingsSync:
     async def report(self, since: int, other_problem: str) -> HostSettingsReport:
         """Return the applied versions, after a short wait for settings newer than version `since`.
 
-        `other_problem` is why this host lacks entries that are not settings of its nodes, if it does.
+        `other_problem` is the reason, if any, why this host has not applied entries other than node settings.
         """
         with trio.move_on_after(REPORT_TIMEOUT_S):
             await self.wait_for_version(since + 1)
@@ -161,7 +161,7 @@ class SettingsSync:
         return HostSettingsReport(version=self._version, problem=problem, nodes=nodes)
 
     def _import_pending_names(self) -> None:
-        """Take over the file in which a supervisor of release 0.5.0 has listed the names that nodes lack."""
+        """Migrate the file in which a supervisor of release 0.5.0 listed the nodes' pending settings."""
         path = self._directory.path / "unapplied-settings.json"
         for fields in read_record(path).values():
             if identity := ProcessIdentity.from_record(fields):
@@ -241,7 +241,7 @@ class SettingsSync:
             self._on_change(before, after)
             await trio.to_thread.run_sync(self._directory.write_config, after)
         except BaseException:
-            # Without a version, this config does not revert the nodes.
+            # Clear the version, so that restoring the old config does not revert the nodes' settings.
             self._tree.apply_config(attrs.evolve(before, common_version=None))
             raise
         with trio.move_on_after(PROXY_TIMEOUT_S):

@@ -20,7 +20,7 @@ SEPARATORS = ":/|._ {}-"
 SHARED_NAMES_MIN = 5
 """A token is shared if at least this many names have it."""
 VOCABULARY_MAX = 32
-"""More different tokens at one position suggest identifiers, such as user names."""
+"""With more distinct tokens than this at one position, they are probably identifiers, such as user names."""
 VERSIONS_MAX = 3
 """Up to this many different tokens with digits at one position are literal, as in `:1:` or `s3:`."""
 OUTLIER_FACTOR = 10
@@ -29,7 +29,7 @@ SIGNIFICANT_NAMES_SHARE = 0.005
 NUMBERED_STEM_SHARE_MIN = 0.02
 """The share of a position's identifiers that must have the same stem, as `user1` and `user2` do."""
 STEM_SHARE_MIN = 0.2
-"""The same for a stem that letters can follow. It is higher, because many words start alike."""
+"""The required share if letters can follow the stem. It is higher, because many words share a prefix."""
 DEPTH_MAX = 32
 
 _TOKEN = re.compile(f"[^{SEPARATORS}]*[{SEPARATORS}]|[^{SEPARATORS}]+")

@@ -17,7 +17,7 @@ from pycluster.supervisor.usage.estimates import PortSamples, WeightedRows, memo
 from pycluster.supervisor.usage.node_sampler import NAME_BYTES_MAX, NodeSample, NodeSampler, Source
 
 STANDARD_ERROR_MAX = 0.008
-"""Keeps a share within 3 points with near certainty."""
+"""This standard error keeps an estimated share within 3 percentage points with near certainty."""
 KEY_ROWS_MIN = round((0.5 / STANDARD_ERROR_MAX) ** 2)
 """The number of random keys that gives this standard error."""
 UNEXPLAINED_SHARE_MAX = 0.03
@@ -160,7 +160,7 @@ class PortSampler:
     async def _sample_memory(self, node: SampledNode) -> None:
         step_bytes = self._step_bytes(self._budget.examined_keys)
         sample = await self._random_keys(node, self._budget.examined_keys, step_bytes=step_bytes)
-        # If the deadline cut this sample short, the random keys may be the better one.
+        # If the deadline truncated this sample, the sample of random keys may be more accurate.
         if sample.examined > len(node.keys.rows):
             rows = WeightedRows(sample.rows, sample.node_keys / sample.examined, step_bytes)
             node.memory = _with_largest(node, rows)

@@ -34,7 +34,7 @@ TOLERANCE = 0.03
 UNHURRIED = ("--time", "100")
 """Keeps a slow machine from cutting the samples short."""
 SMALL_BUDGET = Budget(keys=8_192, examined_keys=16_384, time_s=100)
-"""Makes a few ten thousand keys take the path of a port with millions."""
+"""A small budget, so that tens of thousands of keys are sampled in the same way as millions."""
 HTML_PREFIX = "<img\tsrc=x\tonerror=alert`x`>"
 
 
@@ -145,7 +145,7 @@ def test_estimates_are_within_three_points_of_an_exact_count(deployment: Deploym
         for budget in (Budget(time_s=100), SMALL_BUDGET):
             exact.assert_close(deployment.collect(budget)[1].to_plain())
 
-        # Now 1 % of the keys hold most of the memory. They are more than a node tracks as its largest keys.
+        # Now 1 % of the keys hold most of the memory. They outnumber the largest keys that a node tracks.
         pages = [("SET", f"page:{number}", "x" * rng.randrange(20_000, 60_000)) for number in range(250)]
         exact.store(django, "page:*", pages)
         members = [f"{number:0100}" for number in range(300)]

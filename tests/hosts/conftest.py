@@ -52,7 +52,7 @@ def runbook(
     lan: Lan, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
 ) -> Iterator[Runbook]:
     """Four hosts that have not been started, for the procedures of the guides."""
-    # With the name of the test, the paths would be too long for Unix sockets.
+    # Omit the test's name, which would make the paths too long for Unix sockets.
     folder = request.node.stash[LOG_FOLDER] = tmp_path_factory.mktemp("runbook")
     yield Runbook(lan, folder)
     for machine in lan.machines:

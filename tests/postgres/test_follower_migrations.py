@@ -1,4 +1,4 @@
-"""Migrations beside long transactions, renamed tables, and a publication that makes updates fail."""
+"""Migrations during long transactions, renamed tables, and a publication that makes updates fail."""
 
 import contextlib
 
@@ -61,7 +61,7 @@ def test_transaction_that_spans_the_switch_of_slots_delays_only_the_new_table(da
     order, event = CachedQuery(database, user_id=1).warm(), CachedQuery(database, "events", id=11)
     waits_for = "SELECT 1 FROM pg_stat_activity WHERE %s = ANY (pg_blocking_pids(pid))"
     with contextlib.ExitStack() as stack:
-        # A slot waits for the open transactions twice, and then starts beside any later ones.
+        # Creating a slot waits twice for the open transactions. Later transactions do not delay it.
         first = stack.enter_context(long_transaction(database))
         database.execute(NEW_PARTITION)
         wait_until(lambda: database.execute(waits_for, first.info.backend_pid), "the first wait")

@@ -1,4 +1,4 @@
-"""Callers that wait for another caller's load while they hold what that load needs."""
+"""Callers that wait for another caller's load while holding a connection or lock that the loader needs."""
 
 import sys
 import threading

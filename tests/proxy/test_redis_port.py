@@ -296,7 +296,7 @@ def test_new_password_applies_to_a_client_that_connects_at_once(port: int, first
     with Wire(port) as old:
         assert call(old, "CONFIG SET requirepass secret") == b"+OK\r\n"
         try:
-            # The proxy now has a recent answer that no login is needed.
+            # The proxy has now cached the node's reply that no login is needed.
             with Wire(port) as new:
                 replies = [call(new, line) for line in (first, "GET k", "AUTH secret", "DBSIZE")]
             assert [reply.split()[0] for reply in replies] == [b"-NOAUTH", b"-NOAUTH", b"+OK", b":0"]

@@ -82,7 +82,7 @@ class Invariants:
             self._check_settings(cluster_map)
 
     def _lacks_only_log(self, first: ClusterMap, second: ClusterMap) -> bool:
-        """Whether one map is the other one after an older host has relayed it."""
+        """Whether the maps differ only in the fields that an older host drops when it relays a map."""
         is_stripped = first == without_failover_log(second) or second == without_failover_log(first)
         return is_stripped and self.may_drop_log
 

@@ -110,7 +110,9 @@ class RestoreChecks:
             self.accepts_evictions = True
 
     def confirm_users(self, users: Sequence[str], existing: Sequence[str]) -> None:
-        """State which access the ACL lines `users` give back, and ask an interactive user to confirm it."""
+        """Report the access that the ACL lines `users` would restore, and prompt an interactive user to
+        confirm.
+        """
         if not (changes := describe_user_changes(users, existing)):
             return
         if self._plan.dry_run:

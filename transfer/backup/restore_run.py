@@ -276,8 +276,8 @@ class RestoreRun:
             self._report(f"{reason}, so --missing or --replace will be needed")
         names, definitions = list[str](), Definitions()
         if plan.slots_of(data) != ALL_SLOTS:
-            # The remaining shards have newer functions and indexes than the backup. Indexes spread by
-            # themselves.
+            # The remaining shards have newer functions and indexes than the backup. Indexes propagate
+            # automatically.
             data = attrs.evolve(data, functions=functions_missing_on_some_primaries(client))
             names = [*data.functions]
         elif not plan.patterns:

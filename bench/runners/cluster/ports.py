@@ -44,7 +44,7 @@ SHARDED_NODES, REDIS_PORT_NODES = 6, 2
 LEAD_IN_S = 0.5
 """Unmeasured load before each lap, during which the scheduler and the proxy adapt to the load."""
 LAG_MAX_S = 60.0
-"""Long enough that a server which cannot sustain the rate gets a lower throughput, and sheds nothing."""
+"""A high limit, so that an overloaded server shows a lower throughput instead of skipped operations."""
 STARTUP_S = 5.0
 """A new cluster is still busy for a few seconds after its replicas have connected."""
 MEMORY_HOLDER_NAME = "memory-keeper"

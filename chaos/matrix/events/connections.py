@@ -49,7 +49,7 @@ def exhaust_descriptors(stage: Stage) -> None:
             for identity in PROCESSES[kind](stage.deployment):
                 if identity is None:
                     raise NotCarriedOutError(f"a {kind} is not running")
-                # A connected client of the proxy has a claim on a second descriptor.
+                # The proxy reserves a second descriptor for each connected client.
                 limit = 2 * psutil.Process(identity.pid).num_fds() + SPARE_DESCRIPTORS
                 _set_file_limit(stack, identity.pid, limit)
 

@@ -63,7 +63,7 @@ def fail_over_database(stage: Stage) -> None:
 
 
 def migrate_database(stage: Stage) -> None:
-    """Replace a partition beside a long transaction, and then a table of a followed schema."""
+    """Replace a partition during a long transaction, and then a table of a followed schema."""
     with closing(stage.deployment.database.connect()) as connection, connection.transaction():
         connection.execute("SELECT pg_current_xact_id()")
         for workload in _workloads(stage):

@@ -44,7 +44,7 @@ class Workload(ABC):
     """The only events to run with, for an expensive workload whose result does not depend on the event."""
     needs_postgres: ClassVar[bool] = False
     needs_full_cache: ClassVar[bool] = False
-    """Whether the workload runs in the events with a `Profile.is_full_cache`, and in no others."""
+    """Whether the workload runs only in the events whose profile has `is_full_cache`."""
     pause_s: ClassVar[float] = 0.4
     """The mean pause between steps."""
 

@@ -1,6 +1,6 @@
 """Detects whether a caller may hold a database connection or lock. It needs no ``Database``.
 
-Only a library that shows its connections can rule that out, so any other imported driver counts as holding.
+If an imported driver does not expose its connections, every caller is assumed to hold one.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def may_hold_connection() -> bool:
 
 @contextlib.contextmanager
 def running_loader() -> Iterator[None]:
-    """Run a loader. Until it ends, the connections that it takes are known not to be another caller's."""
+    """Run a loader, and attribute the connections that it checks out to that loader until it returns."""
     outer, loader = _own_loader.get(), object()
     if outer in _running_loaders:
         yield

@@ -152,7 +152,7 @@ class LoadAndStore(Lookup):
         next(iter(request.databases)).install_hooks(Feature.LOADS)
         # Inner calls wait for the follower only if the value ends up in the cache, here or in an outer load.
         flight.has_stale_inputs = renewal is None and not is_in_load()
-        # A call without checks may lack them because it does not know yet which tables the names mean.
+        # A call may have no checks only because its table names are not resolved yet.
         resolves = renewal is not None or not request.tags.checks
         known = [one for one in request.dependencies if resolves and one.tracker.subscription is not None]
         load = Load((one.selection.table for one in known), request.loader_name, known if renewal else ())
@@ -246,7 +246,7 @@ class LoadAndStore(Lookup):
     ) -> Steps[None]:
         """Release the load lock and notify the waiters."""
         if flight.is_private or flight.has_other_tables:
-            # If no load of the value can be stored, its waiters must not take turns.
+            # If the value can never be stored, let the waiters load concurrently instead of in sequence.
             message = NO_RESULT_MESSAGE if request.source is None else UNSHAREABLE_ERROR_MESSAGE
         try:
             steps = self.load_locks.release(claim, message, request.tags.read_commands)

@@ -40,11 +40,11 @@ class Patience:
         return min(wait_ms, self._interval_ms - (self._monotonic_ms() - self._started_ms) % self._interval_ms)
 
     def should_load(self, loader_count: int) -> bool:
-        """Return whether the caller should load, although so many other callers are already loading."""
+        """Return whether the caller should start its own load while ``loader_count`` loads are running."""
         intervals = (self._monotonic_ms() - self._started_ms) // self._interval_ms
         return intervals >= max(1, loader_count.bit_length()) and self._may_block()
 
     def _may_block(self) -> bool:
-        # A waiting caller acquires nothing, so one negative answer is final.
+        # A waiting caller cannot acquire a connection, so a negative result stays valid.
         self._may_hold = self._may_hold and self._may_hold_connection()
         return self._may_hold

@@ -90,7 +90,7 @@ class InFlightLoad:
             return None
         if databases and self.has_stale_inputs and is_in_load():
             return None
-        # A listing is only a guess at the dependencies of the value that the leader has found.
+        # A listing may differ from the actual dependencies of the leader's value.
         is_verified = started_at <= self.verified_at and tags == self.verified_tags and not tags.listing
         return self.outcome if is_verified or started_at <= self.loaded_at else None
 

@@ -1,7 +1,7 @@
 """Measures staleness: runs the loader on a share of the hits, and compares its result with the cached value.
 
-A difference counts only if the loader repeats its result, and the cached value is still valid after the
-follower has applied every commit that the loader can have seen.
+A hit counts as stale only under two conditions. The loader must return the same result twice. The cached
+value must also remain valid after the follower has applied every commit that the loader may have read.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def validate_share(share: float) -> float:
 
 
 class HitVerifier:
-    """Verifies the hits of one cache. It raises none of the errors of a loader or the cluster.
+    """Verifies the hits of one cache. Errors of the loader and the cluster do not propagate.
 
     Args:
         read_through: The cache's read-through steps.
@@ -78,7 +78,7 @@ class HitVerifier:
 
     def is_sampled(self) -> bool:
         """Return whether to verify the hits of a call that starts now."""
-        # The statements of a verification would count as those of an enclosing load that is to be stored.
+        # Skip verification inside a regular load, which would record the statements as its own.
         return random.random() < self._share and all(type(one) is _VerifyingLoad for one in enclosing_loads())
 
     def verify(self, request: CacheRequest, seen: ReadResult) -> Steps[Result | None]:

@@ -178,7 +178,8 @@ def plan_key_checks(
 ) -> tuple[PartitionCheck, ...]:
     """Return the checks of these tag keys.
 
-    A loader's statement reads the database itself, so with ``is_for_loader`` its load is no barrier.
+    With ``is_for_loader``, the start of the load is not a barrier, because the loader's statement reads the
+    database directly.
     """
     tags = [key[len(subscription.prefixes[index]) :] for index, group in keys.items() for key in group]
     names = [tag.removesuffix(b":*").decode(errors="replace") for tag in tags]

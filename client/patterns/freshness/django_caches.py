@@ -21,7 +21,7 @@ _watched: set[type] = set()
 
 
 def watch_backends() -> int:
-    """Wrap the reads of each backend class that the application has imported. Return the number of those."""
+    """Wrap the read methods of each imported backend class. Return the number of classes."""
     base = getattr(sys.modules.get("django.core.cache.backends.base"), "BaseCache", None)
     backends = [] if base is None else base.__subclasses__()
     for backend in backends:

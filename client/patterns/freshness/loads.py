@@ -25,16 +25,16 @@ _PLUMBING: Final = tuple(
         *sys.stdlib_module_names,
     )
 )
-"""The packages that only pass a query or a cached call along."""
+"""The packages that only forward a query or a cached call."""
 _has_warned = False
 
 running_loads: ContextVar[tuple[Load, ...]] = ContextVar("running_loads", default=())
 """The caller's loads, outermost first. Tasks that a loader starts inherit them."""
 process_loads: Final[set[Load]] = set()
-"""The running loads of all threads and tasks. While there are none, a hit skips its checks for them."""
+"""The running loads of all threads and tasks. If it is empty, a hit skips the checks for enclosing loads."""
 
 THREAD_ATTRIBUTE: Final = "_pycluster_loads"
-"""The attribute of a thread that holds the loads which have started it, or its current job."""
+"""The name of the thread attribute that holds the loads which started the thread or its current job."""
 spawning_loads: ContextVar[Sequence[Load]] = ContextVar("spawning_loads", default=())
 """The loads that have spawned the calling greenlet."""
 
@@ -160,13 +160,15 @@ def calling_line() -> str:
 
 
 def may_work_for_other_thread() -> bool:
-    """Return whether another thread or greenlet runs a load with declared rows that the caller lacks."""
+    """Return whether another thread or greenlet runs a load that has declared rows and is not in the caller's
+    context.
+    """
     own, thread_id = running_loads.get(), None if "gevent" in sys.modules else threading.get_ident()
     return any(one.declared and one.thread_id != thread_id and one not in own for one in process_loads.copy())
 
 
 def detached_loads() -> list[Load]:
-    """Return the running loads that the calling thread works for without their context."""
+    """Return the running loads that started the calling thread without passing on their context."""
     if not process_loads or running_loads.get():
         return []
     loads = getattr(threading.current_thread(), THREAD_ATTRIBUTE, ()) or spawning_loads.get()
@@ -174,7 +176,7 @@ def detached_loads() -> list[Load]:
 
 
 def enclosing_loads() -> Sequence[Load]:
-    """Return the loads that the caller works for, with or without their context."""
+    """Return the loads that enclose the caller, including detached loads."""
     return running_loads.get() or detached_loads()
 
 

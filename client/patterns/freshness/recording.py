@@ -39,12 +39,12 @@ ROW_TAGS_MAX: Final = 200
 INPUTS_MAX: Final = 1_000
 
 hidden_libraries: Final[list[str]] = []
-"""The problem of each imported library through which a loader could read unnoticed."""
+"""For each imported library whose reads cannot be tracked, the reason."""
 
 
 @attrs.frozen
 class Input:
-    """A value that an inner cached call has not loaded itself.
+    """A value that an inner cached call got from the cache or from another caller's load.
 
     Attributes:
         keys: The tags of its dependencies.
@@ -155,7 +155,7 @@ class Recording(Load):
         return None if self.problem else encoded
 
     def _inherit(self) -> Steps[None]:
-        """Add the inputs' tags. If an input is still valid, their current versions precede its rows."""
+        """Add the inputs' tags. A valid input's current versions were set before its rows were read."""
         pairs = ((key, index) for one in self._inputs for index, keys in one.keys.items() for key in keys)
         keys = group_keys(pairs)
         versions = yield from self.read_versions(keys, self.ttl_ms)

@@ -1,8 +1,8 @@
 """Resolves table names as a value's loader does, for applications with one schema per tenant.
 
-A hit runs no query, so it cannot know the loader's ``search_path``. If a name can mean several tables, a load
-stores what it meant under a second key, which later calls read first. That key is only a hint: a value is
-valid only for the tags that it was stored with, and each load verifies that those are the right ones.
+A hit runs no query, so it cannot know the loader's ``search_path``. If a name is ambiguous, a load stores the
+resolved table under a second key, which later calls read first. That key is only a hint. A value is valid
+only for the tags that it was stored with, and each load verifies those tags.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.steps import Send, Steps, read_request, write_request
 
 Resolution: TypeAlias = Mapping[str, Sequence[str]]
-"""The full names of the tables that each name in a value's dependencies means."""
+"""Maps each name in a value's dependencies to the full names of the tables that it resolves to."""
 
 HINT_TTL_MIN_MS: Final = 60_000
 
 
 def is_ambiguous(dependency: Dependency) -> bool:
-    """Return whether the dependency's table may be another one than in the follower's search path."""
+    """Return whether the loader may resolve the dependency's table differently from the follower."""
     tracker, name = dependency.tracker, dependency.selection.table
     subscription = tracker.subscription
     return subscription is not None and (name in subscription.ambiguous_names or name in tracker.moved_names)
 
 
 def has_no_default(dependency: Dependency) -> bool:
-    """Return whether only a load can show which table the dependency means."""
+    """Return whether the dependency's table can be resolved only by running the loader."""
     subscription, name = dependency.tracker.subscription, dependency.selection.table
     return subscription is not None and name not in subscription.tables_by_name and is_ambiguous(dependency)
 
@@ -65,7 +65,7 @@ def resolve(dependencies: Sequence[Dependency], resolution: Resolution) -> Itera
 
 
 def verify(dependencies: Sequence[Dependency], planned: Resolution | None, load: Load) -> bool:
-    """Return whether a load has read no other tables than those whose tags were checked.
+    """Return whether the checked tags cover every table that a load has read.
 
     ``planned`` is None if no name was ambiguous when the call started.
     """

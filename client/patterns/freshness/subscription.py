@@ -181,7 +181,7 @@ class Subscription:
             "source": self.source,
             "timeline": self.timeline,
             "partitions": self.partitions,
-            # Version 0.5.0 rejects additional fields, but only checks this one for being empty or zero.
+            # Version 0.5.0 rejects new fields. It tests this field only for truth, so its type can change.
             "replicas": self.replicas if any(self.replicas) else len(self.replicas),
             "dbname": self.dbname,
             "tables": sorted(tables, key=lambda table: str(table[0])),

@@ -57,12 +57,12 @@ class TransactionState(enum.IntEnum):
 
 
 class Feature(enum.Enum):
-    """A use of a database that needs its own hooks. ``AUTOMATIC`` needs those of all."""
+    """A feature that needs its own database hooks. ``AUTOMATIC`` needs the hooks of all features."""
 
     DATABASE = enum.auto()
     LOADS = enum.auto()
     THREADS = enum.auto()
-    """A cached call in one thread, while another runs a loader that may have started it."""
+    """A cached call in a thread that another thread's loader may have started."""
     AUTOMATIC = enum.auto()
 
 
@@ -172,7 +172,7 @@ class FreshnessTracker:
         return self.primary in ("", server)
 
     def poll_unless_followed(self, servers: Iterable[str]) -> Steps[None]:
-        """Poll if one of these primaries is not known to be followed, because it may just have restarted."""
+        """Poll if any of these primaries is unknown, because the followed server may just have restarted."""
         if not all(map(self.follows, servers)):
             yield from self.poll()
 
@@ -259,7 +259,7 @@ class FreshnessTracker:
         return all(self.is_fresh(lease_ms, barrier) for lease_ms in times_ms)
 
     def warn_once(self, message: str, detail: str = "") -> None:
-        """Log a warning, at most once a minute. ``detail`` is appended, and does not make it a new one."""
+        """Log a warning, at most once a minute. ``detail`` is appended, but ignored by the rate limit."""
         now_ns, last_ns = time.monotonic_ns(), self._warned_ns.get(message)
         if last_ns is None or now_ns - last_ns >= WARNING_INTERVAL_NS:
             if len(self._warned_ns) >= WARNINGS_MAX:

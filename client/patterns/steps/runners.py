@@ -75,7 +75,7 @@ class LoopRunner:
 
     def _start(self, function: Callable[[], Any]) -> None:
         if self._is_asyncio:
-            # The calling thread's context would make anyio take the task for part of that thread's scope.
+            # With the calling thread's context, anyio would treat the task as part of that thread's scope.
             contextvars.Context().run(asyncio.run_coroutine_threadsafe, function(), self._loop)
         else:
             import trio

@@ -64,15 +64,16 @@ pub const RETRIED_COMMAND: &[u8] = b"LINKRETRIED";
 pub const REJECT_COMMAND: &[u8] = b"LINKREJECT";
 /// Makes the node hold back its messages until another link has restored this link's subscriptions.
 pub const REPLACE_COMMAND: &[u8] = b"LINKREPLACE";
-/// `phase`: encloses the commands that restore subscriptions. [`CONTINUE_END`] is rejected if they may have missed a
-/// message, because the link did not have them already and the node was not holding back its messages for them.
+/// `phase`: encloses the commands that restore subscriptions. [`CONTINUE_END`] is rejected if a subscription
+/// may have missed a message. That is the case if it is new on this link, and the node was not holding back
+/// messages for it.
 pub const CONTINUE_COMMAND: &[u8] = b"LINKCONTINUE";
 pub const CONTINUE_BEGIN: &[u8] = b"BEGIN";
 /// Like [`CONTINUE_BEGIN`], but the proxy has so far discarded all messages of this link except keyspace events.
 pub const CONTINUE_BEGIN_HOME: &[u8] = b"HOME";
 pub const CONTINUE_END: &[u8] = b"END";
-/// Announces a planned step to a subscriber's link, and answers no request. A proxy of release 0.5.0, which can inherit
-/// such a link in a rollback, takes it for a transient rejection and reconnects.
+/// An unsolicited notice of a planned step on a subscriber's link. After a rollback, a proxy of release 0.5.0
+/// can inherit such a link. It treats the notice as a transient rejection and reconnects.
 pub const DEPARTURE_NOTICE: &[u8] = b"?TRYAGAIN the subscriptions are moving\r\n";
 /// The handshake option that precedes a number, which identifies the client of a subscription link on all nodes. On a
 /// dedicated link, it only requests [`DEPARTURE_NOTICE`].

@@ -15,7 +15,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The descriptors that no client may use.
 const RESERVED_FDS: u64 = 128;
-/// The most connections that may use the reserve while they wait to be refused or to authenticate.
+/// The maximum number of connections that may use the reserve while they wait to be refused or to
+/// authenticate.
 pub const UNADMITTED_MAX: u64 = 32;
 /// The part of the reserve for the cluster's own connections to a node. Further ones displace new clients.
 pub const OWN_CONNECTIONS_RESERVED: u64 = 32;
@@ -83,7 +84,7 @@ impl Budget {
         Self::current()
     }
 
-    /// Returns the budget that remains after a fixed expense.
+    /// Returns the budget minus a fixed number of descriptors.
     pub fn without(self, descriptors: u64) -> Self {
         Self(self.0.saturating_sub(descriptors))
     }
@@ -116,7 +117,8 @@ pub enum Accepted {
     Exhausted,
 }
 
-/// Accepts connections. It holds a spare descriptor, so that it can refuse a client even if there is no other.
+/// Accepts connections. It holds a spare descriptor, so that it can send a refusal even at the open file
+/// limit.
 #[derive(Debug, Default)]
 pub struct Acceptor {
     spare: Option<OwnedFd>,

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 /// The reserve is 1/16 of a machine's or cgroup's memory, up to [`RESERVE_BYTES_MAX`].
 const RESERVE_SHIFT: u32 = 4;
 const RESERVE_BYTES_MAX: u64 = 2 << 30;
-/// The buffers of a process may always take this much, and 1/32 of the memory that is left.
+/// The minimum allowance for a process's buffers. They may also always use 1/32 of the remaining memory.
 pub const BUFFER_BYTES_MIN: u64 = 4 << 20;
 const BUFFER_SHARE_SHIFT: u32 = 5;
 /// A connection with smaller buffers is not closed for lack of memory.

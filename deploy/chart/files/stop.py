@@ -64,7 +64,7 @@ class StatefulSet:
         return [each for each, pod in pods.items() if pod and is_terminating(pod) and is_ready(pod)]
 
     def is_awaited(self, ordinal: int) -> bool:
-        """Return whether a deleted pod is neither gone for good nor ready again."""
+        """Return whether a deleted pod is neither permanently removed nor ready again."""
         pod = self._pod(ordinal)
         return is_terminating(pod) or not is_ready(pod) if pod else ordinal < self.replicas()
 

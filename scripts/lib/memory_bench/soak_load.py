@@ -18,7 +18,7 @@ KINDS = (
 )
 BATCH_BYTES = 128 << 10
 BYTES_PER_COMMAND_MIN = 3_000
-"""A smaller command counts as this large in the pace, because it takes as much CPU time."""
+"""The minimum size that a command counts for in the pacing, because smaller ones take as much CPU time."""
 FILL_SPEEDUP = 4
 DELETED_SHARE = 0.05
 

@@ -42,7 +42,7 @@ def _time_both(primary: int, replica: int) -> tuple[float, float]:
 
 
 def _time_sync(primary: int, replica: int, *, copies: float) -> float:
-    """Return the seconds of a full sync if the replica's limit holds so many `copies` of the data."""
+    """Return the seconds that a full sync takes if the replica's limit is `copies` times the data's size."""
     used_bytes = info(primary)["used_memory"]
     run_command(replica, "CONFIG", "SET", "maxmemory", str(int(used_bytes * copies)))
     wait_until(lambda: info(replica)["used_memory_rss"] < used_bytes * 1.3, "the old data to be freed")

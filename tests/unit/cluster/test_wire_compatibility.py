@@ -1,4 +1,4 @@
-"""Messages and state files recorded from release 36cf50a3 decode, and encode again to the same bytes.
+"""Messages and state files recorded from release 0.3.0 decode, and encode again to the same bytes.
 
 Each sample sets every field, in nested records too, so a changed wire name or field order fails here. The
 bytes also feed the digests by which hosts compare their cluster maps. Never record the samples again: after

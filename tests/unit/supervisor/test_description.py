@@ -124,7 +124,7 @@ def test_start_changes_only_what_its_command_has_changed(tmp_path: Path) -> None
     )
     record.store(directory)
     assert LastStart.load(directory) == record
-    # The cluster has changed a, the command b, and both c.
+    # The cluster has changed `a`, the command has changed `b`, and both have changed `c`.
     current = {"a": "2", "b": "1", "c": "2"}
     start, outdated = StartFacts(last=record).review({"a": "1", "b": "3", "c": "3"}, current, current)
     assert (outdated, start.changed) == (["a", "c"], {"b": "3"})

@@ -188,7 +188,7 @@ fn dedicate(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Arg
 /// Begins or ends the check that restored subscriptions have missed no message.
 fn continue_subscriptions(core: &Core, session: &mut Session, reply: &mut Reply, phase: &[u8]) {
     if core.server.persistence.loading.is_active() && !core.server.imports_for(session) {
-        // The snapshot may list the subscriptions.
+        // The snapshot that is being loaded may list these subscriptions, so the check must wait.
         return halt(session, reply, &CommandError::from_static("TRYAGAIN the node is loading its data"));
     }
     if session.flags.contains(SessionFlags::HAS_MESSAGE_GAP) {

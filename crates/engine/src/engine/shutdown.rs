@@ -108,7 +108,7 @@ impl Engine {
         cancel_snapshot(keyspace, server, Purpose::Save);
         cancel_snapshot(keyspace, server, Purpose::Rewrite);
         let name = name.map_or_else(|| server.config.dbfilename.clone(), ToOwned::to_owned);
-        // The header lists the proxies' subscriptions only during this pause.
+        // The snapshot's header lists the proxies' subscriptions only if this pause is active.
         server.waiting.pauses.pause_writes(WritePause::FINAL_SAVE, keyspace);
         if let Err(error) = begin_save_as(keyspace, server, &name, PageCachePolicy::Keep) {
             self.resume_writes(WritePause::SHUTDOWN | WritePause::FINAL_SAVE)?;

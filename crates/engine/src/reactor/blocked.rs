@@ -112,7 +112,7 @@ fn serve_key(core: &mut Core, name: &KeyName) {
         ticket = waiter.ticket;
         let wanted = waiter.waited_for;
         if found == Some(wanted.value_type) || wanted.wake_on_delete {
-            // Epoll can report a push before the earlier EOF of a waiter. That event will cancel the wait.
+            // Epoll can report a push before a waiter's earlier EOF. The EOF event will cancel the wait.
             if core.server.clients.get(waiter.client).is_some_and(|client| has_hung_up(&client.socket)) {
                 continue;
             }

@@ -120,7 +120,7 @@ impl Reactor {
     }
 }
 
-/// Reports to a proxy that its remaining requests have not run. It could not retry a PUBLISH otherwise.
+/// Rejects a proxy's unexecuted requests, so that the proxy can safely retry a PUBLISH among them.
 fn reject_unexecuted_requests(client: &mut Client) {
     let session = &mut client.session;
     let has_ended = session

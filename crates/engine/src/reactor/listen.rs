@@ -96,7 +96,7 @@ impl Reactor {
     pub(super) fn accept(&mut self, core: &mut Core, index: usize) {
         for count in 0..ACCEPTS_PER_EVENT_MAX {
             if !Self::has_provisional_room(core) {
-                // The next batch usually settles the connections that this one has accepted.
+                // The next batch of events usually admits or refuses the connections that were just accepted.
                 if count == 0 {
                     self.pause_listener(index);
                 }

@@ -76,7 +76,8 @@ pub(crate) struct Reactor {
     acceptor: Acceptor,
     /// The indexes of the listeners that are not polled, because no further connection fits.
     paused_listeners: Vec<usize>,
-    /// The provisional connections, each with the monotonic time of its arrival. Some may have been settled.
+    /// The provisional connections with their monotonic arrival times. Some may already be admitted or
+    /// refused.
     provisional: Vec<(ClientKey, u64)>,
     /// Python's file descriptors. The iteration ends when one becomes readable.
     watched: Vec<RawFd>,

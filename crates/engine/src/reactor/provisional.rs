@@ -20,9 +20,10 @@ use super::connection::ConnectionClosed;
 use super::lookahead::Lookahead;
 use super::protocol::{Redis, WireProtocol};
 
-/// The most provisional connections, if the budget has unused descriptors for them.
+/// The maximum number of provisional connections, if the budget has unused descriptors for them.
 const PROVISIONAL_MAX: u64 = 1_024;
-/// How long a provisional connection may be silent, normally and while other connections wait in the backlog.
+/// The idle timeouts of a provisional connection: the normal one, and the one while the listen backlog is not
+/// empty.
 const SILENCE_US_MAX: u64 = 1_000_000;
 const CROWDED_SILENCE_US_MAX: u64 = 50_000;
 /// The time within which a provisional connection that has begun a handshake must be admitted.
@@ -76,7 +77,7 @@ impl Reactor {
         Ok(start + retained.start..start + retained.end)
     }
 
-    /// Admits or refuses the provisional connections whose time is up.
+    /// Admits or refuses the provisional connections whose timeout has expired.
     pub(super) fn settle_provisional(&mut self, core: &mut Core) {
         let (server, is_crowded) = (&mut core.server, !self.paused_listeners.is_empty());
         let silence_us = if is_crowded { CROWDED_SILENCE_US_MAX } else { SILENCE_US_MAX };
@@ -101,7 +102,8 @@ impl Reactor {
     }
 }
 
-/// RESP on a connection that may still be provisional. Any request but the cluster's own login needs a free place.
+/// RESP on a connection that may still be provisional. Every request except the cluster's own login is
+/// subject to the client limit.
 struct Screened;
 
 impl WireProtocol for Screened {

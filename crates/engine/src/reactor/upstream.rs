@@ -23,7 +23,7 @@ use super::{READ_BYTES_MAX, Reactor};
 const READS_PER_EVENT_MAX: usize = 8;
 /// The maximum size of one command, because offsets within a command are 32-bit.
 const COMMAND_BYTES_MAX: usize = u32::MAX as usize;
-/// The sizes of a command for which the input buffer is allocated at once.
+/// The range of command sizes for which the input buffer is preallocated.
 const RESERVED_BYTES: Range<u64> = ZERO_COPY_BYTES_MIN as u64..8 << 20;
 
 impl Reactor {
@@ -63,7 +63,7 @@ impl Reactor {
         let mut buffer = std::mem::take(&mut self.read_buffer);
         let mut result = Ok(0);
         for _ in 0..READS_PER_EVENT_MAX {
-            // A running script must not see the data change, and the stream needs all of the snapshot's data.
+            // Pause the stream during a script, which must stay atomic, and until the snapshot is loaded.
             if core.server.scripting.scripts.is_busy() || core.server.replication.is_loading_snapshot {
                 break;
             }

@@ -250,7 +250,7 @@ proptest! {
     }
 }
 
-/// The target from issue 3: at most 60 bytes of overhead per hash, in addition to its key, field names and
+/// Allows at most 60 bytes of overhead per hash, in addition to its key, field names and
 /// values.
 #[test]
 fn ten_field_hash_has_less_than_60_bytes_of_overhead() {

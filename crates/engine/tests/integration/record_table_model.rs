@@ -161,7 +161,7 @@ proptest! {
     }
 }
 
-/// The target from issue 3: at most 20 bytes of overhead per set member.
+/// Allows at most 20 bytes of overhead per set member.
 #[test]
 fn per_member_overhead_is_below_20_bytes_in_a_large_table() {
     let mut slabs = SlabAllocator::new();

@@ -32,7 +32,8 @@ impl Session {
                 ..limits.replica
             },
             ClientKind::Replica => limits.replica,
-            // The proxy applies the limit to each of its clients. It would take a closed link for a failure, and retry.
+            // The proxy applies the limit to each client itself. It would treat a closed link as a failure,
+            // and retry.
             _ if self.flags & (SessionFlags::PROXY_LINK | SessionFlags::DEDICATED_LINK)
                 == SessionFlags::PROXY_LINK =>
             {

@@ -117,8 +117,8 @@ impl ReplicaLink {
             && matches!(self.state, ReplicaState::Receiving | ReplicaState::Loading | ReplicaState::Online)
     }
 
-    /// Returns whether the receiver may keep its snapshot as a file, as tools and the replicas of Redis do. A
-    /// replica of pycluster, which alone announces the extended catalog, only loads it.
+    /// Returns whether the receiver may keep the snapshot as a file, as tools and Redis replicas do. A
+    /// pycluster replica only loads it, and is recognised by announcing the extended catalog.
     pub(crate) fn may_keep_snapshot(&self) -> bool {
         self.snapshot_only || !self.supports_extended_catalog
     }

@@ -398,7 +398,8 @@ fn free_some(keyspace: &mut Keyspace, server: &mut Server, evictor: &mut dyn Evi
     if keyspace.has_lazy_free_pending() {
         keyspace.free_step(LAZY_FREES_PER_STEP);
     } else if server.ownership.imports.has_slots_to_purge() {
-        // Slots that have just migrated away, or that a snapshot from before their migration contained.
+        // Purge slots that have just migrated away, or that were loaded from a snapshot older than their
+        // migration.
         server.purge_foreign_batch(keyspace);
     } else {
         return evictor.evict_one(keyspace, &mut server.rng).is_ok();

@@ -10,7 +10,8 @@ use super::memory::{counted_bytes, is_exceeded};
 use crate::clients::ReplicaState;
 use crate::server::Server;
 
-/// A primary counts as shrinking while it exceeds the limit by more than 1/64. Writes alone add less.
+/// A primary counts as shrinking while it exceeds the limit by more than 1/64. Ordinary writes cause a
+/// smaller excess.
 const SHRINKING_SHIFT: u32 = 6;
 
 /// Applies the smallest `maxmemory` of the shard's other nodes, or 0 for none. `smallest_node` is the name

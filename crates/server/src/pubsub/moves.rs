@@ -38,7 +38,8 @@ pub(crate) struct Move {
     pub cause: Cause,
     pub phase: Phase,
     pub missing: HashSet<u64>,
-    /// The subscriptions that have arrived during [`Phase::Expected`], when a rejection can still close their links.
+    /// The subscriptions that arrived during [`Phase::Expected`]. In that phase, a rejection can still close
+    /// their links.
     pub early: Vec<(u64, ClientKey)>,
     /// The subscribers also receive messages from other nodes, so [`MOVE_MARKER`] is announced.
     pub pauses_peers: bool,
@@ -60,7 +61,7 @@ pub(crate) struct Moves {
 }
 
 impl Moves {
-    /// Returns whether this node has held back its messages for a subscription since that left its previous link.
+    /// Returns whether this node has held back messages ever since the subscription left its previous link.
     pub(super) fn awaits(&self, session: &Session, kind: SubscriptionKind, name: &[u8]) -> bool {
         fingerprint(session, kind, name).is_some_and(|fingerprint| {
             self.incoming.iter().any(|each| {

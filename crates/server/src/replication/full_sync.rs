@@ -18,9 +18,9 @@ use super::snapshot_header::HeaderError;
 use super::sync_capacity::SyncCapacity;
 use crate::scripts::Libraries;
 
-/// This much of a snapshot includes its position and the primary's memory usage.
+/// The length of the snapshot prefix that contains the replication position and the primary's memory usage.
 const PREFIX_BYTES: usize = 4 << 10;
-/// While a second keyspace grows, the spare memory is measured after every so many bytes.
+/// The interval, in bytes, at which spare memory is measured while a second keyspace grows.
 const MEMORY_CHECK_BYTES: u64 = 8 << 20;
 
 /// An error while receiving a snapshot.
@@ -67,10 +67,10 @@ impl fmt::Display for FullSyncError {
     }
 }
 
-/// Where the snapshot goes.
+/// The destination of the incoming snapshot.
 #[derive(Debug)]
 enum Destination {
-    /// The start of the snapshot, which a file would need too.
+    /// Buffers the start of the snapshot, in case the destination turns out to be a file.
     Undecided(Vec<u8>),
     Memory,
     File(File),

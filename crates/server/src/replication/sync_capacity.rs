@@ -1,4 +1,4 @@
-//! Decides whether a replica receives a full sync into memory, beside its old data, or into a file.
+//! Decides whether a replica receives a full sync into a second keyspace or into a file.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,7 +9,7 @@ use pycluster_system::spare_memory::SpareMemory;
 
 /// Both copies together may exceed `maxmemory` by 1/32.
 const OVERSHOOT_SHIFT: u32 = 5;
-/// Old data up to this size is never worth a file.
+/// If the old data is at most this large, the snapshot is always received into memory.
 const NEGLIGIBLE_BYTES: u64 = 1 << 20;
 
 /// The memory and the directory that a replica has for a full sync.
@@ -25,7 +25,7 @@ pub(crate) struct SyncCapacity {
 }
 
 impl SyncCapacity {
-    /// Returns whether dropping the old data first would make a difference.
+    /// Returns whether the old data is large enough to justify receiving the snapshot into a file.
     pub(super) fn has_old_data(&self) -> bool {
         self.old_bytes > NEGLIGIBLE_BYTES.max(self.limit_bytes >> OVERSHOOT_SHIFT)
     }

@@ -13,7 +13,7 @@ use crate::replication::{ReplicationEvent, Tap};
 
 /// Bytes written between clock checks.
 const BYTES_PER_CLOCK_CHECK: usize = 16 << 10;
-/// Less than this is queued for a target that keeps up.
+/// The queue of a target that keeps up stays below this size.
 const HEALTHY_QUEUE_BYTES: u64 = 16 << 20;
 
 impl Core {

@@ -17,10 +17,11 @@ use crate::observe::LatencyEvent;
 
 /// The footprint is measured again after the process has grown by this much.
 const GROWTH_STEP_BYTES: u64 = 64 << 10;
-/// Cached pages may take what the data and its fragmentation leave of this excess. They fill the gaps between large
-/// values of varying sizes, which would otherwise cost a page fault for each page that is written.
+/// The margin above `maxmemory` that data, fragmentation and cached pages share. Cached pages fill the gaps
+/// between large values of varying sizes, which avoids a page fault for each page written.
 const CACHED_EXCESS: Margin = Margin { divisor: 14, bytes_min: 4 << 20 };
-/// The cached pages that are always allowed, and the time without commands after which a node keeps no more.
+/// The bytes of cached pages that are always allowed. After `IDLE_US` without commands, a node releases the
+/// rest.
 const CACHE_BYTES_MIN: u64 = 1 << 20;
 const IDLE_US: u64 = 500_000;
 /// The cached pages that one slice releases.
@@ -28,9 +29,10 @@ const RELEASE_SLICE_BYTES: u64 = 2 << 20;
 /// A round starts once the footprint exceeds the limit by `TOLERATED_EXCESS`, if it can reclaim `ROUND_GAIN`.
 const TOLERATED_EXCESS: Margin = Margin { divisor: 32, bytes_min: 2 << 20 };
 const ROUND_GAIN: Margin = Margin { divisor: 64, bytes_min: 1 << 20 };
-/// Growth by this many bytes earns a microsecond, and another for each percent of further excess.
+/// Growth by this many bytes adds a microsecond to the defragmentation budget, plus one for each percent of
+/// further excess.
 const GROWTH_BYTES_PER_US: u64 = 256;
-/// A slice pays this fraction of the earned time, but takes no longer than the eviction for a batch of requests.
+/// A slice uses this fraction of the time budget, up to the eviction time limit of a batch of requests.
 const EARNED_SLICE_DIVISOR: u64 = 4;
 const EARNED_SLICE_US_MAX: u64 = 5_000;
 /// The excess that defragmentation may leave before keys are evicted early.
@@ -109,7 +111,7 @@ pub(crate) struct Round {
     pub(crate) percent: u64,
     /// The earliest start of the next background slice.
     next_us: u64,
-    /// The time that growth has earned and no slice has used yet.
+    /// The unused time budget that the growth of the process has added.
     earned_us: u64,
     /// Whether MEMORY PURGE requested this round, which then runs regardless of the settings.
     is_forced: bool,
@@ -212,7 +214,7 @@ impl Core {
         self.keyspace.is_defragmenting()
     }
 
-    /// Starts a round if the settings or the limit call for one. Returns true if a round is in progress.
+    /// Starts a round if the settings or the limit require one. Returns true if a round is in progress.
     fn continue_or_begin_round(&mut self, footprint: Footprint) -> bool {
         let (settings, round) =
             (self.server.config.defragmentation, &mut self.server.memory.defragmentation.round);

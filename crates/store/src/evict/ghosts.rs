@@ -34,7 +34,8 @@ pub(super) struct Ghost {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct FlaggedGhost {
     pub(super) flags: u8,
-    /// Entries in the same bucket whose other flags differ, per entry whose other flags are equal.
+    /// The ratio of the bucket's entries whose other flags differ from this entry's to those whose other
+    /// flags match.
     pub(super) rarity: f64,
 }
 

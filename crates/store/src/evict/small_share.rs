@@ -38,7 +38,7 @@ pub(super) enum Miss {
 /// An adaptive share between [`SHARE_MIN`] and [`SHARE_MAX`].
 #[derive(Debug, Default)]
 pub(super) struct SmallShare {
-    /// The share that the misses call for, in addition to [`SHARE_MIN`].
+    /// The share above [`SHARE_MIN`] that the observed misses indicate.
     demand: f64,
 }
 

@@ -47,7 +47,7 @@ fn echo(call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Applies a record of moving subscriptions, unless it comes from the AOF. Returns whether it has.
+/// Applies a record of moving subscriptions, unless it comes from the AOF. Returns true if it was applied.
 fn apply_subscriptions_record(call: &mut Call<'_>) -> bool {
     let flags = call.session.flags;
     let is_applied = flags.intersects(SessionFlags::PRIMARY | SessionFlags::SLOT_IMPORT)

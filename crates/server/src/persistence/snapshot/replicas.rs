@@ -96,7 +96,7 @@ impl ReplicaSink {
                 Piece::Bytes(chunk) => {
                     let bytes = Arc::new(chunk.bytes);
                     self.send(clients, &bytes);
-                    // The checksum keeps pace with the copied bytes, so it lags only by shared strings.
+                    // Copied bytes are checksummed immediately. Only shared strings are deferred.
                     self.advance_checksum(bytes.len());
                 }
                 Piece::Shared(string) => {

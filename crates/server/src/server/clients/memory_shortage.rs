@@ -11,7 +11,7 @@ use pycluster_system::spare_memory::{BUFFER_BYTES_MIN, CLOSABLE_BUFFER_BYTES_MIN
 use crate::clients::{Client, SessionFlags};
 use crate::server::Server;
 
-/// The memory is measured again after the buffers have grown by 1/16 of what they may still take, because other
+/// The memory is measured again once the buffers have used 1/16 of their remaining allowance, because other
 /// processes allocate from the same memory.
 const GROWTH_SHIFT: u32 = 4;
 const GROWTH_BYTES_MIN: u64 = 1 << 20;
@@ -56,7 +56,7 @@ impl Server {
         self.memory.next_buffer_check_bytes = client_bytes + growth_bytes.max(GROWTH_BYTES_MIN);
     }
 
-    /// Backpressure: slows clients down to the pace at which the disk takes a snapshot's old values.
+    /// Backpressure: throttles clients to the rate at which a snapshot's old values are written to disk.
     fn wait_for_disk(&mut self) {
         for _ in 0..DISK_WAIT_MS_MAX {
             if self.persistence.snapshots.disk.pending_bytes() <= HEALTHY_DISK_QUEUE_BYTES {

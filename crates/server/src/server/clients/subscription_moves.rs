@@ -26,7 +26,7 @@ use crate::clients::{Session, SessionFlags, WritePause};
 use crate::pubsub::moves::{Cause, MOVE_MARKER, Move, Phase, fingerprint};
 use crate::server::Server;
 
-/// The flags that only the commands that subscribe and unsubscribe combine.
+/// Only the subscribe and unsubscribe commands have both of these flags.
 const SUBSCRIBE_FLAGS: Flags = Flags::PUBSUB.union(Flags::NOSCRIPT);
 /// How long a node waits for a proxy, which may be dead.
 const WAIT_US_MAX: u64 = 2_000_000;
@@ -34,7 +34,7 @@ const WAIT_US_MAX: u64 = 2_000_000;
 const RECORD_TTL_US: u64 = 5_000_000;
 /// How long a candidate keeps its record. The promotion cannot be abandoned while it waits for the voters' fsyncs.
 const CANDIDATE_TTL_US: u64 = 15_000_000;
-/// The longest move. A node that published again before the end of a move would cause a gap that no check detects.
+/// The maximum duration of a move. If a node resumed publishing during a move, the gap would be undetectable.
 const MOVE_US_MAX: u64 = RECORD_TTL_US + CANDIDATE_TTL_US + WAIT_US_MAX;
 const CLOSING: SessionFlags = SessionFlags::KILLED.union(SessionFlags::CLOSE_AFTER_REPLY);
 const HOLDS: WritePause = WritePause::MESSAGES.union(WritePause::EVENTS);
@@ -143,7 +143,8 @@ impl Server {
         }
     }
 
-    /// Drops the record of a switchover that has promoted another replica. It proves nothing in a later switchover.
+    /// Drops the record of a switchover that promoted another replica, so that a later switchover cannot rely
+    /// on it.
     pub(crate) fn drop_promotion_record(&mut self) {
         self.pubsub.moves.incoming.retain(|each| each.cause != Cause::Promotion);
         self.update_marker();
@@ -229,7 +230,8 @@ impl Server {
     ) -> bool {
         let pauses = self.waiting.pauses.writes;
         if session.flags.contains(SessionFlags::PROXY_LINK) && flags.contains(SUBSCRIBE_FLAGS) {
-            // The record has been written, so the change must be made on the node that takes over.
+            // The record of subscriptions has been sent, so further changes must go to the node that takes
+            // over.
             let is_exported =
                 |slot| self.ownership.export.as_ref().is_some_and(|export| export.includes(slot));
             return pauses.intersects(WritePause::SWITCHOVER | WritePause::SHUTDOWN | WritePause::FINAL_SAVE)

@@ -53,7 +53,7 @@ impl Core {
         self.server.replication.queue_event(ReplicationEvent::SnapshotReceived);
     }
 
-    /// Ends the history of the old data, and continues at the snapshot's position.
+    /// Discards the old data's replication history, and continues at the snapshot's position.
     fn adopt_position(&mut self, session: &mut Session, sync: &FullSync) {
         self.server.persistence.saves.is_sync_unsaved |= self.has_data();
         let Self { keyspace, server, .. } = self;
