@@ -11,7 +11,7 @@ use rustix::net::{self, AddressFamily, SocketType};
 
 use super::data::Data;
 use super::dice::Dice;
-use super::node_link::{Context, NodeLink};
+use super::node_link::{Context, Fault, NodeLink};
 use crate::NodeRoute;
 
 /// Slots migrate in this many ranges of equal size.
@@ -27,6 +27,7 @@ struct Node {
     links: Vec<NodeLink>,
     is_primary: bool,
     is_alive: bool,
+    fault: Option<Fault>,
     hung_until_us: u64,
     /// When the node listens again, or when a dead primary is replaced.
     recovery_us: u64,
@@ -81,6 +82,13 @@ impl Cluster {
         self.nodes.iter().map(route).collect()
     }
 
+    /// Closes the links of a shard's nodes, and sets the fault that their next links get.
+    pub(super) fn set_fault(&mut self, shard: usize, fault: Option<Fault>) {
+        for node in self.nodes.iter_mut().filter(|node| node.shard == shard) {
+            (node.fault, node.links) = (fault, Vec::new());
+        }
+    }
+
     /// Returns whether all nodes are running and have no open link.
     pub(super) fn is_idle(&self, now_us: u64) -> bool {
         self.is_healthy(now_us) && self.nodes.iter().all(|node| node.links.is_empty())
@@ -121,6 +129,7 @@ impl Cluster {
             let mut context = Context {
                 data: &mut self.data,
                 dice,
+                fault: node.fault,
                 now_us,
                 is_sharded: self.is_sharded,
                 slots: slots_of(&self.owners, node),
@@ -169,6 +178,7 @@ impl Cluster {
             links: Vec::new(),
             is_primary: true,
             is_alive: true,
+            fault: None,
             hung_until_us: 0,
             recovery_us: 0,
         });

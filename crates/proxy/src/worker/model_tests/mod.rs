@@ -14,6 +14,7 @@ mod node_link;
 mod peer;
 mod port;
 mod requests;
+mod scenarios;
 
 use std::panic::catch_unwind;
 use std::sync::atomic::Ordering::SeqCst;
@@ -35,18 +36,6 @@ const CLIENTS_MAX: usize = 6;
 const SETTLING_STEPS_MAX: usize = 20_000;
 /// The virtual clock starts in the year 2001.
 const START_US: u64 = 1_000_000_000_000_000;
-
-#[test]
-fn next_response_does_not_complete_a_failed_streamed_array() {
-    // With this seed, a shard fails before the last value of an `MGET` reply of 1 MB, and another request follows.
-    assert!(Simulation::new(1_348).run().successes_count > 0);
-}
-
-#[test]
-fn split_write_is_not_refused_if_only_one_shard_has_no_room() {
-    // With this seed, one node refuses the link for its part of an `MSET`.
-    assert!(Simulation::new(1_455).run().successes_count > 0);
-}
 
 #[test]
 fn each_request_gets_its_own_reply_or_a_closed_connection() {

@@ -17,10 +17,20 @@ use super::data::{Access, Data, Token, excerpt, numbers};
 use super::dice::Dice;
 use super::peer::Peer;
 
+/// A fault that a node shows on every link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// The node refuses the handshake at `maxclients`.
+    Full,
+    /// The node runs the requests that it has received, and closes the link without a reply.
+    LosesReplies,
+}
+
 /// The state of the link's node.
 pub(super) struct Context<'a> {
     pub data: &'a mut Data,
     pub dice: &'a mut Dice,
+    pub fault: Option<Fault>,
     pub now_us: u64,
     pub is_sharded: bool,
     /// Empty for a replica.
@@ -93,12 +103,15 @@ impl NodeLink {
             self.serve(node, &command);
             (start, budget) = (start + length, budget - 1);
         }
+        if node.fault == Some(Fault::LosesReplies) && start == input.len() {
+            return start == 0;
+        }
         self.peer.input = input;
         self.peer.input.drain(..start);
         if !self.is_halted && !node.slots.is_empty() && node.dice.one_in(8) {
             self.push_message(node);
         }
-        if node.now_us >= self.stalled_until_us {
+        if node.now_us >= self.stalled_until_us && node.fault != Some(Fault::LosesReplies) {
             self.peer.send(node.dice);
         }
         !self.is_halted || !self.peer.output.is_empty()
@@ -113,6 +126,10 @@ impl NodeLink {
     }
 
     fn serve(&mut self, node: &mut Context<'_>, command: &Command) {
+        if node.fault == Some(Fault::Full) {
+            self.is_halted = true;
+            return self.peer.output.extend(format!("-{MAX_CLIENTS_ERROR}\r\n").bytes());
+        }
         let is_setup = !self.has_handshake || command[0].starts_with(b"LINK");
         let weight = if is_setup { 8 } else { 1 };
         if node.dice.injects_fault(weight) {

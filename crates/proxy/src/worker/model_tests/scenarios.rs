@@ -1,0 +1,84 @@
+//! Scripted faults that few seeds produce. A seed's events change with the proxy, so a seed is no regression test.
+
+use std::io::{ErrorKind, Read, Write};
+use std::os::unix::net::UnixStream;
+
+use super::cluster::Cluster;
+use super::dice::Dice;
+use super::node_link::Fault;
+use super::port::Port;
+use super::{START_US, port_options};
+use crate::Purpose;
+
+const STEP_US: u64 = 10_000;
+/// These numbers of steps take more and less time than the port's timeout.
+const TIMEOUT_STEPS: usize = 700;
+const FEW_STEPS: usize = 50;
+
+/// One client of a cache port. With two shards, the hash tag 1 belongs to shard 0, and the tag 0 to shard 1.
+struct Scenario {
+    cluster: Cluster,
+    port: Port,
+    client: UnixStream,
+    dice: Dice,
+    now_us: u64,
+    is_closed: bool,
+}
+
+impl Scenario {
+    /// Connects the client, and then makes the last shard faulty.
+    fn new(shards_count: usize, fault: Fault) -> Self {
+        let cluster = Cluster::new(shards_count, true);
+        let port = Port::new(port_options(Purpose::Cache, true, false), cluster.routes(), START_US);
+        let client = port.connect();
+        client.set_nonblocking(true).unwrap();
+        let mut scenario =
+            Self { cluster, port, client, dice: Dice::new(0), now_us: START_US, is_closed: false };
+        assert_eq!(scenario.exchange("GET {1}:1:1:0\r\n", FEW_STEPS), "$6\r\n1:0:0:\r\n");
+        scenario.cluster.set_fault(shards_count - 1, Some(fault));
+        scenario.exchange("", FEW_STEPS);
+        scenario
+    }
+
+    /// Sends requests, and returns the bytes that arrive within `steps_count` steps.
+    fn exchange(&mut self, requests: &str, steps_count: usize) -> String {
+        self.client.write_all(requests.as_bytes()).unwrap();
+        let mut received = Vec::new();
+        for _ in 0..steps_count {
+            self.now_us += STEP_US;
+            self.port.step(self.now_us);
+            self.cluster.step(&mut self.dice, self.now_us);
+            let result = self.client.read_to_end(&mut received);
+            self.is_closed = !result.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        }
+        String::from_utf8(received).unwrap()
+    }
+}
+
+#[test]
+fn next_response_does_not_complete_a_failed_streamed_array() {
+    let mut scenario = Scenario::new(2, Fault::Full);
+    let received = scenario.exchange("MGET {1}:1:2:1000000 {0}:1:3:0\r\nQUIT\r\n", TIMEOUT_STEPS);
+    assert!(scenario.is_closed && received.starts_with("*2\r\n") && received.ends_with("xx\r\n"));
+}
+
+#[test]
+fn split_write_is_not_refused_if_only_one_shard_is_at_maxclients() {
+    let reply = Scenario::new(2, Fault::Full).exchange("MSET {1}:1:2:0 v {0}:1:3:0 v\r\n", TIMEOUT_STEPS);
+    assert!(reply.starts_with("-NOACK") && reply.contains("only on other shards"), "{reply}");
+}
+
+#[test]
+fn write_is_uncertain_if_the_reply_to_the_handshake_is_lost() {
+    let mut scenario = Scenario::new(1, Fault::LosesReplies);
+    let reply = scenario.exchange("GETSET {1}:1:2:0 v\r\n", TIMEOUT_STEPS);
+    assert!(scenario.cluster.data.executed.contains(&2) && reply.starts_with("-NOACK"), "{reply}");
+}
+
+#[test]
+fn message_is_published_once_if_the_reply_to_the_handshake_is_lost() {
+    let mut scenario = Scenario::new(1, Fault::LosesReplies);
+    assert_eq!(scenario.exchange("PUBLISH {1}:1:2:0 m\r\n", FEW_STEPS), "");
+    scenario.cluster.set_fault(0, None);
+    assert_eq!(scenario.exchange("", FEW_STEPS), ":2\r\n");
+}
