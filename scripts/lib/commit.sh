@@ -20,7 +20,9 @@ build_commit() {
         fi
     fi
     # Build with that commit's own scripts. Concurrent callers wait for a single build.
-    env --unset=PYCLUSTER_BUILD root="$commit_root" bash -c 'set -eu; source "$root/scripts/lib/venv.sh"; ensure_venv' ||
+    # They need pipefail to notice a failed build, and must not inherit this checkout's cargo profile.
+    env --unset=PYCLUSTER_BUILD --unset=SETUPTOOLS_RUST_CARGO_PROFILE root="$commit_root" \
+        bash -c 'set -euo pipefail; source "$root/scripts/lib/venv.sh"; ensure_venv' ||
         fail "$commit_name cannot be built"
     rm -rf "$commit_root/target"
 }

@@ -31,10 +31,10 @@ def checkout(tmp_path: Path) -> Path:
     return root
 
 
-def build(root: Path, revision: str) -> subprocess.CompletedProcess[str]:
+def build(root: Path, revision: str, **variables: str) -> subprocess.CompletedProcess[str]:
     args = ["bash", "-c", BUILD, "bash", revision]
     return subprocess.run(
-        args, env={"PATH": "/usr/bin:/bin", "root": str(root)}, capture_output=True, text=True
+        args, env={"PATH": "/usr/bin:/bin", "root": str(root), **variables}, capture_output=True, text=True
     )
 
 
@@ -47,6 +47,24 @@ def test_each_commit_has_one_build_directory_across_worktrees(checkout: Path) ->
     git(checkout, "worktree", "add", "--quiet", "--detach", str(other))
     assert build(other, before).stdout.strip() == str(build_dir)
     assert not (other / "build").exists()
+
+
+def commit_build(checkout: Path, command: str) -> None:
+    (checkout / "scripts" / "lib" / "venv.sh").write_text(f"{VENV}ensure_venv() {{ {command}; }}\n")
+    git(checkout, "commit", "--quiet", "--all", "--message=third")
+
+
+def test_build_that_fails_within_a_pipeline_is_reported(checkout: Path) -> None:
+    commit_build(checkout, "false | cat")
+    result = build(checkout, "HEAD")
+    assert result.returncode == 2
+    assert result.stderr.endswith("cannot be built\n")
+
+
+def test_commit_is_built_without_the_callers_cargo_profile(checkout: Path) -> None:
+    commit_build(checkout, 'echo "${PYCLUSTER_BUILD:-}${SETUPTOOLS_RUST_CARGO_PROFILE:-release}" >&2')
+    result = build(checkout, "HEAD", PYCLUSTER_BUILD="quick", SETUPTOOLS_RUST_CARGO_PROFILE="quick")
+    assert result.stderr == "release\n"
 
 
 def test_unknown_revision_exits_with_status_2(checkout: Path) -> None:
