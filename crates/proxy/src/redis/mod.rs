@@ -29,7 +29,9 @@ use std::ops::Range;
 
 use pycluster_protocol::{CommandError, Entry, Flags, SubscriptionKind, is_http_request};
 use pycluster_resp::Args;
+use pycluster_resp::frames::error_text;
 use pycluster_resp::slot::SlotIndex;
+use pycluster_system::sockets::MAX_CLIENTS_ERROR;
 
 use super::backend::Backend;
 use super::client::{self, Client, Handled};
@@ -98,8 +100,14 @@ pub(crate) fn complete(
             | Completion::Watched(_)
             | Completion::Tracking(_)
     ) {
-        client.is_closing |=
-            operations.clone().any(|index| client.batch.reply(index).starts_with(b"-CLUSTERDOWN"));
+        // At `maxclients`, a subscriber keeps its other subscriptions, because it might not be able to reconnect.
+        let is_further_subscription = matches!(completion, Completion::Subscribed(..))
+            && client.subscriptions_mut().is_some_and(|it| it.names.iter().any(|names| !names.is_empty()));
+        let mut errors = operations.clone().filter_map(|index| error_text(client.batch.reply(index)));
+        client.is_closing |= errors.any(|error| {
+            error.starts_with(b"CLUSTERDOWN")
+                || (error == MAX_CLIENTS_ERROR.as_bytes() && !is_further_subscription)
+        });
     }
     match completion {
         Completion::Merge(merge) => merge::complete(client, backend, operations, &merge),

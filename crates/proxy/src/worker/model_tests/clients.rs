@@ -103,13 +103,7 @@ impl TestClient {
             let reply = &input[start..start + length];
             start += length;
             // The client gives up, because its later requests assume that every state change succeeds.
-            // A sharded port reports a failed subscription, and leaves the client connected without it.
-            let expected = self.generator.unanswered.front().map(|request| &request.expected);
-            let is_subscribing =
-                options.is_sharded && matches!(expected, Some(Expected::StateChange(":1\r\n")));
-            if (reply.starts_with(b"-WRONGPASS") || is_subscribing && reply.starts_with(b"-"))
-                && !self.is_strict
-            {
+            if reply.starts_with(b"-WRONGPASS") && !self.is_strict {
                 self.peer.has_eof = true;
                 return;
             }

@@ -27,7 +27,8 @@ struct Node {
     links: Vec<NodeLink>,
     is_primary: bool,
     is_alive: bool,
-    fault: Option<Fault>,
+    fault: Fault,
+    faulty_until_us: u64,
     hung_until_us: u64,
     /// When the node listens again, or when a dead primary is replaced.
     recovery_us: u64,
@@ -83,9 +84,9 @@ impl Cluster {
     }
 
     /// Closes the links of a shard's nodes, and sets the fault that their next links get.
-    pub(super) fn set_fault(&mut self, shard: usize, fault: Option<Fault>) {
+    pub(super) fn set_fault(&mut self, shard: usize, fault: Fault, until_us: u64) {
         for node in self.nodes.iter_mut().filter(|node| node.shard == shard) {
-            (node.fault, node.links) = (fault, Vec::new());
+            (node.fault, node.faulty_until_us, node.links) = (fault, until_us, Vec::new());
         }
     }
 
@@ -99,7 +100,7 @@ impl Cluster {
         !self.has_new_routes
             && self.nodes.iter().all(|node| {
                 node.listener.is_some()
-                    && now_us >= node.hung_until_us
+                    && now_us >= node.hung_until_us.max(node.faulty_until_us)
                     && node.links.iter().all(|link| now_us >= link.stalled_until_us)
             })
     }
@@ -129,7 +130,7 @@ impl Cluster {
             let mut context = Context {
                 data: &mut self.data,
                 dice,
-                fault: node.fault,
+                fault: (now_us < node.faulty_until_us).then_some(node.fault),
                 now_us,
                 is_sharded: self.is_sharded,
                 slots: slots_of(&self.owners, node),
@@ -144,7 +145,11 @@ impl Cluster {
         let index = dice.below(self.nodes.len());
         let (until_us, node) = (now_us + dice.delay_us(), &mut self.nodes[index]);
         let shard = node.shard;
-        match dice.below(5) {
+        match dice.below(6) {
+            5 => {
+                (node.links, node.faulty_until_us) = (Vec::new(), until_us);
+                node.fault = dice.pick(&[Fault::Full, Fault::LosesReplies]);
+            }
             0 => node.hung_until_us = until_us,
             1 => (node.listener, node.recovery_us) = (None, until_us),
             2 if node.is_primary && node.is_alive => {
@@ -178,7 +183,8 @@ impl Cluster {
             links: Vec::new(),
             is_primary: true,
             is_alive: true,
-            fault: None,
+            fault: Fault::Full,
+            faulty_until_us: 0,
             hung_until_us: 0,
             recovery_us: 0,
         });

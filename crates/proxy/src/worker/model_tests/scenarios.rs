@@ -35,7 +35,7 @@ impl Scenario {
         let mut scenario =
             Self { cluster, port, client, dice: Dice::new(0), now_us: START_US, is_closed: false };
         assert_eq!(scenario.exchange("GET {1}:1:1:0\r\n", FEW_STEPS), "$6\r\n1:0:0:\r\n");
-        scenario.cluster.set_fault(shards_count - 1, Some(fault));
+        scenario.cluster.set_fault(shards_count - 1, fault, u64::MAX);
         scenario.exchange("", FEW_STEPS);
         scenario
     }
@@ -69,6 +69,15 @@ fn split_write_is_not_refused_if_only_one_shard_is_at_maxclients() {
 }
 
 #[test]
+fn no_request_follows_a_state_change_that_fails_at_maxclients() {
+    for change in ["SELECT 1", "AUTH password", "WATCH {1}:1:2:0", "SUBSCRIBE channel:1"] {
+        let mut scenario = Scenario::new(1, Fault::Full);
+        let received = scenario.exchange(&format!("{change}\r\nQUIT\r\n"), TIMEOUT_STEPS);
+        assert_eq!((&received[..], scenario.is_closed), ("-ERR max number of clients reached\r\n", true));
+    }
+}
+
+#[test]
 fn write_is_uncertain_if_the_reply_to_the_handshake_is_lost() {
     let mut scenario = Scenario::new(1, Fault::LosesReplies);
     let reply = scenario.exchange("GETSET {1}:1:2:0 v\r\n", TIMEOUT_STEPS);
@@ -79,6 +88,6 @@ fn write_is_uncertain_if_the_reply_to_the_handshake_is_lost() {
 fn message_is_published_once_if_the_reply_to_the_handshake_is_lost() {
     let mut scenario = Scenario::new(1, Fault::LosesReplies);
     assert_eq!(scenario.exchange("PUBLISH {1}:1:2:0 m\r\n", FEW_STEPS), "");
-    scenario.cluster.set_fault(0, None);
+    scenario.cluster.set_fault(0, Fault::LosesReplies, 0);
     assert_eq!(scenario.exchange("", FEW_STEPS), ":2\r\n");
 }
