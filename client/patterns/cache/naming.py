@@ -14,7 +14,7 @@ import logging
 import re
 import types
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import PurePath
 from typing import Any, Final
 
@@ -61,8 +61,8 @@ def argument_repr(value: Any) -> str | None:
 
 
 def type_marks(value: Any) -> str:
-    """Describe the types that :func:`argument_repr` leaves out: the classes of tuples and enums, and their
-    places in ``value``. Return "" if there are none.
+    """Describe the types that :func:`argument_repr` leaves out: the classes of tuples, enums and multi-dicts,
+    and their places in ``value``. Return "" if there are none.
     """
     if type(value) in PRIMITIVE_TYPES:
         return ""
@@ -74,12 +74,23 @@ def type_marks(value: Any) -> str:
     elif isinstance(value, (set, frozenset)):
         marks = sorted(f"{argument_repr(one)}={mark}" for one in value if (mark := type_marks(one)))
     elif isinstance(value, dict):
-        pairs = ((key, type_marks([key, item])) for key, item in value.items())
+        pairs = ((key, type_marks([key, item])) for key, item in _items_of(value))
         marks = sorted(f"{argument_repr(key)}={mark}" for key, mark in pairs if mark)
     else:
         return type_marks(_fields_of(value))
     text = f"[{','.join(marks)}]" if marks else ""
-    return kind + text if isinstance(value, tuple) else text
+    return kind + text if isinstance(value, tuple) or _is_multi_dict(value) else text
+
+
+def _is_multi_dict(value: object) -> bool:
+    return isinstance(value, dict) and callable(getattr(type(value), "lists", None))
+
+
+def _items_of(value: Any) -> Iterable[tuple[Any, Any]]:
+    """Return all items of a dict. In Django's and Werkzeug's multi-dicts, ``items`` has one value per key."""
+    if not _is_multi_dict(value):
+        return list(value.items())
+    return [(key, group[0] if len(group) == 1 else tuple(group)) for key, group in value.lists()]
 
 
 def _fields_of(value: Any) -> Any:
@@ -113,7 +124,9 @@ def _format_value(value: Any, item_text: Callable[[Any], str | None]) -> str | N
             return "set()"  # unlike an empty dict
         return None if None in texts else f"{{{','.join(sorted(map(str, texts)))}}}"
     if isinstance(value, dict):
-        items = [_join_reprs("", (item_text(key), item_text(item)), "", ":") for key, item in value.items()]
+        items = [
+            _join_reprs("", (item_text(key), item_text(item)), "", ":") for key, item in _items_of(value)
+        ]
         order = list if isinstance(value, collections.OrderedDict) else sorted
         return None if None in items else f"{{{','.join(order(map(str, items)))}}}"
     return None

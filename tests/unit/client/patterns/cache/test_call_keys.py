@@ -11,6 +11,7 @@ from typing import Any
 import attrs
 import pydantic
 import pytest
+from django.utils.datastructures import MultiValueDict
 
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
@@ -59,6 +60,13 @@ def test_arguments_that_differ_have_different_keys() -> None:
         key(collections.OrderedDict(b=2, a=1)),
     ]
     assert len(set(calls)) == len(calls)
+
+
+def test_every_value_of_a_multi_dict_identifies_the_call() -> None:
+    groups = ["2"], ["1", "2"], ["2", "1"], ["2", "2"], []
+    values = [kind({"id": group}) for group in groups for kind in (MultiValueDict, dict)]
+    assert len({CallKeys(page, None, ()).identify((one,), {}) for one in values}) == len(values)
+    assert key(MultiValueDict({"id": ["2"]})) == key({"id": "2"})
 
 
 def test_collections_and_standard_library_values_have_stable_keys() -> None:
