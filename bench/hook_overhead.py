@@ -6,6 +6,7 @@ Hooks cannot be removed, so the laps alternate between a process with hooks and 
 import contextlib
 import importlib
 import itertools
+import os
 import statistics
 import subprocess
 import sys
@@ -30,8 +31,11 @@ def overhead_percent(dsn: str, address: tuple[str, int], driver: str, scale: flo
     """Return the median overhead of each kind of query, over laps that alternate between the processes."""
     with contextlib.ExitStack() as stack:
         command = [sys.executable, "-m", __name__, dsn, driver]
+        environment = os.environ | {"PYTHONHASHSEED": "0"}  # both processes get the same collisions
         workers = [
-            stack.enter_context(subprocess.Popen(args, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            stack.enter_context(
+                subprocess.Popen(args, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
+            )
             for args in ([*command, address[0], str(address[1])], command)
         ]
 

@@ -68,7 +68,7 @@ def patches_follow_features():
             "anyio": anyio.to_thread.run_sync,
             "psycopg2": psycopg2.extensions.cursor.execute,
             "compiler": SQLCompiler.as_sql,
-            "engine": sa.Engine.__init__,
+            "engine": vars(sa.Dialect)["engine_created"],
         }
 
     def patched():
@@ -95,6 +95,7 @@ def patches_follow_features():
     assert patched() == {"thread", "pool", "psycopg2"}
     cached(list, db)
     assert patched() == originals.keys() - {"anyio"}
+    sa.create_engine("sqlite://", echo=False, execution_options={}, query_cache_size=1)
 
 
 def first_worker_thread():

@@ -63,6 +63,8 @@ def _watch(wrapper: Any) -> WatchedConnection | None:
             watched = drivers.watch(connection, connection)
             if isinstance(watched, DbapiConnection):
                 setattr(wrapper, _ATTRIBUTE, (connection, watched))
+    if watched is not None and watched.has_driver_hooks:
+        wrapper._pycluster_hooked = connection
     return watched
 
 
@@ -115,21 +117,29 @@ def install_for_loads() -> None:
 
 @contained
 def _before_transaction(wrapper: Any) -> WatchedConnection | None:
-    watched = _watch(wrapper)
-    return watched if watched and watched.is_autocommit() and not watched.in_transaction() else None
+    """Return the connection's state if its default isolation level is unknown and can be queried."""
+    if (watched := _watch(wrapper)) is None or not watched.default_probe():
+        return None
+    return watched if watched.is_autocommit() and not watched.in_transaction() else None
 
 
-@contained
 def _after_autocommit(wrapper: Any, autocommit: bool) -> None:
-    _detect_tests(wrapper)
-    if (watched := _watch(wrapper)) is not None and not autocommit:
-        transactions.join(watched, functools.partial(_report_block, weakref.ref(wrapper), watched))
+    try:
+        if "django.test.utils" in sys.modules:
+            _detect_tests(wrapper)
+        if autocommit and wrapper.connection is wrapper._pycluster_hooked:
+            return
+        if (watched := _watch(wrapper)) is not None and not autocommit:
+            transactions.join(watched, functools.partial(_report_block, weakref.ref(wrapper), watched))
+    except Exception:
+        hook_failed()
 
 
 def install() -> None:
     """Wrap the methods that open cursors, and that begin and end transactions."""
     base = BaseDatabaseWrapper
     prepare_cursor, set_autocommit = base._prepare_cursor, base.set_autocommit
+    base._pycluster_hooked = False  # the wrapper's last connection that its driver's hooks watch
     watch = contained(_watch)
 
     @functools.wraps(prepare_cursor)
@@ -137,7 +147,9 @@ def install() -> None:
         try:
             if "django.test.utils" in sys.modules:
                 _detect_tests(self)
-            if (watched := getattr(self.connection, _ATTRIBUTE, None) or _watch(self)) is None:
+            if self.connection is self._pycluster_hooked:
+                pass
+            elif (watched := _watch(self)) is None:
                 statement_hooks.note_unwatched(f"a {self.vendor} database")
             elif not watched.has_driver_hooks:
                 cursor = WatchedCursor(cursor, watched)  # type: ignore[arg-type]
@@ -149,7 +161,8 @@ def install() -> None:
     def set_watched_autocommit(self: Any, autocommit: bool, *args: Any, **kwargs: Any) -> None:
         if not autocommit and not self.in_atomic_block:
             self.close_if_health_check_failed()
-            self.ensure_connection()
+            if self.connection is None:
+                self.ensure_connection()
             if (watched := _before_transaction(self)) is not None and (probe := watched.default_probe()):
                 with watched.containing():
                     watched.learn(probe, _query_value(self, watched, probe))
@@ -159,7 +172,7 @@ def install() -> None:
     def observing(method: Any) -> Any:
         @functools.wraps(method)
         def end_transaction(self: Any) -> Any:
-            watched = watch(self)
+            watched = None if self.connection is self._pycluster_hooked else watch(self)
             try:
                 return method(self)
             finally:

@@ -137,8 +137,9 @@ def _wrap_ending(name: str) -> Any:
         try:
             return method(self, *args, **kwargs)
         finally:
-            if (watched := find_watched(self)) is not None:
-                watched.observe()
+            if (reference := watched_by_id.get(id(self))) and (watched := reference()):
+                if watched._is_open or watched._wrote:
+                    watched.observe()
                 if name == "tpc_commit":
                     record_commit()
 

@@ -40,6 +40,7 @@ _IDLE, _INTRANS = int(TransactionStatus.IDLE), int(TransactionStatus.INTRANS)  #
 _BUSY: Final = frozenset({TransactionStatus.ACTIVE, TransactionStatus.INTRANS, TransactionStatus.INERROR})
 _USABLE: Final = frozenset({TransactionStatus.IDLE, TransactionStatus.INTRANS})
 _SERVER_CURSORS: Final = (psycopg.ServerCursor, psycopg.AsyncServerCursor)
+_COMMIT: Final = Effects(commits=True)
 _UNWATCHED: Final = contextlib.nullcontext()
 _execute: Final[Any] = Cursor.execute
 _execute_async: Final[Any] = AsyncCursor.execute
@@ -310,6 +311,8 @@ def _wrap_wait(method: Any) -> Any:
 @contained
 def _record(effects: Effects, owner: Any) -> None:
     if (watched := getattr(getattr(owner, "_conn", owner), _ATTRIBUTE, None)) is not None:
+        if effects is _COMMIT and not watched._is_open:
+            return  # except in a pipeline, `wait` has seen the end of the transaction
         watched.start(effects)
         watched.finish(effects)
 
@@ -344,7 +347,7 @@ def install() -> None:
         (_SERVER_CURSORS, "execute", functools.partial(_wrap_execute, is_plain=False)),
         (_SERVER_CURSORS, "close", _wrap_close),
         (connections, "wait", _wrap_wait),
-        (connections, "commit", functools.partial(_wrap_control, effects=Effects(commits=True))),
+        (connections, "commit", functools.partial(_wrap_control, effects=_COMMIT)),
         (connections, "tpc_commit", functools.partial(_wrap_control, effects=Effects(writes=True))),
         (
             (psycopg.Pipeline, psycopg.AsyncPipeline),

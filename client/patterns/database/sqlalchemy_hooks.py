@@ -6,7 +6,7 @@ import functools
 import weakref
 from typing import Any, Final
 
-from sqlalchemy import Connection, Engine, Pool, RootTransaction, event
+from sqlalchemy import Connection, Dialect, Engine, Pool, RootTransaction, event
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.attributes import instance_state
 
@@ -217,14 +217,15 @@ def install_for_loads() -> None:
 
 def install_for_recordings() -> None:
     """Record the databases of all engines."""
-    initialize = Engine.__init__
+    # `create_engine` inspects the code of `Engine.__init__`, so a wrapper there would hide its parameters.
+    created = vars(Dialect)["engine_created"].__func__
 
-    @functools.wraps(initialize)
-    def initialize_and_record(self: Engine, *args: Any, **kwargs: Any) -> None:
-        initialize(self, *args, **kwargs)
-        _record_engine(self)
+    @functools.wraps(created)
+    def record_created(dialect: type[Dialect], engine: Engine) -> None:
+        created(dialect, engine)
+        _record_engine(engine)
 
-    Engine.__init__ = initialize_and_record  # type: ignore[method-assign]
+    Dialect.engine_created = classmethod(record_created)  # type: ignore[assignment]
     for engine in transactions.instances_of(Engine):
         if hasattr(engine, "url"):
             _record_engine(engine)

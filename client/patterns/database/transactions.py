@@ -184,10 +184,22 @@ def join(key: Hashable, report: Report) -> None:
     joined = joined_transactions.get()
     if key not in joined:
         if len(joined) >= JOINED_UNPRUNED_MAX:
-            joined = {other: one for other, one in joined.items() if _state(one) is not None}
+            joined = _prune(joined)
         joined_transactions.set({**joined, key: report})
-        if not worker_threads.relay(joined_transactions):
+        if not (worker_threads.current.is_foreign or worker_threads.relay(joined_transactions)):
             _adopted[key] = report
+
+
+def _prune(joined: Mapping[Any, Report]) -> Mapping[Hashable, Report]:
+    """Drop ended transactions. Most keys show that by themselves, which is cheaper than their reports."""
+    joined = {
+        key: report
+        for key, report in joined.items()
+        if (key[0]._number == key[1] if type(key) is tuple else type(key) is not weakref.ref or key())
+    }
+    if len(joined) < JOINED_UNPRUNED_MAX - 2:  # a Session adds three keys
+        return joined
+    return {key: report for key, report in joined.items() if _state(report) is not None}
 
 
 def instances_of(*classes: type) -> list[Any]:

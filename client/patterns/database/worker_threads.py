@@ -16,17 +16,24 @@ import anyio.from_thread
 import anyio.to_thread
 
 _is_relayed: ContextVar[bool] = ContextVar("_is_relayed", default=False)
-_thread = threading.local()
+
+
+class _Thread(threading.local):
+    is_foreign = False
+    """Whether the thread is known not to be a worker thread, so that it needs no :func:`relay`."""
+
+
+current = _Thread()
 
 
 def relay(variable: ContextVar[Any]) -> bool:
     """In a worker thread, make later jobs pass ``variable`` back. Return False if the current job cannot."""
-    if _is_relayed.get() or getattr(_thread, "is_foreign", False):
+    if _is_relayed.get():
         return True
     try:
         anyio.from_thread.check_cancelled()
     except RuntimeError:  # not a worker thread, although one of trio's can become one
-        _thread.is_foreign = not threading.current_thread().name.startswith("Trio")
+        current.is_foreign = not threading.current_thread().name.startswith("Trio")
         return True
     except BaseException:  # a worker thread whose task is cancelled, which the task itself will notice
         return False
