@@ -16,7 +16,13 @@ REQUIREMENTS = (
     *(f"opentelemetry-instrumentation-{one}==0.66b2" for one in ("psycopg", "psycopg2", "threading")),
 )
 CASES_PATH = str(Path(__file__).with_name("agent_cases.py"))
-SITES = ((None, "psycopg"), ("gunicorn", "psycopg2"), ("gunicorn", "psycopg"), ("uvicorn", "psycopg"))
+SITES = (
+    (None, "psycopg"),
+    (None, "psycopg2"),
+    ("gunicorn", "psycopg2"),
+    ("gunicorn", "psycopg"),
+    ("uvicorn", "psycopg"),
+)
 # The inner tests have their own timeouts.
 pytestmark = [pytest.mark.usefixtures("postgres_programs"), pytest.mark.timeout(1_200)]
 
@@ -33,7 +39,10 @@ def in_network_namespace():
 
 
 def run_sites(sites, rounds):
-    cases = {"sites": sites, "rounds": rounds, "packages": str(install_packages(*REQUIREMENTS))}
+    packages = install_packages(*REQUIREMENTS)
+    # As a namespace package, it would be mixed with the environment's other version.
+    (packages / "opentelemetry/__init__.py").touch()
+    cases = {"sites": sites, "rounds": rounds, "packages": str(packages)}
     program = [sys.executable, "-m", "pytest", "-q", "--tb=short", CASES_PATH]
     done = subprocess.run(
         [*in_network_namespace(), *program],
@@ -47,7 +56,7 @@ def run_sites(sites, rounds):
 
 
 def test_page_is_cached_behind_the_proxies_of_agents():
-    sample = [("ddtrace", "psycopg"), *((agent, "psycopg2") for agent in AGENTS)]
+    sample = [("ddtrace", "psycopg"), ("elasticapm", "psycopg2")]
     run_sites([(agent, None, driver) for agent, driver in sample], rounds=0)
 
 

@@ -46,7 +46,7 @@ def django_site():
                 "BACKEND": backend,
                 "LOCATION": SITE["url"],
                 "KEY_PREFIX": SITE["name"],
-                "OPTIONS": {"timeout_s": 60},
+                "OPTIONS": {"timeout_s": 60, "connect_timeout_s": 60},  # a timeout would fail the request
             }
         },
     )

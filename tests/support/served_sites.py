@@ -43,7 +43,7 @@ def check_site(database, directory, server, rounds, driver="psycopg", agent="", 
     with serving(server, database, directory, {"driver": driver, "agent": agent}, packages) as url:
         plain_errors, _ = run_load(f"{url}/plain", database, rounds)
         errors, hits = run_load(f"{url}/cached", database, rounds)
-    assert len(errors) <= len(plain_errors), errors
+    assert (plain_errors, errors) == ([], [])
     assert hits > 0
 
 
