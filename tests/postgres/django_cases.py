@@ -7,6 +7,7 @@ import functools
 import itertools
 import json
 import os
+import pickle
 import sys
 import types
 import uuid
@@ -21,6 +22,7 @@ from django.core.cache.backends.base import BaseCache
 from django.db import DataError, connection, connections, models, transaction
 from django.test.utils import setup_test_environment, teardown_test_environment
 from django.utils.functional import SimpleLazyObject
+from django.utils.translation import gettext_lazy
 from support.cached_reads import MAX_LAG_S, CountedReads, suspended
 
 from pycluster.client.errors import UsageError
@@ -28,6 +30,7 @@ from pycluster.client.patterns import Database
 from pycluster.client.patterns.cache import holders
 from pycluster.client.patterns.database import transactions
 from pycluster.client.patterns.freshness import commits
+from pycluster.client.patterns.values.comparison import has_same_content
 
 SITE = json.loads(os.environ["TEST_SITE"])
 DATABASE = {
@@ -446,6 +449,10 @@ def test_time_word_in_a_text_filter_and_empty_filter_log_no_warning(caplog, cond
     [
         (lambda: execute("SELECT 1", alias="sqlite"), "a sqlite database"),
         (lambda: cache.get("any"), "cached value"),
+        (lambda: "any" in cache, "cached value"),
+        (lambda: cache.ttl("any"), "cached value"),
+        (lambda: cache.add("added", 1), "cached value"),
+        (lambda: cache.keys("any"), "cached value"),
         (lambda: caches["local"].get_or_set("any", 1), "Django's LocMemCache"),
         (lambda: async_to_sync(caches["local"].aget_many)(["any"]), "Django's LocMemCache"),
     ],
@@ -477,3 +484,23 @@ def test_backend_that_a_loader_imports_is_noticed_and_dummy_cache_is_harmless():
         )
         counted.function = cache.cached(600, key=f"late:{next(users)}", depends=db)(loader)
         assert [counted.is_hit() for _ in range(3)] == [False, is_cached, is_cached]
+
+
+def test_plain_read_in_a_loader_with_declared_rows_logs_a_warning(caplog):
+    cache.cached(600, key="declared get", depends=[db.rows(Order)])(lambda: cache.get("inner"))()
+    assert f"can stay stale (key {cache.make_key('inner')} at {__file__}" in caplog.text
+
+
+def test_querysets_are_compared_by_their_rows_and_lazy_strings_by_their_text(user):
+    def stored(ids, text="Yes"):
+        return pickle.loads(pickle.dumps([Order.objects.filter(user_id__in=ids), gettext_lazy(text)]))
+
+    assert has_same_content(stored([user, -7]), stored([-7, user]))
+    assert not has_same_content(stored([user]), stored([-7]))
+    assert not has_same_content(stored([user]), stored([user], "No"))
+
+
+def test_raw_queryset_is_cached(user):
+    query = Order.objects.raw(f"SELECT * FROM {Order._meta.db_table} WHERE user_id = %s", [user])
+    function = cache.cached(600, key="raw queryset", depends=db)(lambda: query)
+    assert [[one.item for one in function()] for _ in range(3)] == [["old"]] * 3

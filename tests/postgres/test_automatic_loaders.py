@@ -19,7 +19,6 @@ from support.followed_shop import COUNTER, INCREMENT, assert_not_cached
 
 from pycluster.client import AsyncCluster
 from pycluster.client.patterns import AsyncCache, Database
-from pycluster.client.patterns.freshness import loads
 
 
 @pytest.mark.parametrize("is_inner_cached", [False, True])
@@ -110,11 +109,10 @@ def test_cached_call_in_a_thread_with_the_context_passes_its_dependencies_outwar
     shop.assert_tracks(outer, INCREMENT, lambda: shop.rows(COUNTER))
 
 
-def test_declared_list_is_checked_in_a_thread_without_the_context(shop, caplog, monkeypatch):
+def test_declared_list_is_checked_in_a_thread_without_the_context(shop, caplog):
     def outer(read):
         return shop.cached(lambda: [shop.rows(COUNTER), in_pool(read)], depends=[shop.db.rows("counters")])
 
-    monkeypatch.setattr(loads, "_has_warned", False)
     plain, inner = shop.cached(lambda: 1, depends=()), shop.cached(COUNTER)
     plain.warm()
     outer(plain.function).warm()

@@ -3,12 +3,14 @@
 import os
 import signal
 
+import psycopg
 import pytest
 from support.cached_reads import MAX_LAG_S, suspended
-from support.followed_shop import COUNTER, INCREMENT
+from support.followed_shop import COUNTER, INCREMENT, Order
 
 from pycluster.client.patterns import Cache, Database
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
+from pycluster.client.patterns.values.comparison import has_same_content
 
 
 @pytest.fixture(params=["automatic", "declared"])
@@ -43,3 +45,22 @@ def test_commit_that_the_follower_has_not_applied_yet_is_not_reported(shop, veri
         shop.database.execute(INCREMENT)
         assert read() == [[before + 1]]
     assert (cache.counts.verified - verified_before, cache.counts.stale, cache.counts.unverified) == (1, 0, 0)
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_error_that_aborts_the_callers_transaction_is_raised(shop, is_batch):
+    def read(sql):
+        if is_batch:
+            return cache.get_or_load_many([1], lambda _: {1: shop.rows(sql)}, 600)
+        return cache.get_or_load("one", lambda: shop.rows(sql), 600)
+
+    cache = Cache(shop.database.client, prefix=f"{shop.database.name}:aborted:", verify_hits=1)
+    read(COUNTER)
+    with pytest.raises(psycopg.DataError), shop.connection.transaction():
+        read("SELECT 1 / 0")
+    assert cache.counts.unverified == 1
+
+
+def test_sqlalchemy_objects_are_compared_by_the_attributes_that_both_have_loaded():
+    assert has_same_content({Order(id=1), Order(id=2)}, {Order(id=2, item="tea"), Order(id=1)})
+    assert not has_same_content({Order(id=1, item="tea")}, {Order(id=1, item="milk")})

@@ -26,7 +26,7 @@ from support.followed_database import FollowedDatabase
 from pycluster.client import AsyncCluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import AsyncCache, Cache, Database
-from pycluster.client.patterns.freshness import commits, loads
+from pycluster.client.patterns.freshness import commits
 
 INSERT = "INSERT INTO orders (user_id, item) VALUES (%s, 'new')"
 SELECT = "SELECT item FROM orders WHERE user_id = %s"
@@ -209,8 +209,7 @@ def test_value_from_another_database_is_not_cached(shop, caplog):
     assert "the database postgres, which is not the followed one" in caplog.text
 
 
-def test_loader_that_uses_a_cached_value_without_dependencies_logs_a_warning(shop, caplog, monkeypatch):
-    monkeypatch.setattr(loads, "_has_warned", False)
+def test_loader_that_uses_a_cached_value_without_dependencies_logs_a_warning(shop, caplog):
     shop.cache.set("inner", 1, 600)
     inner = functools.partial(shop.cache.get_or_load, "inner", int, 600)
     assert shop.cache.get_or_load("outer", inner, 600, depends=[shop.db.rows(Order)]) == 1

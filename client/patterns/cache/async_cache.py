@@ -31,7 +31,7 @@ from pycluster.client.patterns.cache.switch import is_switched_off
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.cache.verification import HitVerifier
 from pycluster.client.patterns.freshness.loads import process_loads
-from pycluster.client.patterns.freshness.recording import check_inner_call
+from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.freshness.rows import DependencySource, Rows, literal_dependencies
 from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
 from pycluster.client.patterns.near.store import MISSING
@@ -75,7 +75,7 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
             if (local_value := lookup(key, variant)) is not MISSING:
                 self._cache.counts.hits += 1
                 if process_loads:
-                    check_inner_call(())
+                    check_plain_read(key)
                 return local_value  # type: ignore[no-any-return]
         loader = functools.partial(self._cached.function, *call_args, **kwargs)
         request = self._cached.request_for(call_args, kwargs)
@@ -315,7 +315,7 @@ class AsyncCache:
         if (local_value := near.lookup(wanted.key, wanted.tags.variant)) is not MISSING:
             self.counts.hits += 1
             if process_loads:
-                check_inner_call(())
+                check_plain_read(wanted.key)
             return local_value
         value = await self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
         if near.is_hot(wanted.key) and not self._driver.client.breaker.is_open:

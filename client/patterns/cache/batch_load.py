@@ -22,7 +22,7 @@ from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.single_flight import InFlightLoad, LoadOutcome
 from pycluster.client.patterns.cache.verification import HitVerifier, Results, verifiable_hits
-from pycluster.client.patterns.freshness.recording import check_inner_call
+from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.steps.compare_and_set import Swap
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
@@ -68,7 +68,7 @@ class BatchLoad:
         """Return all values that exist, in the order of the keys."""
         if not self.requests:
             return {}
-        check_inner_call(())
+        check_plain_read(next(iter(self.requests.values())).key)
         started_at = self.read_through.flights.tick()
         seen = yield from self._read(self.requests)
         due = {name: one for name, one in seen.items() if self._is_refresh_due(name, one)}

@@ -31,7 +31,7 @@ _checkouts: dict[weakref.ref[Any], object] = {}
 _sqlalchemy_drivers: set[str] = set()
 
 
-def may_hold_connection() -> bool:
+def may_hold_connection(*, ignores_autocommit: bool = False) -> bool:
     """Return whether the calling thread or task may hold a connection, and with it database locks."""
     if any(check() for check in transaction_checks.copy()):
         return True
@@ -42,12 +42,27 @@ def may_hold_connection() -> bool:
     known_drivers = set(_sqlalchemy_drivers)
     for wrapper in _django_connections():
         # Async code uses the connections of another thread.
-        if wrapper.connection is not None or asyncio._get_running_loop() is not None:
+        is_held = wrapper.connection is not None and not (ignores_autocommit and wrapper.autocommit)
+        if is_held or asyncio._get_running_loop() is not None:
             return True
         known_drivers.add(_package(getattr(getattr(wrapper, "Database", None), "__name__", "")))
         if getattr(wrapper, "_connection_pools", None):
             known_drivers.add("psycopg_pool")
     return any(sys.modules.get(name) and name not in known_drivers for name in DRIVERS)
+
+
+def can_abort_transaction(error: BaseException) -> bool:
+    """Return whether an exception stems from a driver's error, or from a timeout that can cancel a query."""
+    chain = [error]
+    for one in chain:
+        if any(
+            _package(kind.__module__) in DRIVERS or "Timeout" in kind.__name__ for kind in type(one).__mro__
+        ):
+            return True
+        members = one.exceptions if isinstance(one, BaseExceptionGroup) else ()
+        causes = one.__cause__, one.__context__, *members
+        chain += [cause for cause in causes if cause is not None and cause not in chain]
+    return False
 
 
 @contextlib.contextmanager
@@ -85,7 +100,7 @@ def _listen_to_pools() -> None:
 
     def on_return(_connection: Any, record: Any) -> None:
         if record is not None:
-            forget(weakref.ref(record))
+            _checkouts.pop(weakref.ref(record), None)
 
     event.listen(Pool, "checkout", on_checkout)
     event.listen(Pool, "checkin", on_return)

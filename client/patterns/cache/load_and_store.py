@@ -216,6 +216,7 @@ class LoadAndStore(Lookup):
             )
         except SerializationError as exc:
             hint = "" if flags else ", or annotate the function's exact return type, such as `-> list[User]`"
+            hint = "" if isinstance(exc, UnpicklableError) else hint
             kind = UnpicklableError if isinstance(exc, UnpicklableError) else SerializationError
             raise shape_error or kind(value, exc.reason + hint) from None
         return encode, fresh_ms

@@ -45,7 +45,6 @@ from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import are_current, is_in_transaction
 from pycluster.client.patterns.freshness.loads import (
     Load,
-    enclosing_loads,
     process_loads,
     warn_about_unfollowed_input,
 )
@@ -174,7 +173,7 @@ class ReadThrough(LoadAndStore):
             hit = self.decode_result(seen.entry, request)
             if hit is not None:
                 counts.hits += 1
-                if process_loads and not request.databases and any(one.declared for one in enclosing_loads()):
+                if process_loads and not request.databases:
                     warn_about_unfollowed_input(request.key)
                 if self.should_refresh(seen.entry, request):
                     hit = (yield from self._refresh(request, seen)) or hit

@@ -10,7 +10,7 @@ import attrs
 from pycluster.client.patterns.cache import unwritten
 from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.cache.tags import Tags, tags_of
-from pycluster.client.patterns.freshness.recording import check_inner_call
+from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Send, Steps, read_request
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry, parse_envelope
@@ -34,7 +34,7 @@ class Store:
 
     def get(self, key: str, default: Any) -> Steps[Any]:
         """Return the cached value or ``default``. Raises UnreadableValueError."""
-        check_inner_call(())
+        check_plain_read(self.prefix + key)
         raw = yield Send(read_request("GET", self.prefix + key))
         if raw is None:
             return default

@@ -16,9 +16,10 @@ import attrs
 
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.events import StaleHit
-from pycluster.client.patterns.cache.holders import running_loader
+from pycluster.client.patterns.cache.holders import can_abort_transaction, may_hold_connection, running_loader
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult, Result
 from pycluster.client.patterns.cache.read_through import ReadThrough
+from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import is_in_transaction, loading
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
 from pycluster.client.patterns.freshness.tracker import Barrier, Feature, TransactionState
@@ -64,7 +65,7 @@ def validate_share(share: float) -> float:
 
 
 class HitVerifier:
-    """Verifies the hits of one cache. Errors of the loader and the cluster do not propagate.
+    """Verifies the hits of one cache. It raises only errors that may have aborted the caller's transaction.
 
     Args:
         read_through: The cache's read-through steps.
@@ -99,6 +100,7 @@ class HitVerifier:
             return {}
         first, counts = next(iter(hits.values())).request, self._cache.counts
         differing: Results = {}
+        may_be_in_transaction = may_hold_connection(ignores_autocommit=True)
         try:
             results = yield from self._load(first, load)
             loaded = {name: self._content(hit, results[name]) for name, hit in hits.items()}
@@ -110,6 +112,9 @@ class HitVerifier:
             stale = yield from self._find_stale({name: hits[name] for name in differing}, loaded, load)
         except Exception as exc:  # a loader, a serializer or a comparison can raise any exception
             counts.unverified += len(hits)
+            is_from_cache = isinstance(exc, ClusterError) and not isinstance(exc, LoadTimeoutError)
+            if may_be_in_transaction and not is_from_cache and can_abort_transaction(exc):
+                raise  # PostgreSQL would silently turn the caller's COMMIT into a rollback
             self._warn(first, str(exc) if isinstance(exc, _InconclusiveError) else f"of {exc!r}")
             return differing
         counts.verified += len(hits)

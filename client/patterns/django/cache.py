@@ -13,6 +13,7 @@ from pycluster.client.errors import UsageError
 from pycluster.client.patterns.django.cached import CLEAR_TAG, CachingBackend
 from pycluster.client.patterns.django.key_pattern import infer_key_pattern
 from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock, lock_settings
+from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.runtime import clock
@@ -25,8 +26,8 @@ class ClusterCache(CachingBackend):
 
     ``LOCATION`` is a URL, a list of URLs, or a comma-separated string of URLs. ``OPTIONS`` accepts
     ``serializer`` ("json", "msgpack" or "pickle"), ``compress_above``, ``ignore_exceptions``, ``enabled``,
-    and any client setting. With ``ignore_exceptions``, the cache behaves as if it were empty while the
-    cluster is unavailable.
+    ``verify_hits``, and any client setting. With ``ignore_exceptions``, the cache behaves as if it were empty
+    while the cluster is unavailable.
     """
 
     # Django's cache API, sync and async.
@@ -242,6 +243,7 @@ class ClusterCache(CachingBackend):
         self, search: str = "*", itersize: int | None = None, version: int | None = None
     ) -> Iterator[str]:
         """Like :meth:`keys`, but iterate over the keys incrementally. A key may be returned twice."""
+        check_plain_read(search)
         prefix, suffix = self._key_affixes(version)
         self._check_no_hashed_keys(version)
         for name in self._scan(self._make_scan_pattern(search, version), itersize):
@@ -252,6 +254,7 @@ class ClusterCache(CachingBackend):
         self, search: str = "*", itersize: int | None = None, version: int | None = None
     ) -> AsyncIterator[str]:
         """Async version of :meth:`iter_keys`."""
+        check_plain_read(search)
         prefix, suffix = self._key_affixes(version)
         await self._acheck_no_hashed_keys(version)
         async for name in self._ascan(self._make_scan_pattern(search, version), itersize):

@@ -171,6 +171,8 @@ def _evaluate(query: Any) -> Any:
     """Run a copy of the query. The original may be a global, which would keep its rows forever."""
     evaluated = query.all() if isinstance(query, QuerySet) else query._clone()
     len(evaluated)
+    if isinstance(evaluated, RawQuerySet):
+        evaluated.query = evaluated.query.clone(evaluated.db)  # without its cursor, which pickle rejects
     return evaluated
 
 

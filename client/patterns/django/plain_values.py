@@ -11,7 +11,7 @@ import attrs
 from pycluster.client.errors import WrongTypeError
 from pycluster.client.patterns.cache.tags import Tags, tags_of
 from pycluster.client.patterns.errors import UnreadableValueError
-from pycluster.client.patterns.freshness.recording import check_inner_call
+from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.locks.shared_names import overwrite, overwrite_all
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
@@ -63,7 +63,7 @@ class PlainValues:
 
     def get(self, key: str, default: Any) -> Steps[Any]:
         """Return the value of ``key``, or ``default``. See :meth:`get_many`."""
-        check_inner_call(())
+        check_plain_read(key)
         try:
             raw = yield Send(read_request("GET", key))
             return default if raw is None else (yield from self._decode_value(key, raw, default))
@@ -76,7 +76,7 @@ class PlainValues:
 
         Values written by another program or serializer are logged and treated as missing.
         """
-        check_inner_call(())
+        check_plain_read(next(iter(keys), ""))
         found = {}
         for (full_key, name), raw in zip(
             keys.items(), (yield SendAll([read_request("GET", key) for key in keys])), strict=True
@@ -138,6 +138,8 @@ class PlainValues:
             tags: The value's tags.
             versions: Instead of ``tags``, their versions from before the value was computed.
         """
+        if condition == "NX":
+            check_plain_read(key)
         if condition == "XX" and not (yield from self.exists(key)):
             return False
         if ttl_ms == 0:
@@ -236,11 +238,13 @@ class PlainValues:
 
     def ttl_ms(self, key: str) -> Steps[int | None]:
         """Return a key's TTL, None if it never expires, or 0 if it does not exist."""
+        check_plain_read(key)
         ttl_ms = yield from self._query_if_valid(key, "PTTL")
         return None if ttl_ms == -1 else max(0, ttl_ms)
 
     def exists(self, key: str) -> Steps[bool]:
         """Return whether the key exists, unless its value has been invalidated."""
+        check_plain_read(key)
         return bool((yield from self._query_if_valid(key, "EXISTS")))
 
     def _query_if_valid(self, key: str, command: str) -> Steps[int]:
@@ -278,6 +282,7 @@ class PlainValues:
 
     def increment(self, key: str, delta: int) -> Steps[int]:
         """Increment an integer. Raises ValueError if the key does not exist."""
+        check_plain_read(key)
         total = yield from _INCREMENT_SCRIPT.call([key], delta)
         if total is None:
             raise ValueError(f"Key {key!r} not found")

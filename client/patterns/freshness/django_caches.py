@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pycluster.client.patterns.freshness.loads import process_loads
-from pycluster.client.patterns.freshness.recording import check_inner_call, reject_recordings
+from pycluster.client.patterns.freshness.recording import check_plain_read, reject_recordings
 
 _BLOCKING_READS: Final = ("get", "get_many", "get_or_set", "has_key", "add", "incr", "decr")
 _READS: Final = (*_BLOCKING_READS, *(f"a{name}" for name in _BLOCKING_READS))
@@ -52,4 +52,4 @@ def _reporting(method: Any) -> Callable[..., Any]:
 
 def _reject_loads(backend: object) -> None:
     reject_recordings(f"its loader has read from Django's {type(backend).__name__}, which has no `depends`")
-    check_inner_call(())  # for a thread without the loader's context
+    check_plain_read(f"in {type(backend).__name__}")  # for other threads, and for declared rows

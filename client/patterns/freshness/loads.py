@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import sys
 import threading
 import time
@@ -14,8 +13,6 @@ from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.subscription import Subscription
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
 
-log = logging.getLogger(__name__)
-
 _PLUMBING: Final = tuple(
     f"{name}."
     for name in (
@@ -26,7 +23,6 @@ _PLUMBING: Final = tuple(
     )
 )
 """The packages that only forward a query or a cached call."""
-_has_warned = False
 
 running_loads: ContextVar[tuple[Load, ...]] = ContextVar("running_loads", default=())
 """The caller's loads, outermost first. Tasks that a loader starts inherit them."""
@@ -181,12 +177,11 @@ def enclosing_loads() -> Sequence[Load]:
 
 
 def warn_about_unfollowed_input(key: str) -> None:
-    """Log once that a loader with dependencies has received a cached value without any."""
-    global _has_warned
-    if not _has_warned:
-        _has_warned = True
-        log.warning(
-            "the loader of a value with `depends` has used the cached value %s, which has none; if that "
-            "value comes from the database, give it `depends` too, or the outer value can stay stale",
-            key,
-        )
+    """Log that the caller's loaders with declared rows have read a cached value without dependencies."""
+    for load in enclosing_loads():
+        if load.declared:
+            load.declared[0].tracker.warn_once(
+                f"{load.name} has used a cached value that no commit invalidates; if that value comes from "
+                "the database, give it `depends` too, or the outer value can stay stale",
+                f" (key {key}{calling_line()})",
+            )

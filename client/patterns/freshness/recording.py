@@ -17,7 +17,9 @@ from pycluster.client.patterns.freshness.loads import (
     Load,
     detached_loads,
     may_work_for_other_thread,
+    process_loads,
     running_loads,
+    warn_about_unfollowed_input,
 )
 from pycluster.client.patterns.freshness.subscription import (
     LEASE_GENERATION_OFFSET,
@@ -225,6 +227,13 @@ def check_inner_call(databases: Collection[FreshnessTracker]) -> None:
             recording.reject("its loader has used a cached value without `depends`")
         elif any(one.keys != recording.tracker.keys for one in databases):
             recording.reject("its loader has used a cached value that depends on another database")
+
+
+def check_plain_read(key: str) -> None:
+    """Reject or warn the caller's loads, which are reading a key that has no dependencies."""
+    if process_loads:
+        check_inner_call(())
+        warn_about_unfollowed_input(key)
 
 
 def group_keys(pairs: Iterable[tuple[bytes, int]]) -> dict[int, list[bytes]]:

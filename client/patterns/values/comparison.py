@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import sys
 import types
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any, Final
 
+UNPAIRED_MEMBERS_MAX: Final = 100
+"""Pairing the members of a set that are hashed by identity takes quadratic time."""
 _COMPARED_BY_EQUALITY: Final = (
-    *(str, bytes, bytearray, int, bool, set, frozenset),
+    *(str, bytes, bytearray, int, bool),
     *(types.NoneType, types.FunctionType, types.BuiltinFunctionType),
 )
 
@@ -27,16 +30,19 @@ def has_same_content(first: Any, second: Any) -> bool:
             continue
         visited[id(one), id(other)] = pair
         kind = type(one)
-        if kind is not type(other):
+        # Each of Django's lazy strings can have its own class, which its state does not name.
+        if kind is not type(other) and not kind.__name__ == type(other).__name__ == "__proxy__":
             return False
         if kind is list or kind is tuple:
             if len(one) != len(other):
                 return False
             pending += zip(one, other, strict=True)
-        elif kind is dict:
-            if one.keys() != other.keys():
+        elif kind in (dict, set, frozenset):
+            if (members := _pair_members(one, other)) is None:
                 return False
-            pending += [(value, other[key]) for key, value in one.items()]
+            pending += members
+        elif (rows := _orm_rows(one, other)) is not None:
+            pending += rows
         elif kind is float:
             if repr(one) != repr(other):  # NaN differs from itself
                 return False
@@ -46,6 +52,38 @@ def has_same_content(first: Any, second: Any) -> bool:
         else:
             pending.append((state, _state(other)))
     return True
+
+
+def _pair_members(first: Collection[Any], second: Collection[Any]) -> list[tuple[Any, Any]] | None:
+    """Pair the items of two dicts or the members of two sets, or return None if they cannot be paired."""
+    if len(first) != len(second):
+        return None
+    own, others = (
+        {key: (key, one[key]) if isinstance(one, dict) else key for key in one} for one in (first, second)
+    )
+    pairs = [(own.pop(key), others.pop(key)) for key in own.keys() & others.keys()]
+    if any(type(key) in _COMPARED_BY_EQUALITY for key in own):
+        return None
+    if len(own) > UNPAIRED_MEMBERS_MAX and any(hash(key) == object.__hash__(key) for key in own):
+        raise ValueError(f"a set or a dict has over {UNPAIRED_MEMBERS_MAX} keys that are hashed by identity")
+    for item in own.values():
+        for key, other in others.items():
+            if has_same_content(item, other):
+                del others[key]
+                break
+        else:
+            return None
+    return pairs
+
+
+def _orm_rows(first: Any, second: Any) -> list[tuple[Any, Any]] | None:
+    """Pair the data of two QuerySets or SQLAlchemy objects, whose other state depends on the process."""
+    if (django := sys.modules.get("django.db.models")) and issubclass(type(first), django.QuerySet):
+        return [(list(first), list(second))]
+    if not hasattr(type(first), "_sa_class_manager"):
+        return None
+    own, others = vars(first), vars(second)  # the caller's Session may have loaded further attributes
+    return [(own[name], others[name]) for name in own.keys() & others.keys() - {"_sa_instance_state"}]
 
 
 def _state(value: object) -> list[Any] | None:
