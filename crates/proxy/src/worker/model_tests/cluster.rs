@@ -19,7 +19,7 @@ const RANGES_COUNT: u16 = 4;
 
 struct Node {
     shard: usize,
-    run_id: String,
+    run_id: usize,
     path: PathBuf,
     /// Holds a TCP port that refuses connections. The proxy tries it if the Unix socket refuses.
     tcp_socket: OwnedFd,
@@ -72,7 +72,7 @@ impl Cluster {
     pub(super) fn routes(&self) -> Vec<NodeRoute> {
         let route = |node: &Node| NodeRoute {
             shard: node.shard.to_string(),
-            run_id: node.run_id.clone(),
+            run_id: node.run_id.to_string(),
             host: "127.0.0.1".to_owned(),
             address: node.address(),
             unix_socket: node.path.to_str().unwrap().to_owned(),
@@ -134,7 +134,8 @@ impl Cluster {
                 now_us,
                 is_sharded: self.is_sharded,
                 slots: slots_of(&self.owners, node),
-                slots_version: self.slots_version,
+                // Each process of a real node starts with a random version.
+                slots_version: self.slots_version + ((node.run_id as u64) << 32),
                 tcp_socket: &node.tcp_socket,
             };
             node.links.retain_mut(|link| link.step(&mut context));
@@ -170,8 +171,8 @@ impl Cluster {
 
     fn start_primary(&mut self, shard: usize) {
         self.incarnations_count += 1;
-        let run_id = self.incarnations_count.to_string();
-        let path = self.directory.path().join(&run_id);
+        let run_id = self.incarnations_count;
+        let path = self.directory.path().join(run_id.to_string());
         let tcp_socket = net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
         net::bind(&tcp_socket, &SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
         self.nodes.push(Node {
