@@ -128,10 +128,15 @@ install_tools() {
         "$python" -m pip install --no-compile --requirement build/requirements.txt
 }
 
-# Prints the steps found in the build output, one per line. On a terminal, it updates a single line with the elapsed time
-# instead, which shows that a long step is still running.
+# Prints the build's latest step and its estimated share of the whole. On a terminal, it updates a single line every second.
+# Otherwise it prints the first step, and then a line every 15 seconds.
 show_steps() {
-    local line step="" began=$SECONDS status
+    # The percentage of a first build's time that has passed when cargo starts these crates.
+    local -A milestones=(
+        [libc]=8 [ring]=12 [pycluster-json]=20 [pycluster-store]=26 [pycluster-tls]=38 [pycluster-server]=43
+        [pycluster-commands]=50 [pycluster-engine]=57 [pycluster-accelerator]=96
+    )
+    local line step="" share="" percent=0 began=$SECONDS next_s=0 status progress
     while true; do
         status=0
         IFS= read -r -t 1 line || status=$?
@@ -142,9 +147,19 @@ show_steps() {
         fi
         if [[ "$line" =~ ^\ *(Collecting|Compiling)\ ([A-Za-z0-9_.-]+) ]]; then
             step="${BASH_REMATCH[1],,} ${BASH_REMATCH[2]}"
-            [[ -t 1 ]] || echo "pycluster: $step"
+            if ((${milestones[${BASH_REMATCH[2]}]:-0} > percent)); then
+                percent="${milestones[${BASH_REMATCH[2]}]}"
+                share="about $percent %, "
+            fi
         fi
-        [[ ! -t 1 || -z "$step" ]] || printf '\r\e[Kpycluster: %d s, %s' "$((SECONDS - began))" "$step"
+        [[ -n "$step" ]] || continue
+        progress="pycluster: $((SECONDS - began)) s, $share$step"
+        if [[ -t 1 ]]; then
+            printf '\r\e[K%s' "$progress"
+        elif ((SECONDS >= next_s)); then
+            echo "$progress"
+            next_s=$((SECONDS + 15))
+        fi
     done
     [[ ! -t 1 || -z "$step" ]] || printf '\r\e[K'
 }

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -51,15 +52,17 @@ def test_build_prints_log_path_and_progress_and_runs_only_once(
     assert result.stdout == "ran -m pycluster.supervisor up\n"
     log = checkout / "build" / "install.log"
     lines = result.stderr.splitlines()
-    assert lines[1:-1] == [
-        f"pycluster: the build's log is {log}",
-        "pycluster: collecting trio",
-        "pycluster: compiling libc",
-        "pycluster: compiling pycluster-engine",
-    ]
+    assert lines[1] == f"pycluster: the build's log is {log}"
+    # The later steps follow too soon to get a line.
+    assert [line.partition(" s, ")[2] for line in lines[2:-1]] == ["collecting trio"]
     assert lines[-1].startswith("pycluster: built in ")
     assert "Running `rustc" in log.read_text()
     assert run("pycluster", "up").stderr == ""
+
+
+def test_progress_includes_the_share_of_the_build(run: Run, builder: Callable[..., None]) -> None:
+    builder("   Compiling pycluster-engine v0.1.0\n")
+    assert re.search(r" s, about [5-9]\d %, compiling pycluster-engine\n", run("pycluster", "up").stderr)
 
 
 def test_failed_build_output_ends_with_the_cause(
