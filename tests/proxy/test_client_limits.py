@@ -136,6 +136,13 @@ def test_ports_announce_what_they_can_serve(cluster: LimitedCluster, stack: Exit
     assert len(fill(stack, cluster.node_port)) == NODE_CLIENTS
 
 
+def test_info_counts_the_clients_that_the_proxy_refuses(cluster: LimitedCluster, stack: ExitStack) -> None:
+    with connect(cluster.cache_port) as client:
+        before = client.info("stats")["rejected_connections"]
+        fill(stack, cluster.cache_port)
+        assert client.info("stats")["rejected_connections"] == before + 1
+
+
 def test_full_proxy_keeps_blocked_clients_of_all_ports_through_a_restart(
     cluster: LimitedCluster, stack: ExitStack
 ) -> None:

@@ -60,6 +60,7 @@ pub(super) fn merge(replies: &[&[u8]], backend: &Backend, has_proxy_section: boo
             "client_output_buffer_limit_disconnections" => {
                 *value = plus(value, &shared.output_limit_disconnections)
             }
+            "rejected_connections" => *value = plus(value, &shared.connections_rejected),
             "evicted_clients" => *value = plus(value, &shared.evicted_clients),
             _ => {}
         }
