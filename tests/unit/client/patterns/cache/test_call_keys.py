@@ -63,7 +63,7 @@ def test_arguments_that_differ_have_different_keys() -> None:
 
 
 def test_every_value_of_a_multi_dict_identifies_the_call() -> None:
-    groups = ["2"], ["1", "2"], ["2", "1"], ["2", "2"], []
+    groups = ["2"], ["1", "2"], ["2", "1"], ["2", "2"], list[str]()
     values = [kind({"id": group}) for group in groups for kind in (MultiValueDict, dict)]
     assert len({CallKeys(page, None, ()).identify((one,), {}) for one in values}) == len(values)
     assert key(MultiValueDict({"id": ["2"]})) == key({"id": "2"})
