@@ -63,6 +63,7 @@ settings.configure(
     },
 )
 django.setup()
+get_bound_before_the_hooks = caches["local"].get
 
 
 class Base(models.Model):
@@ -454,6 +455,7 @@ def test_time_word_in_a_text_filter_and_empty_filter_log_no_warning(caplog, cond
         (lambda: cache.add("added", 1), "cached value"),
         (lambda: cache.keys("any"), "cached value"),
         (lambda: caches["local"].get_or_set("any", 1), "Django's LocMemCache"),
+        (lambda: get_bound_before_the_hooks("any"), "Django's LocMemCache"),
         (lambda: async_to_sync(caches["local"].aget_many)(["any"]), "Django's LocMemCache"),
     ],
 )

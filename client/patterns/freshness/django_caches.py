@@ -34,6 +34,8 @@ def watch_backends() -> int:
                 # The methods of the base class only call other reads.
                 if (method := getattr(backend, name, None)) is not getattr(base, name, None):
                     setattr(backend, name, _reporting(method))
+            if make_key := getattr(backend, "make_and_validate_key", None):
+                backend.make_and_validate_key = _reporting_caller(make_key)
             _watched.add(backend)
     return len(_watched)
 
@@ -48,6 +50,18 @@ def _reporting(method: Any) -> Callable[..., Any]:
         return await read(backend, *args, **kwargs)
 
     return functools.wraps(method)(read_async if inspect.iscoroutinefunction(method) else read)
+
+
+def _reporting_caller(make_key: Any) -> Callable[..., Any]:
+    """Notice a read through a method that was bound before it was wrapped, as in ``get = cache.get``."""
+
+    @functools.wraps(make_key)
+    def make_reported_key(backend: object, /, *args: Any, **kwargs: Any) -> Any:
+        if process_loads and sys._getframe(1).f_code.co_name in _READS:
+            _reject_loads(backend)
+        return make_key(backend, *args, **kwargs)
+
+    return make_reported_key
 
 
 def _reject_loads(backend: object) -> None:
