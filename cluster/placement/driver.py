@@ -185,6 +185,11 @@ class PlacementDriver:
         return chosen != goals.port_replicas
 
     def _advance(self, cluster_map: ClusterMap, layout: Layout, goals: Goals, now_ms: int) -> None:
+        # A port's new replica lowers the other shares of its host's `--cache`. Data that moved there first
+        # could exceed those shares, and the host would then have to refuse the replica.
+        if starting := [each for each in goals.port_replicas if each not in layout.refused]:
+            self._waits_for = describe_replica(starting[0], cluster_map)
+            return
         on_hold = shards_on_hold(layout, self._controller.incarnations)
         failed = {key: each for key, each in self._failures.items() if now_ms < each.retry_ms}
         on_hold |= {each.shard_id: RETRY_WAIT for each in failed.values() if not each.is_refusal}

@@ -74,9 +74,13 @@ def test_host_is_removed_and_joins_again(runbook: Runbook) -> None:
     first, *_others, fourth = hosts = runbook.create(4)
     remove, raise_limit = guide_commands("hosts.md#remove-a-host")
     assert "nothing was moved" in runbook.run(first, remove, status=2)
-    # Slots move while a host starts a new replica of the port. Its smaller shares must still hold them.
-    for host in hosts[:3]:
-        runbook.run(host, raise_limit.replace("SIZE", "256mb"))
+    # The drain must finish with the smallest size that its preview accepts. That size is larger if the
+    # leaving host has the port's replica, whose replacement takes a share of another host's cache.
+    for size in ("128mb", "160mb", "256mb"):
+        for host in hosts[:3]:
+            runbook.run(host, raise_limit.replace("SIZE", size))
+        if "nothing was moved" not in runbook.run(first, f"{remove} --dry-run || true"):
+            break
     runbook.run(first, f"{remove} --dry-run")
     assert not first.cluster_map.draining_hosts
     assert "has left the cluster" in runbook.run(first, remove)

@@ -131,6 +131,17 @@ def test_port_replica_that_one_host_does_not_start_goes_to_another(is_reported, 
     converge(world)
 
 
+def test_no_data_moves_until_a_requested_port_replica_has_started():
+    world = start_cluster(1, shards=4, replicas=0, pace=4.0)
+    actions = PlacementActions(world, 1, [""], lambda: None)
+    actions.unresponsive_supervisors = {*world.hosts}
+    before = assignments(world)
+    wait(world, lambda: bool(current_goals(world.invariants.newest)), CONVERGE_MS, "the start", step_ms=500)
+    world.advance(5_000)
+    assert assignments(world) == before
+    assert "a replica of port" in state_of(world).waits_for
+
+
 def test_cluster_shrinks_to_one_host_that_was_not_the_voter():
     world, actions = start_placed_cluster()
     while len((cluster_map := world.invariants.newest).hosts) > 1:
