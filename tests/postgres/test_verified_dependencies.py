@@ -1,5 +1,6 @@
 """`verify_hits` for values that depend on a followed database."""
 
+import contextlib
 import os
 import signal
 
@@ -59,6 +60,18 @@ def test_error_that_aborts_the_callers_transaction_is_raised(shop, is_batch):
     with pytest.raises(psycopg.DataError), shop.connection.transaction():
         read("SELECT 1 / 0")
     assert cache.counts.unverified == 1
+
+
+def test_exception_that_replaces_a_database_error_is_raised(shop):
+    def load():
+        with contextlib.suppress(psycopg.DataError):
+            shop.rows("SELECT 1 / 0")
+        raise RuntimeError("no attempt is left")
+
+    cache = Cache(shop.database.client, prefix=f"{shop.database.name}:replaced:", verify_hits=1)
+    cache.get_or_load("one", int, 600)
+    with pytest.raises(RuntimeError), shop.connection.transaction():
+        cache.get_or_load("one", load, 600)
 
 
 def test_sqlalchemy_objects_are_compared_by_the_attributes_that_both_have_loaded():

@@ -101,19 +101,29 @@ class HitVerifier:
         first, counts = next(iter(hits.values())).request, self._cache.counts
         differing: Results = {}
         may_be_in_transaction = may_hold_connection(ignores_autocommit=True)
+        is_in_loader = False
+
+        def run_loader() -> Steps[Results]:
+            nonlocal is_in_loader
+            is_in_loader = True
+            results = yield from load()
+            is_in_loader = False
+            return results
+
         try:
-            results = yield from self._load(first, load)
+            results = yield from self._load(first, run_loader)
             loaded = {name: self._content(hit, results[name]) for name, hit in hits.items()}
             differing = {
                 name: results[name]
                 for name, hit in hits.items()
                 if not has_same_content(self._stored_content(hit.entry, hit.request), loaded[name])
             }
-            stale = yield from self._find_stale({name: hits[name] for name in differing}, loaded, load)
+            stale = yield from self._find_stale({name: hits[name] for name in differing}, loaded, run_loader)
         except Exception as exc:  # a loader, a serializer or a comparison can raise any exception
             counts.unverified += len(hits)
             is_from_cache = isinstance(exc, ClusterError) and not isinstance(exc, LoadTimeoutError)
-            if may_be_in_transaction and not is_from_cache and can_abort_transaction(exc):
+            # A loader can replace a driver's error with its own exception. Pickle can run a lazy query.
+            if may_be_in_transaction and not is_from_cache and (is_in_loader or can_abort_transaction(exc)):
                 raise  # PostgreSQL would silently turn the caller's COMMIT into a rollback
             self._warn(first, str(exc) if isinstance(exc, _InconclusiveError) else f"of {exc!r}")
             return differing

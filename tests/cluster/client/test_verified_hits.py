@@ -11,6 +11,7 @@ import pytest
 from pycluster.client import AsyncCluster, Cluster, UsageError
 from pycluster.client.events import StaleHit
 from pycluster.client.patterns import AsyncCache, Cache, NearCache, WriteBehind
+from pycluster.client.patterns.cache import verification
 
 
 class Site:
@@ -116,8 +117,10 @@ def test_value_that_is_invalidated_during_the_verification_is_not_stale(site):
     ],
 )
 def test_value_that_cannot_be_compared_stays_cached_and_is_logged_once(
-    site, caplog, loader, reason, is_fresh
+    site, caplog, monkeypatch, loader, reason, is_fresh
 ):
+    # Other tests import database drivers, after which every caller may be in a transaction.
+    monkeypatch.setattr(verification, "may_hold_connection", lambda **_: False)
     site.cache.set("a", "cached", 600)
     assert [site.cache.get_or_load("a", loader, 600) != "cached" for _ in range(2)] == [is_fresh] * 2
     assert (site.counts, site.events, site.cache.get("a")) == ((0, 0, 2), [], "cached")
