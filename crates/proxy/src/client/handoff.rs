@@ -10,6 +10,7 @@ use pycluster_tls::Transport;
 use rustix::io::Errno;
 
 use super::operation::{Details, Operation, State};
+use super::schedule::OTHER_EPOCH;
 use super::{Access, Batch, Client, ClientState, Completion, Dedicated, Tracking};
 use crate::backend::{Backend, Token};
 use crate::connection::Connection;
@@ -22,9 +23,6 @@ use crate::redis::{self, Subscriptions, Transaction, Watch};
 use crate::routes::Routes;
 use crate::shared::lock;
 use crate::table::Key;
-
-/// A routing epoch that differs from the current one.
-const OTHER_EPOCH: u64 = u64::MAX;
 
 impl Client {
     /// Returns whether the client is to be passed to the successor instead of being drained.

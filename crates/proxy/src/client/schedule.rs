@@ -5,7 +5,8 @@
 //!
 //! - After a failure, nothing is sent until all of the client's operations have been answered or have failed.
 //!   The failed ones are then sent again in order.
-//! - All operations in flight were routed with the same epoch and use the same kind of link.
+//! - All operations in flight were routed with the same epoch and use the same kind of link. An operation that
+//!   follows an ASK redirect is sent alone, because the other operations of its slot go to another node.
 //! - A write waits for the replies of earlier reads of the same slot.
 
 use std::rc::Rc;
@@ -30,6 +31,9 @@ use crate::table::Key;
 /// The delay before the second retry. The first is immediate, and each later delay is twice the previous one.
 const BACKOFF_FIRST_US: u64 = 500;
 const BACKOFF_DOUBLINGS_MAX: u32 = 6;
+
+/// A routing epoch that differs from the current one.
+pub(super) const OTHER_EPOCH: u64 = u64::MAX;
 
 /// The end of the error for a write that has timed out without reaching a node.
 pub(crate) const NOT_EXECUTED: &str = "; the command was not executed";
@@ -159,6 +163,14 @@ impl Client {
         match backend.resolve(ask.unwrap_or(route)) {
             Destination::Node(_) if is_expired => self.time_out(backend, index),
             Destination::Node(_) if needs_round && !self.has_completed_round(backend, index) => return false,
+            Destination::Node(_) if ask.is_some() && self.schedule.in_flight > 0 => return false,
+            Destination::Node(node) if ask.is_some() => {
+                let is_sent = self.send_to(backend, index, node, lane);
+                if is_sent {
+                    self.schedule.epoch = OTHER_EPOCH;
+                }
+                return is_sent;
+            }
             Destination::Node(node) => return self.send_to(backend, index, node, lane),
             Destination::Gone if ask.is_some() => {
                 self.batch.operations[index].details_mut().ask = None;

@@ -24,6 +24,8 @@ pub(super) enum Fault {
     Full,
     /// The node runs the requests that it has received, and closes the link without a reply.
     LosesReplies,
+    /// The node redirects the requests that have keys to this address with ASK.
+    Asks(SocketAddr),
 }
 
 /// The state of the link's node.
@@ -129,6 +131,12 @@ impl NodeLink {
         if node.fault == Some(Fault::Full) {
             self.is_halted = true;
             return self.peer.output.extend(format!("-{MAX_CLIENTS_ERROR}\r\n").bytes());
+        }
+        if let Some(Fault::Asks(address)) = node.fault
+            && !keys_of(command).is_empty()
+        {
+            let reply = self.halt(&format!("ASK 0 {address}"));
+            return self.peer.output.extend(reply);
         }
         let is_setup = !self.has_handshake || command[0].starts_with(b"LINK");
         let weight = if is_setup { 8 } else { 1 };

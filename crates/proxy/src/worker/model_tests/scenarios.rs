@@ -78,6 +78,18 @@ fn no_request_follows_a_state_change_that_fails_at_maxclients() {
 }
 
 #[test]
+fn write_does_not_overtake_an_earlier_one_whose_ask_redirect_fails() {
+    // The migration is cancelled after the first redirect, so its target rejects the write.
+    for steps_count in 1..10 {
+        let mut scenario = Scenario::new(2, Fault::Full);
+        let redirect = Fault::Asks(scenario.cluster.routes()[0].address);
+        scenario.cluster.set_fault(1, redirect, scenario.now_us + steps_count * STEP_US);
+        let received = scenario.exchange("GETSET {0}:1:2:0 v\r\nGETSET {0}:1:3:0 v\r\n", FEW_STEPS);
+        assert_eq!(received, "$6\r\n2:0:0:\r\n$6\r\n3:0:2:\r\n");
+    }
+}
+
+#[test]
 fn write_is_uncertain_if_the_reply_to_the_handshake_is_lost() {
     let mut scenario = Scenario::new(1, Fault::LosesReplies);
     let reply = scenario.exchange("GETSET {1}:1:2:0 v\r\n", TIMEOUT_STEPS);
