@@ -225,7 +225,10 @@ impl Client {
         // The node invalidates all keys again after the restoration, which may take long.
         if dedicated.state.receives_invalidations() {
             self.write_responses(backend);
-            Push::invalidation(None, self.output.protocol).write(&mut self.output);
+            // One of these responses may have ended the tracking, or switched to RESP2.
+            if self.dedicated.as_ref().is_some_and(|dedicated| dedicated.state.receives_invalidations()) {
+                Push::invalidation(None, self.output.protocol).write(&mut self.output);
+            }
         }
     }
 

@@ -14,7 +14,7 @@ use crate::backend::Profile;
 
 const KINDS: [SubscriptionKind; 3] =
     [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard];
-const INVALIDATION_CHANNEL: &[u8] = b"__redis__:invalidate";
+pub(super) const INVALIDATION_CHANNEL: &[u8] = b"__redis__:invalidate";
 
 /// A command's name and arguments.
 pub(crate) type Command = Vec<Vec<u8>>;

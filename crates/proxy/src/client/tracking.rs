@@ -10,6 +10,7 @@ use pycluster_resp::{Push, parse_i64};
 use super::Client;
 use super::operation::State;
 use super::session_state::Command;
+use super::session_state::INVALIDATION_CHANNEL;
 use crate::backend::{Backend, Lane};
 use crate::shared::lock;
 use crate::table::Key;
@@ -130,6 +131,14 @@ impl Client {
 
     pub(crate) fn tracking_mut(&mut self) -> Option<&mut Tracking> {
         self.state.as_mut()?.tracking.as_deref_mut()
+    }
+
+    /// Returns whether the client can distinguish an invalidation from its replies and its own channels' messages.
+    pub(crate) fn expects_invalidations(&mut self) -> bool {
+        self.output.is_resp3()
+            || self
+                .subscriptions_mut()
+                .is_some_and(|it| it.names.iter().any(|names| names.contains(INVALIDATION_CHANNEL)))
     }
 
     /// Turns a new private link into a tracking link, if the client has enabled tracking.

@@ -119,7 +119,8 @@ impl Worker {
         let was_redirect_target = self.register_client(key);
         let Some(client) = self.clients.get_mut(key) else { return Ok(()) };
         enqueue(&mut self.queued, client);
-        if was_redirect_target {
+        // After a failed handoff, every client that returns is still registered as a target.
+        if was_redirect_target && client.expects_invalidations() {
             client.hold_invalidation(&mut self.backend, None, None);
         }
         let primaries = self.backend.routes.primaries();

@@ -15,7 +15,7 @@ const STEP_US: u64 = 10_000;
 const TIMEOUT_STEPS: usize = 700;
 const FEW_STEPS: usize = 50;
 
-/// One client of a cache port. With two shards, the hash tag 1 belongs to shard 0, and the tag 0 to shard 1.
+/// One client of a port. With two shards, the hash tag 1 belongs to shard 0, and the tag 0 to shard 1.
 struct Scenario {
     cluster: Cluster,
     port: Port,
@@ -26,17 +26,23 @@ struct Scenario {
 }
 
 impl Scenario {
-    /// Connects the client, and then makes the last shard faulty.
+    /// Connects the client to a cache port, and then makes the last shard faulty.
     fn new(shards_count: usize, fault: Fault) -> Self {
-        let cluster = Cluster::new(shards_count, true);
-        let port = Port::new(port_options(Purpose::Cache, true, false), cluster.routes(), START_US);
+        let mut scenario = Self::connect(Purpose::Cache, shards_count);
+        scenario.cluster.set_fault(shards_count - 1, fault, u64::MAX);
+        scenario.exchange("", FEW_STEPS);
+        scenario
+    }
+
+    fn connect(purpose: Purpose, shards_count: usize) -> Self {
+        let is_sharded = purpose != Purpose::Redis;
+        let cluster = Cluster::new(shards_count, is_sharded);
+        let port = Port::new(port_options(purpose, is_sharded, false), cluster.routes(), START_US);
         let client = port.connect();
         client.set_nonblocking(true).unwrap();
         let mut scenario =
             Self { cluster, port, client, dice: Dice::new(0), now_us: START_US, is_closed: false };
         assert_eq!(scenario.exchange("GET {1}:1:1:0\r\n", FEW_STEPS), "$6\r\n1:0:0:\r\n");
-        scenario.cluster.set_fault(shards_count - 1, fault, u64::MAX);
-        scenario.exchange("", FEW_STEPS);
         scenario
     }
 
@@ -86,6 +92,18 @@ fn write_does_not_overtake_an_earlier_one_whose_ask_redirect_fails() {
         scenario.cluster.set_fault(1, redirect, scenario.now_us + steps_count * STEP_US);
         let received = scenario.exchange("GETSET {0}:1:2:0 v\r\nGETSET {0}:1:3:0 v\r\n", FEW_STEPS);
         assert_eq!(received, "$6\r\n2:0:0:\r\n$6\r\n3:0:2:\r\n");
+    }
+}
+
+#[test]
+fn lost_link_causes_no_invalidation_after_the_client_has_left_resp3() {
+    // The reply to HELLO must arrive together with the rejection, which depends on the seed.
+    for seed in 0..10 {
+        let mut scenario = Scenario::connect(Purpose::Redis, 1);
+        scenario.dice = Dice::new(seed);
+        scenario.cluster.set_fault(0, Fault::Asks(scenario.cluster.routes()[0].address), u64::MAX);
+        scenario.exchange("HELLO 3\r\nCLIENT TRACKING ON\r\n", FEW_STEPS);
+        assert_eq!(scenario.exchange("HELLO 2\r\nGET {1}:1:2:0\r\n", FEW_STEPS), "%0\r\n");
     }
 }
 
