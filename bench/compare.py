@@ -8,7 +8,7 @@ import click
 
 from pycluster.bench import results, servers
 from pycluster.bench.comparison_run import ComparisonRun
-from pycluster.bench.definitions.kinds import ROUNDS_DEFAULT, Benchmark
+from pycluster.bench.definitions.kinds.base import ROUNDS_DEFAULT, Benchmark
 from pycluster.bench.definitions.report import REPORT_STAGES, SUMMARY_STAGES, Stage
 from pycluster.bench.definitions.table import select_benchmarks
 from pycluster.bench.entry_point import check_output_path, run_command

@@ -9,7 +9,7 @@ import attrs
 import click
 
 from pycluster.bench import results_file
-from pycluster.bench.definitions.kinds import Benchmark
+from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import SAMPLES_MIN
 from pycluster.bench.results import Comparison, RowResult, format_estimate, format_number

@@ -6,7 +6,8 @@ import re
 from collections.abc import Iterator
 
 from pycluster.bench import _loadgen
-from pycluster.bench.definitions.kinds import Command, Dataset
+from pycluster.bench.definitions.kinds.durability import Dataset
+from pycluster.bench.definitions.kinds.loads import Command
 from pycluster.bench.errors import BenchError
 from pycluster.bench.wire import Connection, encode
 

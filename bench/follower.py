@@ -17,7 +17,8 @@ import psutil
 import psycopg
 
 from pycluster.bench import dependencies, hook_overhead, results
-from pycluster.bench.definitions.kinds import Benchmark, Metric, absolute
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute
 from pycluster.chaos.postgres import PostgresError, PostgresServer
 from pycluster.client import Cluster
 from pycluster.client.patterns import Cache, Database

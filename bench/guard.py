@@ -9,14 +9,9 @@ from pathlib import Path
 import click
 
 from pycluster.bench.compare import UnknownBenchmarkError
-from pycluster.bench.definitions.kinds import (
-    PORT_KINDS,
-    Benchmark,
-    ClosedLoop,
-    PortsLoad,
-    RequestLoad,
-    port_metric_name,
-)
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.loads import ClosedLoop, RequestLoad
+from pycluster.bench.definitions.kinds.ports import PORT_KINDS, PortsLoad, port_metric_name
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 from pycluster.bench.entry_point import run_command
 from pycluster.bench.errors import BenchError

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import attrs
 
 from pycluster.bench.chart import draw_chart
-from pycluster.bench.definitions.kinds import PORT_KINDS, port_metric_name
+from pycluster.bench.definitions.kinds.ports import PORT_KINDS, port_metric_name
 from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import Estimate
 from pycluster.bench.published_runs import Published, PublishedMetric, PublishedRun

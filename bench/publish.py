@@ -9,7 +9,7 @@ import attrs
 import click
 
 from pycluster.bench import pages, published_runs, results_file
-from pycluster.bench.definitions.kinds import COMMIT_PREFIX, FLOOR_SERVER
+from pycluster.bench.definitions.kinds.metrics import COMMIT_PREFIX, FLOOR_SERVER
 from pycluster.bench.definitions.report import HEADLINE_ROWS, RELEASE_RATIO_MAX
 from pycluster.bench.entry_point import run_command
 from pycluster.bench.errors import BenchError

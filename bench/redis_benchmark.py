@@ -12,7 +12,7 @@ from typing import Any
 
 import attrs
 
-from pycluster.bench.definitions.kinds import KEY_RANGE
+from pycluster.bench.definitions.kinds.loads import KEY_RANGE
 from pycluster.bench.errors import BenchError, require_program
 
 TIMEOUT_S = 300.0

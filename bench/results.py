@@ -11,7 +11,8 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 
-from pycluster.bench.definitions.kinds import COMMIT_PREFIX, FLOOR_SERVER, Benchmark, Metric
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.metrics import COMMIT_PREFIX, FLOOR_SERVER, Metric
 from pycluster.bench.intervals import Estimate, estimate_from_laps, estimate_ratio
 from pycluster.bench.runners.setup import Measurements
 from pycluster.runtime import clock

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import attrs
 
-from pycluster.bench.definitions.kinds import COMMIT_PREFIX, FLOOR_SERVER
+from pycluster.bench.definitions.kinds.metrics import COMMIT_PREFIX, FLOOR_SERVER
 from pycluster.bench.errors import BenchError
 from pycluster.bench.tls_port import TlsPort
 from pycluster.runtime.parsing.info import parse_info_fields

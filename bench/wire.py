@@ -7,7 +7,7 @@ from typing import Self
 
 import hiredis
 
-from pycluster.bench.definitions.kinds import Command
+from pycluster.bench.definitions.kinds.loads import Command
 from pycluster.bench.errors import BenchError
 
 READ_BYTES = 1 << 20

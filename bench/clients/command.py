@@ -13,7 +13,8 @@ from pycluster.bench.clients.loads import CONCURRENT_TASKS, KEYS, LOADS, PIPELIN
 from pycluster.bench.clients.patterns import CALLERS, PATTERN_LOADS, PROCESSES, RING_NODES
 from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 from pycluster.bench.compare import UnknownBenchmarkError
-from pycluster.bench.definitions.kinds import Benchmark, Metric, absolute, throughput
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute, throughput
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.lifecycle import running_cluster
 from pycluster.bench.runners.setup import choose_cores

@@ -11,7 +11,8 @@ from pycluster.bench.compression.cpu import GET, SET_EXISTING, SET_NEW, CpuLoad
 from pycluster.bench.compression.datasets import CITIES, DATASETS, RANDOM, ZIP_CODES, Dataset
 from pycluster.bench.compression.memory import measure_memory
 from pycluster.bench.compression.sides import Side
-from pycluster.bench.definitions.kinds import Benchmark, Metric, absolute
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute
 from pycluster.bench.hitrate.traces import fixed_traces
 from pycluster.bench.results import Comparison, RowResult, build_row_result
 from pycluster.bench.runners.setup import Cores, Measurements

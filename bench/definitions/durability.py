@@ -1,20 +1,16 @@
 """Benchmarks of snapshots, loading, replication and the append-only file."""
 
-from pycluster.bench.definitions.kinds import (
-    KEY_RANGE,
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.durability import (
     Backup,
-    Benchmark,
-    ClosedLoop,
     FullSync,
-    Metric,
     ReplicaCost,
     SaveAndLoad,
     SaveUnderWrites,
     SyncReplication,
-    absolute,
-    cpu_per_op,
-    throughput,
 )
+from pycluster.bench.definitions.kinds.loads import KEY_RANGE, ClosedLoop
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute, cpu_per_op, throughput
 
 _FSYNC_EVERYSEC_OPTIONS = ("--appendonly", "yes", "--appendfsync", "everysec")
 _FSYNC_ALWAYS_OPTIONS = ("--appendonly", "yes", "--appendfsync", "always")

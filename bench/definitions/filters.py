@@ -1,13 +1,10 @@
 """Benchmarks of Bloom filters and sketches."""
 
-from pycluster.bench.definitions.kinds import (
-    Benchmark,
-    FilterAccuracy,
-    FilterCost,
-    FilterStall,
-    Metric,
-    absolute,
-)
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.delays import FilterStall
+from pycluster.bench.definitions.kinds.loads import FilterCost
+from pycluster.bench.definitions.kinds.memory import FilterAccuracy
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute
 
 _SNAPSHOT_PHASES = ("save", "save under writes", "full sync", "full sync under writes")
 

@@ -1,6 +1,8 @@
 """Benchmarks of JSON documents."""
 
-from pycluster.bench.definitions.kinds import Benchmark, JsonCost, Metric, absolute
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.loads import JsonCost
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute
 
 JSON_BENCHMARKS: tuple[Benchmark, ...] = (
     JsonCost(

@@ -2,18 +2,11 @@
 
 from typing import Literal
 
-from pycluster.bench.definitions.kinds import (
-    LATENCIES,
-    Benchmark,
-    MemcachedFailover,
-    MemcachedHits,
-    MemcachedItems,
-    MemcachedLoad,
-    Metric,
-    absolute,
-    cpu_per_op,
-    throughput,
-)
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.cluster import MemcachedFailover
+from pycluster.bench.definitions.kinds.loads import MemcachedLoad
+from pycluster.bench.definitions.kinds.memory import MemcachedHits, MemcachedItems
+from pycluster.bench.definitions.kinds.metrics import LATENCIES, Metric, absolute, cpu_per_op, throughput
 
 
 def _load_benchmark(

@@ -1,6 +1,8 @@
 """Benchmarks of ``/metrics`` and the console."""
 
-from pycluster.bench.definitions.kinds import Benchmark, ConsolePage, Metric, MetricsCost, absolute
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.cluster import ConsolePage, MetricsCost
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute
 
 MONITORING_BENCHMARKS: tuple[Benchmark, ...] = (
     MetricsCost(

@@ -2,17 +2,14 @@
 
 import attrs
 
-from pycluster.bench.definitions.kinds import (
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute, cpu_per_op, throughput
+from pycluster.bench.definitions.kinds.ports import (
     PORT_KINDS,
-    Benchmark,
-    Metric,
     PortsIdle,
     PortsLoad,
     PortsMemory,
-    absolute,
-    cpu_per_op,
     port_metric_name,
-    throughput,
 )
 
 

@@ -1,8 +1,8 @@
 """Benchmarks of the proxy. Those that compare it with twemproxy start twemproxy themselves."""
 
-from pycluster.bench.definitions.kinds import (
-    Benchmark,
-    Metric,
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute
+from pycluster.bench.definitions.kinds.proxy import (
     ProxyCapacity,
     ProxyCpu,
     ProxyFailover,
@@ -10,7 +10,6 @@ from pycluster.bench.definitions.kinds import (
     ProxyLatency,
     ProxyNodeCpu,
     ProxyPortKind,
-    absolute,
 )
 
 

@@ -5,7 +5,8 @@ They are in order of importance, so that a time budget omits the last ones.
 
 import attrs
 
-from pycluster.bench.definitions.kinds import Benchmark, Failover
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.cluster import Failover
 from pycluster.bench.definitions.ports import PORTS_BENCHMARKS
 
 HEADLINE_ROWS = ("get-100-p16", "set-100-p16", "get-100-p1", "get-100-p1-c500", "set-100-p1")

@@ -2,7 +2,8 @@
 
 import hashlib
 
-from pycluster.bench.definitions.kinds import Benchmark, Command, RequestLoad
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.loads import Command, RequestLoad
 from pycluster.bench.definitions.structures import request_benchmark
 
 _SET_AND_GET_SCRIPT = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"

@@ -2,21 +2,11 @@
 
 import attrs
 
-from pycluster.bench.definitions.kinds import (
-    KEY_RANGE,
-    Benchmark,
-    ClosedLoop,
-    CollectionMemory,
-    CollectionStall,
-    Command,
-    LargeGet,
-    Metric,
-    RequestLoad,
-    Structure,
-    absolute,
-    cpu_per_op,
-    throughput,
-)
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.delays import CollectionStall, LargeGet
+from pycluster.bench.definitions.kinds.loads import KEY_RANGE, ClosedLoop, Command, RequestLoad
+from pycluster.bench.definitions.kinds.memory import CollectionMemory, Structure
+from pycluster.bench.definitions.kinds.metrics import Metric, absolute, cpu_per_op, throughput
 
 _WRITE_LIMITS = (1.0, 0.8)
 _READ_LIMITS = (1.1, 0.8)

@@ -1,7 +1,7 @@
 """The table of all benchmarks, with the floor and target of each metric.
 
 To add a benchmark, add an entry to :data:`BENCHMARKS` or to the table for its topic. A new benchmark type
-needs a class in ``kinds.py`` and a runner in ``runners/``, listed in ``runners/measure.py``.
+needs a class in ``kinds/`` and a runner in ``runners/``, listed in ``runners/measure.py``.
 """
 
 from typing import Literal
@@ -11,34 +11,32 @@ import attrs
 from pycluster.bench.definitions.durability import DURABILITY_BENCHMARKS
 from pycluster.bench.definitions.filters import FILTER_BENCHMARKS
 from pycluster.bench.definitions.json_documents import JSON_BENCHMARKS
-from pycluster.bench.definitions.kinds import (
-    FLOOR_SERVER,
-    KEY_RANGE,
+from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.cluster import (
     AcknowledgedFailover,
-    Benchmark,
-    ClosedLoop,
     ClusterStart,
     CrossNodePublish,
-    EvictionAdvice,
-    ExpiryLag,
-    ExpiryStorm,
     Failover,
-    FullCache,
-    IdleNode,
     LargeValue,
-    MemoryChurn,
-    MemoryPerKey,
-    Metric,
-    OpenLoop,
-    PeerGoal,
     PlainFailover,
     PlainPort,
     PlainRelay,
     RollingRestart,
-    ServerStart,
     SlotMigration,
-    TokenCost,
+)
+from pycluster.bench.definitions.kinds.delays import ExpiryLag, ExpiryStorm, ServerStart
+from pycluster.bench.definitions.kinds.loads import KEY_RANGE, ClosedLoop, FullCache, OpenLoop, TokenCost
+from pycluster.bench.definitions.kinds.memory import (
+    EvictionAdvice,
+    IdleNode,
+    MemoryChurn,
+    MemoryPerKey,
     WriteStorm,
+)
+from pycluster.bench.definitions.kinds.metrics import (
+    FLOOR_SERVER,
+    Metric,
+    PeerGoal,
     absolute,
     cpu_per_op,
     throughput,

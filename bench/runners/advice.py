@@ -3,7 +3,7 @@
 import attrs
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import EvictionAdvice
+from pycluster.bench.definitions.kinds.memory import EvictionAdvice
 from pycluster.bench.errors import BenchError
 from pycluster.bench.hitrate.replay import connect, replay, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace, scanned_zipf, zipf_keys

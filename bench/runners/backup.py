@@ -4,7 +4,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from pycluster.bench.definitions.kinds import Backup
+from pycluster.bench.definitions.kinds.durability import Backup
 from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill_dataset
 from pycluster.bench.probe import longest_wait_ms

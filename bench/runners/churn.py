@@ -2,7 +2,7 @@
 
 import random
 
-from pycluster.bench.definitions.kinds import MemoryChurn
+from pycluster.bench.definitions.kinds.memory import MemoryChurn
 from pycluster.bench.runners.memory import settled_rss_bytes
 from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import info

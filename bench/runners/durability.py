@@ -9,7 +9,12 @@ from functools import partial
 import psutil
 
 from pycluster.bench import _loadgen, processes
-from pycluster.bench.definitions.kinds import FullSync, SaveAndLoad, SaveUnderWrites, SyncReplication
+from pycluster.bench.definitions.kinds.durability import (
+    FullSync,
+    SaveAndLoad,
+    SaveUnderWrites,
+    SyncReplication,
+)
 from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill, fill_dataset
 from pycluster.bench.probe import longest_wait_ms

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Iterator
 from functools import partial
 
-from pycluster.bench.definitions.kinds import FullCache
+from pycluster.bench.definitions.kinds.loads import FullCache
 from pycluster.bench.fill import FILL_CONNECTIONS, FILL_PIPELINE
 from pycluster.bench.runners.laps import Lap, alternate, connect_load
 from pycluster.bench.runners.setup import Measurements, Setup

@@ -4,7 +4,7 @@ import random
 import select
 import time
 
-from pycluster.bench.definitions.kinds import ExpiryLag, ExpiryStorm
+from pycluster.bench.definitions.kinds.delays import ExpiryLag, ExpiryStorm
 from pycluster.bench.errors import BenchError
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.runners.setup import Measurements, Setup

@@ -13,7 +13,9 @@ from pathlib import Path
 import attrs
 
 from pycluster.bench import processes, redis_benchmark
-from pycluster.bench.definitions.kinds import FilterAccuracy, FilterCost, FilterStall
+from pycluster.bench.definitions.kinds.delays import FilterStall
+from pycluster.bench.definitions.kinds.loads import FilterCost
+from pycluster.bench.definitions.kinds.memory import FilterAccuracy
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.durability import MEGABYTE, NO_SYNC_DELAY_OPTIONS
 from pycluster.bench.runners.setup import Measurements, Setup

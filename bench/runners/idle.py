@@ -5,7 +5,9 @@ import time
 from collections.abc import Iterator
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import ClusterStart, IdleNode, ServerStart
+from pycluster.bench.definitions.kinds.cluster import ClusterStart
+from pycluster.bench.definitions.kinds.delays import ServerStart
+from pycluster.bench.definitions.kinds.memory import IdleNode
 from pycluster.bench.runners.durability import MEGABYTE
 from pycluster.bench.runners.laps import Lap
 from pycluster.bench.runners.setup import Measurements, Setup

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import JsonCost
+from pycluster.bench.definitions.kinds.loads import JsonCost
 from pycluster.bench.runners.laps import Lap, alternate
 from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import Server, info

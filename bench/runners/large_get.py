@@ -2,7 +2,7 @@
 
 import time
 
-from pycluster.bench.definitions.kinds import LargeGet
+from pycluster.bench.definitions.kinds.delays import LargeGet
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.wire import Connection, encode

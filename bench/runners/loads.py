@@ -6,7 +6,7 @@ import signal
 from collections.abc import Callable, Iterator
 
 from pycluster.bench import _loadgen, processes, redis_benchmark
-from pycluster.bench.definitions.kinds import ClosedLoop, OpenLoop, RequestLoad, SteadyLoad
+from pycluster.bench.definitions.kinds.loads import ClosedLoop, OpenLoop, RequestLoad, SteadyLoad
 from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.floor_server import running_floor_server

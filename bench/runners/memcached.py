@@ -7,7 +7,8 @@ from functools import partial
 import attrs
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import KEY_RANGE, MemcachedHits, MemcachedItems, MemcachedLoad
+from pycluster.bench.definitions.kinds.loads import KEY_RANGE, MemcachedLoad
+from pycluster.bench.definitions.kinds.memory import MemcachedHits, MemcachedItems
 from pycluster.bench.hitrate.traces import mixed_bytes, scanned_zipf
 from pycluster.bench.memcached_wire import MemcachedConnection
 from pycluster.bench.runners.laps import Lap, connect_load

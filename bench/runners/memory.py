@@ -3,7 +3,7 @@
 import time
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import CollectionMemory, MemoryPerKey
+from pycluster.bench.definitions.kinds.memory import CollectionMemory, MemoryPerKey
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.runners.structures import fill_collections

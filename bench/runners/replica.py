@@ -4,7 +4,8 @@ import contextlib
 from collections.abc import Callable, Iterator
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import KEY_RANGE, ReplicaCost
+from pycluster.bench.definitions.kinds.durability import ReplicaCost
+from pycluster.bench.definitions.kinds.loads import KEY_RANGE
 from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.durability import (

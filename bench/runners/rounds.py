@@ -8,8 +8,10 @@ from typing import TypeAlias
 
 import attrs
 
-from pycluster.bench.definitions import kinds as types
-from pycluster.bench.definitions.kinds import Benchmark, ClosedLoop, PortsLoad, SteadyLoad
+from pycluster.bench.definitions.kinds.base import Benchmark, PyclusterBenchmark
+from pycluster.bench.definitions.kinds.loads import ClosedLoop, MemcachedLoad, SteadyLoad
+from pycluster.bench.definitions.kinds.memory import MemcachedHits, MemcachedItems
+from pycluster.bench.definitions.kinds.ports import PortsLoad
 from pycluster.bench.errors import BenchError
 from pycluster.bench.results import RowResult, build_row_result
 from pycluster.bench.runners.cluster.ports import Deployment, ports_laps, running_deployment
@@ -94,9 +96,9 @@ def can_run(kind: ServerKind, benchmark: Benchmark) -> bool:
         return True
     if kind == FLOOR:
         return isinstance(benchmark, ClosedLoop) and benchmark.has_floor
-    if isinstance(benchmark, types.MemcachedLoad | types.MemcachedItems | types.MemcachedHits):
+    if isinstance(benchmark, MemcachedLoad | MemcachedItems | MemcachedHits):
         return kind.name == "memcached"
-    if kind.name == "memcached" or isinstance(benchmark, types.PyclusterBenchmark):
+    if kind.name == "memcached" or isinstance(benchmark, PyclusterBenchmark):
         return False
     # The Valkey wheel is built without TLS.
     return not (kind.name == "valkey" and isinstance(benchmark, ClosedLoop) and benchmark.tls)

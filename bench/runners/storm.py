@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import hiredis
 
-from pycluster.bench.definitions.kinds import WriteStorm
+from pycluster.bench.definitions.kinds.memory import WriteStorm
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import info

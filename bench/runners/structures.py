@@ -5,13 +5,9 @@ import time
 from collections.abc import Iterable, Iterator
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import (
-    CollectionMemory,
-    CollectionStall,
-    Command,
-    RequestLoad,
-    Structure,
-)
+from pycluster.bench.definitions.kinds.delays import CollectionStall
+from pycluster.bench.definitions.kinds.loads import Command, RequestLoad
+from pycluster.bench.definitions.kinds.memory import CollectionMemory, Structure
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.runners.laps import LAP_S
 from pycluster.bench.runners.setup import Measurements, Setup

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import TokenCost
+from pycluster.bench.definitions.kinds.loads import TokenCost
 from pycluster.bench.runners.durability import NO_SYNC_DELAY_OPTIONS, start_replication
 from pycluster.bench.runners.laps import Lap, alternate
 from pycluster.bench.runners.setup import Measurements, Setup

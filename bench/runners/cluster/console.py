@@ -3,7 +3,7 @@
 import statistics
 
 from pycluster.bench.browser import find_chromium, launch_browser
-from pycluster.bench.definitions.kinds import ConsolePage
+from pycluster.bench.definitions.kinds.cluster import ConsolePage
 from pycluster.bench.runners.cluster.monitoring import http_connection, http_get, monitored_cluster
 from pycluster.bench.runners.setup import Measurements, Setup
 

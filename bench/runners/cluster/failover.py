@@ -7,7 +7,7 @@ import signal
 import statistics
 import time
 
-from pycluster.bench.definitions.kinds import AcknowledgedFailover, Failover
+from pycluster.bench.definitions.kinds.cluster import AcknowledgedFailover, Failover
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.lifecycle import (
     PRIMARIES,

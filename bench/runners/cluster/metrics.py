@@ -5,7 +5,8 @@ import signal
 import time
 
 from pycluster.bench import processes, redis_benchmark
-from pycluster.bench.definitions.kinds import KEY_RANGE, MetricsCost
+from pycluster.bench.definitions.kinds.cluster import MetricsCost
+from pycluster.bench.definitions.kinds.loads import KEY_RANGE
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.monitoring import (
     MonitoredCluster,

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from pycluster.bench import _loadgen
-from pycluster.bench.definitions.kinds import SlotMigration
+from pycluster.bench.definitions.kinds.cluster import SlotMigration
 from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.lifecycle import connect_cluster, running_cluster

@@ -14,7 +14,8 @@ from urllib.parse import urlsplit
 import attrs
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import KEY_RANGE, MemcachedFailover, PlainFailover, PlainPort
+from pycluster.bench.definitions.kinds.cluster import MemcachedFailover, PlainFailover, PlainPort
+from pycluster.bench.definitions.kinds.loads import KEY_RANGE
 from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.failover import MIN_UPTIME_S

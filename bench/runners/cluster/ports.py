@@ -9,7 +9,7 @@ import attrs
 import psutil
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import (
+from pycluster.bench.definitions.kinds.ports import (
     PORT_KINDS,
     PortsIdle,
     PortsLoad,

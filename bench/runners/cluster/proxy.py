@@ -10,8 +10,8 @@ from typing import Any
 import attrs
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import (
-    KEY_RANGE,
+from pycluster.bench.definitions.kinds.loads import KEY_RANGE
+from pycluster.bench.definitions.kinds.proxy import (
     ProxyCapacity,
     ProxyCpu,
     ProxyIdleConnections,

@@ -10,7 +10,7 @@ from functools import partial
 
 import attrs
 
-from pycluster.bench.definitions.kinds import ProxyFailover
+from pycluster.bench.definitions.kinds.proxy import ProxyFailover
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.failover import MIN_UPTIME_S
 from pycluster.bench.runners.cluster.lifecycle import PRIMARIES, InstalledCluster, is_healthy

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import CrossNodePublish
+from pycluster.bench.definitions.kinds.cluster import CrossNodePublish
 from pycluster.bench.runners.cluster.lifecycle import running_cluster
 from pycluster.bench.runners.laps import Lap
 from pycluster.bench.runners.setup import Measurements, Setup

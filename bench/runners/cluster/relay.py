@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from pycluster.bench import processes
-from pycluster.bench.definitions.kinds import PlainRelay
+from pycluster.bench.definitions.kinds.cluster import PlainRelay
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.plain_port import plain_port_cluster
 from pycluster.bench.runners.laps import Lap, alternate, connect_load

@@ -4,7 +4,7 @@ import functools
 import subprocess
 import time
 
-from pycluster.bench.definitions.kinds import LargeValue, RollingRestart
+from pycluster.bench.definitions.kinds.cluster import LargeValue, RollingRestart
 from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.lifecycle import (

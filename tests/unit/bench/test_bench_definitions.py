@@ -2,7 +2,8 @@ from typing import get_type_hints
 
 import pytest
 
-from pycluster.bench.definitions.kinds import ClosedLoop, PortsLoad, SteadyLoad
+from pycluster.bench.definitions.kinds.loads import ClosedLoop, SteadyLoad
+from pycluster.bench.definitions.kinds.ports import PortsLoad
 from pycluster.bench.definitions.report import REPORT_STAGES, SUMMARY_STAGES
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 from pycluster.bench.pages import PORTS_ROWS, SUMMARIES

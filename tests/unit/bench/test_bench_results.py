@@ -6,7 +6,8 @@ import pytest
 from rich.text import Text
 
 from pycluster.bench import results, results_file
-from pycluster.bench.definitions.kinds import IdleNode, Metric
+from pycluster.bench.definitions.kinds.memory import IdleNode
+from pycluster.bench.definitions.kinds.metrics import Metric
 from pycluster.bench.intervals import Estimate
 from pycluster.bench.results import Comparison, MetricResult, build_row_result
 

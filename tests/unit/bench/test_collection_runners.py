@@ -2,7 +2,7 @@ from typing import get_args
 
 import pytest
 
-from pycluster.bench.definitions.kinds import Structure
+from pycluster.bench.definitions.kinds.memory import Structure
 from pycluster.bench.runners.structures import _member_bytes, _remove_commands, _write_commands
 from pycluster.bench.servers import running_server, server_kind
 from pycluster.bench.wire import Connection, encode

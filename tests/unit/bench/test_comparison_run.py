@@ -9,7 +9,7 @@ from click.testing import CliRunner, Result
 
 from pycluster.bench import results_file, servers
 from pycluster.bench.compare import main
-from pycluster.bench.definitions.kinds import Benchmark
+from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.definitions.report import HEADLINE_ROWS
 from pycluster.bench.runners import rounds
 from pycluster.bench.runners.setup import Setup

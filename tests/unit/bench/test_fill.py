@@ -1,6 +1,6 @@
 import redis
 
-from pycluster.bench.definitions.kinds import Dataset
+from pycluster.bench.definitions.kinds.durability import Dataset
 from pycluster.bench.fill import fill_dataset
 from pycluster.bench.servers import running_server, server_kind
 

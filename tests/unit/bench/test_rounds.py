@@ -4,7 +4,7 @@ from click.testing import CliRunner
 
 from pycluster.bench import results_file
 from pycluster.bench.compare import main
-from pycluster.bench.definitions.kinds import PORT_KINDS
+from pycluster.bench.definitions.kinds.ports import PORT_KINDS
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
 from pycluster.bench.runners.cluster.ports import Deployment
 from pycluster.bench.runners.laps import Lap, run_laps

@@ -1,0 +1,1 @@
+"""The benchmark types and the metrics they report."""

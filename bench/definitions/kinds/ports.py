@@ -1,0 +1,61 @@
+"""Benchmark types for the README's cluster at each kind of port."""
+
+from typing import Literal
+
+import attrs
+
+from pycluster.bench.definitions.kinds.base import Benchmark
+
+PORT_KINDS = ("node port", "Redis port", "cache port")
+
+
+def port_metric_name(name: str, port_kind: str) -> str:
+    """Return the name of a metric that is measured at one of the `PORT_KINDS`."""
+    return f"{name}, {port_kind}"
+
+
+@attrs.frozen(kw_only=True)
+class PortsLoad(Benchmark):
+    """A load at each kind of port of the README's cluster. The peer has one replica, and nothing is pinned.
+
+    Attributes:
+        client: The load generator, or a Python client that reads one key: redis-py, or a raw socket that
+            reconnects for each GET.
+        rate: Operations per second of an open loop. None selects a closed loop.
+    """
+
+    extra: bool = True
+    laps: int = 1
+    rounds: int = 6
+    client: Literal["loadgen", "redis-py", "reconnecting"] = "loadgen"
+    rate: float | None = None
+    connections: int = 1
+    pipeline: int = 1
+    keys: int = 1
+    key_size: int = 16
+    value_size: int = 100
+    reads: int = 1
+    writes: int = 0
+    lap_s: float = 0.15
+
+
+@attrs.frozen(kw_only=True)
+class PortsIdle(Benchmark):
+    """Total CPU usage and PSS of the README's cluster without clients. The peer has one replica."""
+
+    extra: bool = True
+    fresh_rounds_max: int = 1
+    idle_s: float = 10.0
+    idle_quick_s: float = 1.0
+
+
+@attrs.frozen(kw_only=True)
+class PortsMemory(Benchmark):
+    """Payload per GB of PSS after a fill at each kind of port of the README's cluster, including replicas."""
+
+    extra: bool = True
+    fresh_rounds_max: int = 1
+    keys: int = 1_000_000
+    keys_quick: int = 20_000
+    key_size: int = 50
+    value_size: int = 1_024
