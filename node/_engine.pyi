@@ -374,6 +374,11 @@ class Engine:
         bus.
         """
 
+    def set_remote_route_delay(self, delay_ms: int) -> None:
+        """Set how late the proxies of other hosts may receive new routes. A node that takes over waits that
+        long for their subscriptions, but at least 2 s and at most 10 s.
+        """
+
     def set_switchover_candidate(self, is_candidate: bool) -> None:
         """Set whether this replica is a candidate in a switchover. If the proxies' channels would move to it,
         the other nodes pause their publishers.

@@ -48,6 +48,7 @@ log = logging.getLogger(__name__)
 
 BACKLOG_SETTING = "repl-backlog-size"
 FULL_COVERAGE_SETTING = "cluster-require-full-coverage"
+NODE_TIMEOUT_SETTING = "cluster-node-timeout"
 SERVE_STALE_SETTING = "replica-serve-stale-data"
 
 
@@ -255,6 +256,7 @@ class Member:
         if not self._has_left:
             self._on_new_version(self._view)
         self._view_topology = self._build_topology(view)
+        self._update_route_delay()
         self._override_stale_reads()
         self._apply_role()
 
@@ -269,6 +271,7 @@ class Member:
             return
         if is_routing_changed or self._needs_full_coverage:
             self._view_topology = self._build_topology(self._view.view)
+            self._update_route_delay()
             self._apply_role()
         elif any(node.shard_id == self._own_record.shard_id for node in update.nodes):
             self._apply_role()
@@ -311,6 +314,12 @@ class Member:
         # Use the node's startup setting, not the engine's default. With Redis's default, a slot that is
         # briefly down during a restart would stop the entire cluster.
         return self._spec.settings.get(FULL_COVERAGE_SETTING) == "yes"
+
+    def _update_route_delay(self) -> None:
+        """Allow for another host's bus to stall for the node timeout, which delays its proxy's routes."""
+        has_other_hosts = len({(node.bus_host, node.bus_port) for node in self._view.view.nodes}) > 1
+        timeout_ms = int(self._spec.settings.get(NODE_TIMEOUT_SETTING, 0))
+        self._engine.set_remote_route_delay(timeout_ms if has_other_hosts else 0)
 
     def _build_topology(self, view: ClusterView) -> Topology:
         topology = build_topology(

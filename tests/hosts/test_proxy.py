@@ -1,5 +1,7 @@
 """A proxy port on three hosts: every host serves all keys, also after the loss of a primary's host."""
 
+import signal
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -9,7 +11,7 @@ from typing import Any
 
 import pytest
 import redis
-from hosts.machines import Host, wait_for_replicas, wait_for_voters
+from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from proxy.load import Workload, running_workloads
 from proxy.messages import message_workloads
 from redis.backoff import NoBackoff
@@ -18,11 +20,14 @@ from support.certificates import Authority
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.chaos.namespaces import Lan
+from pycluster.supervisor.directory import adoption
 
 PROXY_PORT = 6379
 CACHE_PORT = 6380
 PARTITION_S = 7
 """By then, TCP's next retransmission is more than 5 s away."""
+STALL_S = 3
+"""Longer than a new primary waits for subscriptions with the default node timeout."""
 KEYS = [f"key:{number}" for number in range(20)]
 
 
@@ -125,3 +130,28 @@ def test_planned_steps_lose_no_message_between_hosts(hosts: tuple[Host, ...], tm
         third.cli.succeed("restart", "proxy")
         wait_for_progress()
         first.cli.succeed("down")
+
+
+def test_subscriber_survives_a_switchover_while_its_bus_is_stalled(hosts: tuple[Host, ...]) -> None:
+    remote, local, _ = hosts
+    options = ("--cluster-node-timeout", "60000", "--protected-mode", "no", "--placement", "manual")
+    remote.up("--nodes", "2", "--replicas", "1", "--cache-port", f"{CACHE_PORT},timeout=60", *options)
+    local.join(remote, "--nodes", "1")
+    wait_for_replicas(remote, 1)
+    bus = adoption.running_bus(local.cli.directory)
+    assert bus is not None
+    with (
+        local.machine.in_namespace(),
+        redis.Redis(local.machine.address, CACHE_PORT, retry=Retry(NoBackoff(), 0)).pubsub() as subscriber,
+        redis.Redis(remote.machine.address, PORT + 1, socket_timeout=90) as replica,
+    ):
+        subscriber.subscribe("news")
+        assert subscriber.get_message(timeout=90)["type"] == "subscribe"
+        bus.send_signal(signal.SIGSTOP)
+        replica.execute_command("CLUSTER FAILOVER")
+        wait_until(lambda: replica.role()[0] == b"master", "the promotion")
+        resumption = threading.Timer(STALL_S, bus.send_signal, [signal.SIGCONT])
+        resumption.start()
+        receivers = replica.publish("news", "during")
+        resumption.join()
+        assert (receivers, subscriber.get_message(timeout=90)["data"]) == (1, b"during")

@@ -337,6 +337,10 @@ impl Engine {
         self.core().set_switchover_candidate(is_candidate);
     }
 
+    fn set_remote_route_delay(&mut self, delay_ms: u64) {
+        self.core().set_remote_route_delay(delay_ms);
+    }
+
     #[getter]
     fn is_pausing_publishers(&mut self) -> bool {
         self.core().core().server.is_pausing_publishers()

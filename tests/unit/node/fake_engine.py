@@ -48,6 +48,9 @@ class FakeEngine(EngineStandIn):
     def set_shard_limit(self, peer_bytes: int, smallest_node: str) -> None:
         self.shard_limit = peer_bytes, smallest_node
 
+    def set_remote_route_delay(self, delay_ms: int) -> None:
+        """Ignore the delay, because there are no subscriptions."""
+
     def set_topology(
         self,
         *,

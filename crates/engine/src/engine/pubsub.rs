@@ -112,6 +112,11 @@ impl Engine {
         self.reactor.waker().wake();
     }
 
+    /// Sets how late the proxies of other hosts may receive new routes, although their host has not failed.
+    pub fn set_remote_route_delay(&mut self, delay_ms: u64) {
+        self.core.server.set_remote_route_delay(delay_ms);
+    }
+
     /// Attaches `stream`, connected to the socket `link`, as the outgoing link for messages to peers.
     ///
     /// # Errors

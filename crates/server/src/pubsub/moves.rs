@@ -58,6 +58,8 @@ pub(crate) struct Moves {
     pub departing_until_us: u64,
     /// Until this time, a node whose shard has given up slot 0 rejects the PUBLISH commands of proxies.
     pub former_home_until_us: u64,
+    /// How long the bus of another host may be stalled without having failed. Zero on a single host.
+    pub remote_delay_us: u64,
 }
 
 impl Moves {

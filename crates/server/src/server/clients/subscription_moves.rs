@@ -29,7 +29,10 @@ use crate::server::Server;
 /// Only the subscribe and unsubscribe commands have both of these flags.
 const SUBSCRIBE_FLAGS: Flags = Flags::PUBSUB.union(Flags::NOSCRIPT);
 /// How long a node waits for a proxy, which may be dead.
-const WAIT_US_MAX: u64 = 2_000_000;
+const WAIT_US: u64 = 2_000_000;
+/// How far a long node timeout extends that wait. A subscriber that disconnects during a move pauses the publishers
+/// for the entire wait.
+const WAIT_US_MAX: u64 = 10_000_000;
 /// How long a record stays valid. The coordinator abandons a switchover after this time, unless it has chosen a replica.
 const RECORD_TTL_US: u64 = 5_000_000;
 /// How long a candidate keeps its record. The promotion cannot be abandoned while it waits for the voters' fsyncs.
@@ -164,12 +167,18 @@ impl Server {
         self.update_marker();
     }
 
+    /// Sets how late the proxies of other hosts may receive new routes, although their host has not failed.
+    pub fn set_remote_route_delay(&mut self, delay_ms: u64) {
+        self.pubsub.moves.remote_delay_us = delay_ms.saturating_mul(1_000);
+    }
+
     /// Records whether the shard, which owned `old_slots` until now, has stopped being the home shard.
     pub(crate) fn record_home_change(&mut self, old_slots: &SlotSet) {
         if self.is_home_shard() {
             self.pubsub.moves.former_home_until_us = 0;
         } else if self.identity.cluster && includes_home(old_slots) {
-            self.pubsub.moves.former_home_until_us = monotonic_us() + RECORD_TTL_US;
+            self.pubsub.moves.former_home_until_us =
+                monotonic_us() + RECORD_TTL_US.max(self.takeover_wait_us());
         }
     }
 
@@ -197,7 +206,7 @@ impl Server {
             missing,
             early: Vec::new(),
             pauses_peers,
-            deadline_us: monotonic_us() + WAIT_US_MAX,
+            deadline_us: monotonic_us() + WAIT_US,
         });
         self.update_moves(keyspace);
     }
@@ -288,7 +297,7 @@ impl Server {
                 |key| self.clients.get(key).is_none_or(|client| client.session.flags.intersects(CLOSING));
             let lost = each.early.drain(..).filter(|(_, key)| is_closed(*key));
             each.missing.extend(lost.map(|(fingerprint, _)| fingerprint));
-            (each.phase, each.deadline_us) = (Phase::Waiting, now_us + WAIT_US_MAX);
+            (each.phase, each.deadline_us) = (Phase::Waiting, now_us + self.takeover_wait_us());
         }
         let announcements = &self.pubsub.announcements;
         if each.phase == Phase::Waiting && each.missing.is_empty() {
@@ -307,6 +316,10 @@ impl Server {
             Phase::Announcing(sequence) if announcements.acked_sequence() >= sequence => false,
             _ => now_us < each.deadline_us,
         }
+    }
+
+    fn takeover_wait_us(&self) -> u64 {
+        self.pubsub.moves.remote_delay_us.clamp(WAIT_US, WAIT_US_MAX)
     }
 
     fn update_marker(&mut self) {
