@@ -17,6 +17,7 @@ pub struct Now {
 
 impl Now {
     /// Reads both clocks.
+    #[inline]
     pub fn read() -> Self {
         let unix = rustix::time::clock_gettime(rustix::time::ClockId::Realtime);
         Self { unix_us: unix.tv_sec * 1_000_000 + unix.tv_nsec / 1_000, monotonic_us: monotonic_us() }

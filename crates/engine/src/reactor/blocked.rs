@@ -38,6 +38,7 @@ impl Reactor {
 
     /// Resumes MIGRATE commands whose transfer has succeeded or failed, and wakes the clients that were
     /// waiting to change those keys.
+    #[inline(never)]
     pub(super) fn serve_migrations(&mut self, core: &mut Core) {
         if !core.server.ownership.migrations.is_active() {
             return;
@@ -57,6 +58,7 @@ impl Reactor {
     }
 
     /// Resumes the search commands whose jobs on the other shards have ended.
+    #[inline(never)]
     pub(super) fn serve_searches(&mut self, core: &mut Core) {
         for key in core.server.ownership.search.collect_finished() {
             retry_command(core, key);
@@ -69,6 +71,7 @@ impl Reactor {
         });
     }
 
+    #[inline(never)]
     pub(super) fn handle_timeouts(&mut self, core: &mut Core) {
         // The timer fires again immediately for any remaining timeouts.
         for _ in 0..TIMEOUTS_PER_BATCH_MAX {

@@ -88,6 +88,7 @@ impl Reactor {
     }
 
     /// Resumes a waiting client.
+    #[inline(never)]
     pub(super) fn resume_client(&mut self, core: &mut Core, key: ClientKey) {
         let Some(mut client) = core.server.clients.take(key) else {
             return;
@@ -158,6 +159,7 @@ impl Reactor {
         self.close_cost = 0;
     }
 
+    #[inline(never)]
     fn close(&mut self, core: &mut Core, mut client: Box<Client>) {
         if client.session.waiting == WaitReason::Script && self.set_interest(&mut client, NO_INTEREST).is_ok()
         {
@@ -224,6 +226,7 @@ impl Reactor {
         if wanted == client.interest { Ok(()) } else { self.set_interest(client, wanted) }
     }
 
+    #[inline(never)]
     fn set_interest(&mut self, client: &mut Client, wanted: Interest) -> Result<(), ConnectionClosed> {
         let source = Source::Client(client.key);
         let result = match (client.interest.has_any_event(), wanted.has_any_event()) {

@@ -65,6 +65,7 @@ impl Reactor {
     }
 
     /// Handles one tick of the housekeeping timer.
+    #[inline(never)]
     pub(super) fn tick(&mut self, core: &mut Core) -> io::Result<()> {
         // Reading resets the timerfd. An error only means that it was already read.
         let _ = rustix::io::read(&self.ticker.timer, &mut [0u8; 8]);

@@ -93,6 +93,7 @@ impl Reactor {
         self.socket_files.clear();
     }
 
+    #[inline(never)]
     pub(super) fn accept(&mut self, core: &mut Core, index: usize) {
         for count in 0..ACCEPTS_PER_EVENT_MAX {
             if !Self::has_provisional_room(core) {

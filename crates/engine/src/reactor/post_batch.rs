@@ -26,7 +26,10 @@ impl Reactor {
         core.server.dispatch_changes(&mut core.keyspace);
         core.server.advance_subscription_moves(&mut core.keyspace);
         core.server.release_deferred_replies();
-        self.handle_timeouts(core);
+        let blocking_deadline_us = core.server.waiting.blocking.next_deadline_us();
+        if blocking_deadline_us.is_some_and(|due_us| due_us <= core.server.now.monotonic_us) {
+            self.handle_timeouts(core);
+        }
         self.serve_blocked(core);
         core.server.broadcast_invalidations();
         core.server.deliver_pending_pushes();

@@ -42,6 +42,7 @@ impl Worker {
         self.reroute_clients();
     }
 
+    #[inline(never)]
     pub(super) fn run_timers(&mut self) {
         let now_us = self.backend.now_us();
         self.next_timer_us = u64::MAX;

@@ -181,6 +181,7 @@ impl Worker {
     }
 
     /// Adopts new settings, routes and connections.
+    #[inline(never)]
     fn apply_updates(&mut self) {
         self.handle().waker.reset();
         self.handle().heartbeat_us.store(self.backend.now_us(), Ordering::Relaxed);
@@ -258,6 +259,7 @@ impl Worker {
     }
 
     /// Closes a client's connection and its own links at once.
+    #[inline(never)]
     fn remove_client(&mut self, key: Key) {
         let Some(mut client) = self.clients.remove(key) else { return };
         client.close_links(&mut self.backend, |_| true);

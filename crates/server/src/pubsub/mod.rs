@@ -255,6 +255,11 @@ impl PubSub {
         std::mem::take(&mut self.pending)
     }
 
+    #[inline]
+    pub(crate) fn has_pending_pushes(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
     /// Appends the messages that were queued for a client while its command ran.
     #[inline]
     pub fn deliver_pending(&mut self, session: &Session, reply: &mut Reply) {

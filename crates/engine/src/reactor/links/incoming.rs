@@ -49,8 +49,10 @@ impl Reactor {
     /// Continues delivery on the links that used up their time slice.
     #[inline]
     pub(in crate::reactor) fn serve_unread_links(&mut self, core: &mut Core) {
-        for link_id in std::mem::take(&mut self.links.unread) {
-            self.deliver_from_link(core, link_id);
+        if self.links.has_unread() {
+            for link_id in std::mem::take(&mut self.links.unread) {
+                self.deliver_from_link(core, link_id);
+            }
         }
     }
 

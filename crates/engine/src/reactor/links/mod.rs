@@ -43,6 +43,7 @@ impl Links {
 }
 
 impl Reactor {
+    #[inline(never)]
     pub(super) fn handle_link_event(&mut self, core: &mut Core, link_id: u32, event: Event) {
         if self.links.incoming.contains_key(&link_id) {
             return self.receive_from_link(core, link_id);

@@ -16,11 +16,12 @@ impl Core {
     /// that the snapshot and the new incremental file start at the same stream offset.
     #[inline]
     pub fn rewrite_if_scheduled(&mut self) {
-        let can_begin = self.server.persistence.snapshots.running.is_none()
+        if self.server.persistence.aof.rewrites.scheduled
+            && self.server.persistence.snapshots.running.is_none()
             && !self.server.scripting.scripts.is_busy()
             && !self.server.persistence.loading.is_active()
-            && !self.server.replication.is_loading_snapshot;
-        if self.server.persistence.aof.rewrites.scheduled && can_begin {
+            && !self.server.replication.is_loading_snapshot
+        {
             self.server.resume_aof(&mut self.keyspace);
             if self.server.persistence.aof.rewrites.scheduled {
                 begin_rewrite(&mut self.keyspace, &mut self.server);

@@ -216,13 +216,17 @@ impl Server {
     }
 
     /// Releases the confirmed replies and handles those that have timed out.
+    #[inline]
     pub fn release_deferred_replies(&mut self) {
         // An acknowledgement also confirms changes that no reply waits for yet, such as expiries.
-        if self.waiting.deferred.clients.is_empty()
-            && !(self.replication.acks_changed && self.defers_read_replies())
+        if !self.waiting.deferred.clients.is_empty()
+            || (self.replication.acks_changed && self.defers_read_replies())
         {
-            return;
+            self.release_confirmed_replies();
         }
+    }
+
+    fn release_confirmed_replies(&mut self) {
         let now_us = self.now.monotonic_us;
         let is_due = self.waiting.deferred.next_deadline_us.is_some_and(|next_us| next_us <= now_us);
         let (on_disk, confirmed_subscriptions, finished_saves) = (

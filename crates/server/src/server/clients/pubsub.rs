@@ -117,7 +117,14 @@ impl Server {
     }
 
     /// Delivers the pushes that were queued while their clients were checked out of the client table.
+    #[inline]
     pub fn deliver_pending_pushes(&mut self) {
+        if self.pubsub.has_pending_pushes() {
+            self.send_pending_pushes();
+        }
+    }
+
+    fn send_pending_pushes(&mut self) {
         for (key, push) in self.pubsub.take_pending() {
             // A client that is still missing from the table has been closed.
             if self.clients.get_mut(key).is_some() {
