@@ -11,7 +11,6 @@ import hiredis
 
 from pycluster.client.address import Address
 from pycluster.client.connections import tcp
-from pycluster.client.connections.blocking_recv import RECEIVE_BYTES, BlockingRecv
 from pycluster.client.connections.readiness import READABLE, wait_ready
 from pycluster.client.connections.tcp import DONT_WAIT
 from pycluster.client.errors import (
@@ -23,6 +22,7 @@ from pycluster.client.errors import (
 )
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
+from pycluster.client.protocol.accelerator.pure.sockets import RECEIVE_BYTES, BlockingRecv
 from pycluster.client.protocol.resp import INCOMPLETE, ReplyParser
 
 BUFFERED_PUSHES_MAX: Final = 100_000

@@ -9,7 +9,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pycluster.client.address import Address
-from pycluster.client.connections.blocking_recv import BlockingRecv, load_blocking_recv
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
 from pycluster.client.connections.dialing import Dialer, resolution_error
 from pycluster.client.connections.gevent_support import is_gevent_patched
@@ -25,6 +24,7 @@ from pycluster.client.errors import (
 )
 from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions
+from pycluster.client.protocol.accelerator.pure.sockets import BlockingRecv, load_blocking_recv
 from pycluster.client.protocol.blocking_commands import FOREVER_MS
 from pycluster.client.protocol.resp import INCOMPLETE, Argument, pack
 from pycluster.client.unix_sockets import own_address

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from pycluster.client.connections.blocking_recv import load_blocking_recv
+from pycluster.client.protocol.accelerator.pure.sockets import load_blocking_recv
 
 
 def test_data_end_of_stream_and_errors_are_reported_as_by_the_socket() -> None:
