@@ -114,6 +114,10 @@ class NodeLinks:
                 incarnation, hello.pid, hello.host, hello.port, hello.announced, unix_ms=clock.unix_ms()
             )
 
+    def is_linked(self, node_id: NodeId) -> bool:
+        """Return whether a node is connected to this bus."""
+        return node_id in self._links
+
     def send_directive(self, directive: NodeDirective | ExportDirective) -> None:
         """Queue a directive for its target incarnation, if that incarnation is connected."""
         link = self._links.get(directive.incarnation.node_id)

@@ -8,11 +8,13 @@ import trio
 
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream, reason_of
+from pycluster.bus.requests.findings_handler import query_supervisor_findings
 from pycluster.bus.requests.forwarding import RequestOrigin
 from pycluster.bus.requests.host_restart import HostRestarter
 from pycluster.bus.requests.settings_handler import query_supervisor_settings
 from pycluster.bus.requests.user_updates import ValidatedChanges
 from pycluster.cluster.map.cluster_map import HostId
+from pycluster.cluster.messages.findings import FindingsReply, FindingsRequest
 from pycluster.cluster.messages.host_requests import (
     HistoryReply,
     HistoryRequest,
@@ -70,6 +72,12 @@ class HostQueryHandler:
         ``connect`` connects to another host. If it is None, the query is not forwarded.
         """
         if query.host_id == self._host_id:
+            if isinstance(query, FindingsRequest):
+                return (
+                    await query_supervisor_findings(self._directory)
+                    if self._has_supervisor
+                    else FindingsReply()
+                )
             if isinstance(query, ValidateSettings):
                 self.validated_changes.record(query.change, now_ms=clock.boottime_ms())
             if isinstance(query, SettingsRequest):
@@ -124,7 +132,9 @@ class HostQueryHandler:
 
 def _error_reply(
     query: HostRequest, problem: str, *, is_silent: bool = False
-) -> HistoryReply | RestartStatus | SettingsReply:
+) -> FindingsReply | HistoryReply | RestartStatus | SettingsReply:
+    if isinstance(query, FindingsRequest):
+        return FindingsReply(problem=problem, is_unreachable=is_silent)
     if isinstance(query, SettingsRequest):
         return SettingsReply(problem=problem, is_unreachable=is_silent)
     if isinstance(query, HistoryRequest):

@@ -127,7 +127,7 @@ def check_aof_files(path: Path, *, fix: bool) -> CheckResult:
             f"{file['total_bytes']:,}",
             str(file["commands"]),
             _format_time_span(file["seconds"]),
-            "whole" if file["damage"] is None else "cut" if file["is_fixed"] else "damaged",
+            "intact" if file["damage"] is None else "truncated" if file["is_fixed"] else "damaged",
         )
         for file in files
     ]
@@ -162,7 +162,11 @@ def _position_fields(position: "ReplicationPosition | None") -> JsonObject | Non
 
 def _position_table(position: "ReplicationPosition | None") -> Table:
     rows = _position_fields(position) or {}
-    return _table(("place", ""), ((name, str(value)) for name, value in rows.items() if value != ""))
+    labels = {"version": "shard version", "history": "replication ID", "shard": "shard ID"}
+    return _table(
+        ("replication position", ""),
+        ((labels.get(name, name), str(value)) for name, value in rows.items() if value != ""),
+    )
 
 
 def _format_time_span(seconds: tuple[int, int] | None) -> str:
@@ -190,8 +194,8 @@ def _check_file(path: Path, *, fix: bool) -> CheckResult:
 
 def _checksum_status(report: "RdbReport") -> str:
     if report["damage"] is not None:
-        return "not checked" if "checksum" not in report["damage"][1] else "wrong"
-    return "right" if report["has_checksum"] else "none"
+        return "not checked" if "checksum" not in report["damage"][1] else "mismatch"
+    return "valid" if report["has_checksum"] else "none"
 
 
 def _table(titles: Iterable[str], rows: Iterable[tuple[str, ...]]) -> Table:

@@ -23,8 +23,7 @@ from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated, jo
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_settings import ClusterSettings
     from pycluster.cluster.map.setting_changes import ChangeSettings
-    from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
-    from pycluster.supervisor.diagnostics.setting_sources import ExplainedValue
+    from pycluster.supervisor.diagnostics.cluster_settings import ExplainedValue, ObservedSetting
 
 
 # A value may start with a dash, as in `config set list-max-listpack-size -2`.
@@ -171,7 +170,7 @@ def _get(path: Path, patterns: Sequence[str], *, as_json: bool, explain: bool) -
     cluster_map, lowered = load_cluster_map(directory), [each.lower() for each in patterns]
     found: dict[str, object]
     if explain:
-        from pycluster.supervisor.diagnostics.setting_sources import explain_settings
+        from pycluster.supervisor.diagnostics.cluster_settings import explain_settings
 
         explained, unreachable = explain_settings(directory, config, cluster_map, lowered)
         found = {

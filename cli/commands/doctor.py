@@ -11,13 +11,13 @@ import click
 import trio
 
 from pycluster.cli.options.common import directory_option
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
-from pycluster.supervisor.diagnostics.checks import run_checks
-from pycluster.supervisor.diagnostics.findings import STOPPED_KIND, Finding, persistent_findings
+from pycluster.supervisor.diagnostics.checks import STOPPED_KIND, run_checks
 from pycluster.supervisor.diagnostics.history_gaps import collect_gaps
-from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import prepare_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -33,6 +33,8 @@ RECHECK_DELAY_S = 2.0
 """Delay before the second check. Only findings that persist are reported, as a change in progress causes
 transient inconsistencies.
 """
+CONCLUSIVE_KINDS = ("quorum", "removed", "namespace", STOPPED_KIND)
+"""The kinds of findings that need no confirmation by a second run."""
 CHANGE_TIMEOUT_S = 10.0
 """Timeout for a change request to the bus; longer than the bus needs to complete one."""
 
@@ -112,16 +114,7 @@ def _exposure_finding(warning: str, format_cmd: CommandFormatter) -> Finding:
 
 
 def _to_json(findings: Sequence[Finding]) -> list[dict[str, str]]:
-    return [
-        {
-            "kind": each.kind,
-            "where": each.where,
-            "problem": each.problem,
-            "remedy": str(each.remedy),
-            "command": each.command,
-        }
-        for each in findings
-    ]
+    return [each.to_plain() for each in findings]
 
 
 def _diagnose(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
@@ -132,6 +125,15 @@ def _diagnose(directory: ClusterDirectory, config: ClusterConfig) -> list[Findin
         return findings
     time.sleep(RECHECK_DELAY_S)
     return persistent_findings(findings, run_checks(directory, config, format_cmd))
+
+
+def persistent_findings(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:
+    """Return each finding of the second run if the first run had a finding of the same kind and location.
+
+    Findings of the `CONCLUSIVE_KINDS` are always returned.
+    """
+    known = {(finding.kind, finding.where) for finding in before}
+    return [each for each in after if each.kind in CONCLUSIVE_KINDS or (each.kind, each.where) in known]
 
 
 def _format_command(path: Path, command: str) -> str:

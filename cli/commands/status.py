@@ -8,14 +8,17 @@ from pathlib import Path
 import attrs
 import click
 
+from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cli.options.common import directory_option
-from pycluster.cluster.slots import SlotRange
+from pycluster.cluster.messages.findings import Finding
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.sockets.client_sockets import listeners_match_pids, socket_directory
 from pycluster.supervisor.backups.schedule import last_backup_error
 from pycluster.supervisor.diagnostics.auto_placement import placement_report
+from pycluster.supervisor.diagnostics.diagnosis import diagnose
+from pycluster.supervisor.diagnostics.duty_checks import check_backups
 from pycluster.supervisor.diagnostics.fault_tolerance import describe_placement
 from pycluster.supervisor.diagnostics.history import (
     describe_crash,
@@ -25,18 +28,14 @@ from pycluster.supervisor.diagnostics.history import (
     with_history,
 )
 from pycluster.supervisor.diagnostics.history_gaps import collect_recent_history
-from pycluster.supervisor.diagnostics.hosts import describe_hosts, fenced_hosts, is_removed
+from pycluster.supervisor.diagnostics.hosts import describe_hosts, is_removed
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.outage import REMOVAL, Outage, find_outage
-from pycluster.supervisor.diagnostics.proxy_panics import describe_panics
-from pycluster.supervisor.diagnostics.refused_clients import describe_refused_clients
-from pycluster.supervisor.diagnostics.rejoining import check_addresses
-from pycluster.supervisor.diagnostics.settings_lag import SettingsProgress, query_settings_progress
-from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
+from pycluster.supervisor.diagnostics.resource_checks import check_disk_and_certificate
+from pycluster.supervisor.diagnostics.setting_checks import host_settings
 from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import min_replica_count
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.duties import ended_duties
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError
@@ -66,14 +65,14 @@ from pycluster.supervisor.report.table import (
     table_lines,
     terminal_width,
 )
-from pycluster.supervisor.settings.tls_settings import certificate_warnings
 from pycluster.supervisor.state.collector import probe_nodes
 from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.state.meters import UsageMeter
 from pycluster.supervisor.state.report_builder import build_report, with_remote_nodes
-from pycluster.supervisor.wording import join_truncated, pluralize
+from pycluster.supervisor.wording import pluralize
 
-BUS_TIMEOUT_S = 2.0
+PROCESS_FAULT_KINDS = ("bus-link", "proxy-crash", "proxy-panic")
+"""The findings that degrade a cluster although all its processes respond."""
 
 
 @click.command()
@@ -93,14 +92,26 @@ def status(*, path: Path, as_json: bool) -> None:
     """
     directory, config = open_cluster(path)
     host = HostState(directory, config)
-    report = cluster_report(host)
+    is_running = adoption.is_up(directory, config) or adoption.processes_in_other_namespace(directory, config)
+    findings = (
+        diagnose(host, host.format_cmd)
+        if is_running
+        else [
+            *check_disk_and_certificate(directory, config, host.format_cmd),
+            *check_backups(directory.path, config.cluster_id, host.format_cmd),
+        ]
+    )
+    has_fault = any(each.kind in PROCESS_FAULT_KINDS for each in findings)
+    report = attrs.evolve(cluster_report(host), has_process_fault=has_fault)
     placement = placement_report(host)
     databases = followed_databases(host) if report.state != "down" else []
     # Check last, because the queries above can take seconds.
     if outage := _find_outage(host, report):
-        report = outage.with_recover_command(host, lambda args: format_command(args, path)).applied_to(report)
+        report = outage.with_recover_command(host, host.format_cmd).applied_to(report)
     if as_json:
         extra: dict[str, object] = {} if placement is None else {"placement": attrs.asdict(placement)}
+        extra["findings"] = [each.to_plain() for each in findings if not each.is_note]
+        extra["notes"] = [each.to_plain() for each in findings if each.is_note]
         if capacities := port_capacities(report):
             extra["capacities"] = [attrs.asdict(each) for each in capacities]
         if databases:
@@ -108,21 +119,18 @@ def status(*, path: Path, as_json: bool) -> None:
         click.echo(json.dumps(report.to_plain() | extra, indent=2))
     else:
         up = format_command("up", path)
-        addresses = check_addresses(host, lambda args: format_command(args, path), is_cut_off=bool(outage))
         notes = [
             *(line for each in databases for line in each.lines()),
             *ack_replicas_warnings(config, min_replica_count(directory, config)),
-            *unassigned_slot_warnings(report, path),
-            *(() if placement else missing_replica_warnings(report, config, path)),
-            *certificate_warnings(config.settings, has_hosts=bool(config.bus_port)),
             *exposure_warnings(directory, config),
             *(placement.lines() if placement else ()),
             *describe_hosts(host, is_up=report.bus.pid is not None),
-            *(f"{each.where}: {each.problem}; {each.remedy}" for each in addresses),
             *(describe_placement(host) if report.bus.pid is not None and not outage else ()),
         ]
         has_tls = bool(config.settings.get("tls-cert-file"))
-        click.echo(status_text(report, up=up, width=terminal_width(), notes=notes, tls=has_tls))
+        click.echo(
+            status_text(report, up=up, width=terminal_width(), findings=findings, notes=notes, tls=has_tls)
+        )
     sys.exit(0 if report.state == "ok" else 1)
 
 
@@ -133,33 +141,6 @@ def _find_outage(host: HostState, report: ClusterReport) -> Outage | None:
     if report.bus.pid is not None or any(node.state == SERVING for node in report.nodes):
         return find_outage(host.directory)
     return REMOVAL if is_removed(host.directory) else None
-
-
-def unassigned_slot_warnings(report: ClusterReport, path: Path) -> list[str]:
-    """Warn about unassigned slots, unless no slot is assigned at all."""
-    owned = [SlotRange(start, end) for node in report.all_nodes for start, end in node.slots]
-    if not owned or not (free := unassigned_slots(owned)):
-        return []
-    return [
-        f"{format_slots(free)}: not assigned to any shard; run `{format_command('doctor', path)}` for a fix"
-    ]
-
-
-def missing_replica_warnings(report: ClusterReport, config: ClusterConfig, path: Path) -> list[str]:
-    """Warn about primaries without a replica, in a cluster that was created with replicas."""
-    replicated = {node.primary for node in report.all_nodes if node.role == "replica"}
-    unreplicated = [
-        node.name
-        for node in report.nodes
-        if node.role == "primary" and (node.slots or node.plain_port) and node.name not in replicated
-    ]
-    # An unresponsive node may be the missing replica, and is reported separately.
-    if not unreplicated or not config.replicas or any(node.role is None for node in report.nodes):
-        return []
-    command = format_command("add-node", path)
-    return [
-        f"{join_truncated(unreplicated)}: no replica; add one with `{command} --replica-of {unreplicated[0]}`"
-    ]
 
 
 def _ports_without_shard(host: HostState) -> list[UnavailableShardReport]:
@@ -173,26 +154,22 @@ def _ports_without_shard(host: HostState) -> list[UnavailableShardReport]:
 def cluster_report(host: HostState) -> ClusterReport:
     """Collect the cluster's current state, its unavailable shards and its failover history."""
     directory, config = host.directory, host.config
-    try:
-        report = host.query_supervisor()
-    except NotRunningError:
-        report = _report_without_supervisor(host, hung_supervisor=None)
-    except NoAnswerError:
-        report = _report_without_supervisor(host, hung_supervisor=host.supervisor)
-    bus = None
-    if report.bus.pid is not None:
-        bus = host.query_bus(with_nodes=bool(config.bus_port), timeout_s=BUS_TIMEOUT_S)
-    if bus is not None and bus.nodes:
+    if isinstance(report := host.report, NotRunningError | NoAnswerError):
+        hung = host.supervisor if isinstance(report, NoAnswerError) else None
+        report = _report_without_supervisor(host, hung_supervisor=hung)
+    elif isinstance(report, Exception):
+        raise report
+    bus = host.cluster_status if report.bus.pid is not None else None
+    if bus is not None and config.bus_port:
         leaving = {plan.node_id for plan in config.nodes if plan.is_leaving}
         records = [each.record for each in bus.nodes if each.record.node_id not in leaving]
         report = with_remote_nodes(report, records)
     history, cluster_map = collect_recent_history(directory)
-    progress = SettingsProgress()
-    if cluster_map and bus is not None and report.supervisor_answers:
-        progress = query_settings_progress(directory, cluster_map)
+    has_progress = bus is not None and report.supervisor_answers
+    progress = host.node_settings if has_progress else {}
     known = tuple(
         attrs.evolve(node, settings_version=each.version, settings_problem=each.problem)
-        if (each := progress.nodes.get(node.node_id))
+        if (each := progress.get(node.node_id))
         else node
         for node in with_history(report.all_nodes, history.failovers, cluster_map)
     )
@@ -212,11 +189,11 @@ def cluster_report(host: HostState) -> ClusterReport:
         emptied_shards=describe_emptied_shards(history.failovers),
         missing_history=history.missing,
         settings_version=cluster_map.settings.version if cluster_map else 0,
-        host_settings=progress.hosts,
+        host_settings=tuple(host_settings(host)) if has_progress else (),
         versions=known_versions(host),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
         ended_duties=tuple(each.ended_problem for each in ended_duties(cluster_map)) if cluster_map else (),
-        hosts_away=fenced_hosts(host) if config.bus_port else (),
+        hosts_away=tuple(host_display_name(each) for each in host.hosts if each.is_fenced),
         unix_sockets=str(socket_directory(directory.path)) if has_sockets else "",
         proxy=_proxy_process(host) if config.proxy_ports else None,
         proxy_stats={str(port): stats for port, stats in host.proxy_stats.items()},
@@ -230,7 +207,13 @@ def _proxy_process(host: HostState) -> ProcessReport:
 
 
 def status_text(
-    report: ClusterReport, *, up: str, width: int | None = None, notes: Sequence[str] = (), tls: bool = False
+    report: ClusterReport,
+    *,
+    up: str,
+    width: int | None = None,
+    findings: Sequence[Finding] = (),
+    notes: Sequence[str] = (),
+    tls: bool = False,
 ) -> str:
     """Format the report as text.
 
@@ -238,6 +221,7 @@ def status_text(
         report: The state of the cluster.
         up: The command that starts the cluster.
         width: The terminal width, or None for no limit.
+        findings: The problems, with causes first.
         notes: Additional lines to print after the problems.
         tls: Whether URLs use TLS.
     """
@@ -269,24 +253,9 @@ def status_text(
     limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
     compression = COMPRESSION_COLUMNS if any(node.compressed_stored_bytes for node in report.nodes) else ()
     columns = (*COLUMNS, *replication, *history, *limits, *compression, *USAGE_COLUMNS)
-    problems = [
-        *([report.outage] if report.outage else []),
-        *map(str, report.waits),
-        *report.replication_stalls,
-        *report.index_faults,
-        *report.new_indexes,
-    ]
-    problems += [
-        f"{node.name} {node.disk_problem}; `doctor` shows the fix"
-        for node in report.nodes
-        if node.disk_problem
-    ]
-    problems += [f"{node.name} {node.memory_problem}" for node in report.nodes if node.memory_problem]
-    problems += [
-        f"{node.name} {node.memory_warning}; `doctor` shows the fix"
-        for node in report.nodes
-        if node.memory_warning
-    ]
+    problems = [*map(str, findings)]
+    if report.outage and not any(each.kind in ("quorum", "removed") for each in findings):
+        problems.append(report.outage)
     problems += [
         f"{f'port {node.plain_port}' if node.plain_port else node.name} {node.memory_advice}"
         for node in report.nodes
@@ -297,29 +266,11 @@ def status_text(
         for node in report.nodes
         if node.plain_port and node.role == "replica" and node.primary is None and node.link in ("up", "sync")
     ]
-    problems += [f"{node.name} {node.link_problem}" for node in report.nodes if node.link_problem]
-    problems += [f"{node.name} {node.settings_problem}" for node in report.all_nodes if node.settings_problem]
-    problems += [f"host {each.name} {each.problem}" for each in report.host_settings if each.problem]
-    problems += [f"{node.name}: {node.trouble}" for node in report.nodes if node.trouble]
     problems += [describe_crash(node) for node in report.nodes if node.died_in]
     problems += [describe_loss(node) for node in report.all_nodes if node.lost_bytes or node.unknown_losses]
     problems += report.removed_shard_losses
     problems += report.emptied_shards
     problems += [f"lost writes may be unreported, because {each}" for each in report.missing_history]
-    problems += [
-        f"port {port} {problem}"
-        for port, stats in report.proxy_stats.items()
-        if (problem := describe_panics(stats))
-    ]
-    problems += [
-        f"cache port {port} {problem}"
-        for port, stats in report.proxy_stats.items()
-        if (problem := describe_refused_clients(stats))
-    ]
-    problems += filter(None, (report.backup_problem, report.password_problem))
-    if report.description_problem and not any(report.description_problem in each for each in problems):
-        problems.append(report.description_problem)
-    problems += report.ended_duties
     problems += mixed_version_notes(report.versions)
     problems += notes
     if report.all_nodes:

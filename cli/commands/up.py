@@ -31,7 +31,7 @@ from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
-from pycluster.supervisor.diagnostics.outage import find_outage, wait_for_discovery
+from pycluster.supervisor.diagnostics.outage import wait_for_discovery
 from pycluster.supervisor.directory.adoption import is_supervised
 from pycluster.supervisor.directory.bus_state import load_cluster_map, min_replica_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -349,8 +349,11 @@ def up(
             print_notes(describe_running_limits(directory, config))
         if up_options.hosts.join:
             wait_for_discovery(directory)
-        if config is not None and config.bus_port and (outage := find_outage(directory)):
-            print_notes([f"warning: {outage.reason}"])
+        if config is not None and config.bus_port:
+            from pycluster.supervisor.diagnostics.diagnosis import outage_warnings
+            from pycluster.supervisor.state.host import HostState
+
+            print_notes(outage_warnings(HostState(directory, directory.load_config() or config)))
         _change_duties(directory, backups, follower)
         return
     start = (

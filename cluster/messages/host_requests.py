@@ -4,6 +4,7 @@ import attrs
 from attrs.validators import instance_of
 
 from pycluster.cluster.map.cluster_map import HostId
+from pycluster.cluster.messages.findings import FindingsRequest
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.messages.settings import SettingsRequest
 from pycluster.cluster.view import is_counter, is_hex_id
@@ -96,4 +97,4 @@ class ExecRequest:
     search_path: str = attrs.field(default="", validator=instance_of(str))
 
 
-HostRequest = HistoryRequest | RestartHost | RestartStatusRequest | SettingsRequest
+HostRequest = FindingsRequest | HistoryRequest | RestartHost | RestartStatusRequest | SettingsRequest

@@ -300,7 +300,13 @@ class NodeReport:
 @message_class
 @attrs.frozen(kw_only=True)
 class BusStatus:
-    """The reply to `BusStatusRequest`."""
+    """The reply to `BusStatusRequest`.
+
+    Attributes:
+        waits: Includes the shards without a primary only if this host `is_coordinator`.
+        is_coordinator: None in release 0.6.0.
+        unlinked: This host's nodes that are not connected to the bus.
+    """
 
     wire_name = "BusStatus"
 
@@ -313,3 +319,5 @@ class BusStatus:
     stalls: tuple[ReplicationStall, ...] = attrs.field(default=(), metadata={LATER: True})
     backfills: tuple[NodeBackfill, ...] = attrs.field(default=(), metadata={LATER: True})
     unready: tuple[UnreadyReplica, ...] = attrs.field(default=(), metadata={LATER: True})
+    is_coordinator: bool | None = attrs.field(default=None, metadata={LATER: True})
+    unlinked: tuple[NodeId, ...] = attrs.field(default=(), metadata={LATER: True})

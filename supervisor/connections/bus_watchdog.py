@@ -3,12 +3,15 @@
 import logging
 import os
 import signal
+from collections.abc import Iterable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
 import trio
 
+from pycluster.cluster.messages.host_requests import HostRequest
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest, MessageError, decode, encode
 from pycluster.cluster.messages.settings import SettingsRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
@@ -30,6 +33,8 @@ UNRESPONSIVE_MS_MAX = 5_000
 RECONNECT_DELAY_S = 0.02
 RETRY_DELAY_S = 0.1
 ATTEMPTS_MAX = 5
+HOST_TIMEOUT_S = 6.0
+"""Longer than the bus's own timeout for a query to another host."""
 
 
 class BusUnresponsiveError(Exception):
@@ -91,6 +96,22 @@ def try_query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: fl
         return trio.run(partial(query_bus, socket, request, kind, timeout_s=timeout_s))
     except BusUnresponsiveError:
         return None
+
+
+async def query_hosts(
+    socket: Path, requests: Iterable[HostRequest], kind: type[A], timeout_s: float = HOST_TIMEOUT_S
+) -> dict[str, A]:
+    """Send concurrent requests through the local bus. Return the replies that it delivers, by host id."""
+    replies: dict[str, A] = {}
+
+    async def query_host(request: HostRequest) -> None:
+        with suppress(BusUnresponsiveError):
+            replies[request.host_id] = await query_bus(socket, request, kind, timeout_s=timeout_s)
+
+    async with trio.open_nursery() as tasks:
+        for request in requests:
+            tasks.start_soon(query_host, request)
+    return replies
 
 
 async def query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A:

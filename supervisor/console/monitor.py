@@ -13,9 +13,9 @@ from pycluster.runtime.limited_log import LimitedLog
 from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.supervisor.console.keyspaces import keyspaces
 from pycluster.supervisor.console.lists import TOP_LISTS_QUERY, big_keys, hot_keys, slowlog_entries
-from pycluster.supervisor.console.problems import describe_problems
 from pycluster.supervisor.console.timeline import STEP_S, Timeline, point_between
 from pycluster.supervisor.diagnostics.events import ClusterEvent
+from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.state.collector import NodeConnections
@@ -37,13 +37,10 @@ PATTERNS_MAX = 15
 
 
 class ClusterMonitor:
-    """Collects the data that the console page displays.
+    """Collects the data that the console page displays."""
 
-    Args:
-        directory: The cluster directory on this host.
-    """
-
-    def __init__(self, directory: ClusterDirectory) -> None:
+    def __init__(self, directory: ClusterDirectory, findings: FindingsCache) -> None:
+        self._findings = findings
         self._directory = directory
         self._poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
         self._user_links = NodeConnections(NODE_TIMEOUT_S, as_member=False)
@@ -81,8 +78,13 @@ class ClusterMonitor:
         self._last_request_s = trio.current_time()
         self._page_requested.set()
         await self._has_data.wait()
+        problems = [each.summary for each in await self._findings.problems()]
         return {
             **self._page_data,
+            "state": "degraded"
+            if problems and self._page_data["state"] == "ok"
+            else self._page_data["state"],
+            "troubles": problems,
             "now_ms": clock.unix_ms(),
             "step_s": STEP_S,
             "points": self._timeline.to_plain(),
@@ -107,11 +109,8 @@ class ClusterMonitor:
 
     async def _poll(self) -> None:
         sample, summary = await self._poller.poll()
-        problems = list(describe_problems(summary))
         self._page_data = {
             **summary.to_plain(),
-            "state": "degraded" if problems and summary.state == "ok" else summary.state,
-            "troubles": problems,
             "keyspaces": [
                 attrs.asdict(each) for each in keyspaces(summary.rows, sample.config.memcached_only_ports)
             ],

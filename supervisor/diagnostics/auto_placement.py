@@ -8,14 +8,14 @@ import attrs
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement_changes import current_goals, is_placement_pending
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.placement.assessment import describe_weaknesses
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.cluster.placement.progress import slots_to_move
 from pycluster.supervisor.connections.placement_requests import local_client
 from pycluster.supervisor.diagnostics.fault_tolerance import weakness_note
-from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.hosts import recover_subcommand
-from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.state.host import HostState
@@ -73,7 +73,7 @@ class PlacementReport:
         """Yield the problems and the notes for `doctor`."""
         remedy = Remedy("resolve the cause; the plan then continues by itself")
         for problem in self.problems:
-            yield Finding(kind="plan", where="placement", problem=problem, remedy=remedy)
+            yield Finding("plan", "placement", problem, remedy)
         yield from map(weakness_note, self.notes)
 
 
@@ -157,17 +157,13 @@ def check_replica_counts(
     }
     name, wanted = max(counts, key=counts.__getitem__, default=""), max(requested, 1)
     if counts.get(name, 0) > wanted + EXTRA_REPLICAS_MAX:
-        yield Finding(
-            kind="many-replicas",
-            where=f"slots {name}",
-            problem=f"{counts[name]} replicas, although --replicas is {requested}; replicas add no capacity",
-            remedy=Remedy(
-                "turn the extra replicas into shards",
-                format_cmd(f"up --placement auto --replicas {wanted}"),
-                needs_supervisor=True,
-            ),
-            is_note=True,
+        problem = f"{counts[name]} replicas, although --replicas is {requested}; replicas add no capacity"
+        remedy = Remedy(
+            "turn the extra replicas into shards",
+            format_cmd(f"up --placement auto --replicas {wanted}"),
+            needs_supervisor=True,
         )
+        yield Finding("many-replicas", f"slots {name}", problem, remedy, is_note=True)
 
 
 def _report_of_map(cluster_map: ClusterMap) -> PlacementReport:

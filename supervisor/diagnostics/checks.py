@@ -1,19 +1,22 @@
-"""Runs the checks of `doctor` on the files in the cluster directory and the replies of the bus and nodes."""
+"""Runs the checks of `doctor`: those of all tools, and slower checks of files, users, slots and settings."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator
 from functools import partial
+from typing import TypeVar
 
 import attrs
 
-from pycluster.cluster.controller.view_builder import build_view
+from pycluster.cluster.messages.findings import Finding, Remedy
+from pycluster.cluster.slots import SLOT_COUNT
+from pycluster.cluster.view import NodeId
+from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.runtime.parsing.text import split_lines
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.runtime.sockets.client_sockets import socket_directory, socket_path
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
-from pycluster.shared_state.initial_state import STATE_FILE_NAME
-from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view
+from pycluster.supervisor.connections.exchange import Query, Replies
+from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.diagnostics.auto_placement import check_auto_placement
-from pycluster.supervisor.diagnostics.backup_checks import check_backups, check_duties
 from pycluster.supervisor.diagnostics.cluster_checks import (
     check_open_slots,
     check_replies,
@@ -23,63 +26,41 @@ from pycluster.supervisor.diagnostics.cluster_checks import (
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.compression_checks import check_compression
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
+from pycluster.supervisor.diagnostics.diagnosis import check_cluster, query_cluster, rank
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
-from pycluster.supervisor.diagnostics.findings import STOPPED_KIND, ClusterFiles, Finding, check_files
-from pycluster.supervisor.diagnostics.follower_checks import check_followers
-from pycluster.supervisor.diagnostics.headroom_checks import check_headroom
-from pycluster.supervisor.diagnostics.hosts import (
-    REMOVED_PROBLEM,
-    REMOVED_REMEDY,
-    fenced_hosts,
-    is_removed,
-    recover_subcommand,
-)
-from pycluster.supervisor.diagnostics.index_checks import check_indexes
-from pycluster.supervisor.diagnostics.inspection import inspect_cluster
-from pycluster.supervisor.diagnostics.outage import BUS_DOWN, find_outage
-from pycluster.supervisor.diagnostics.process_checks import (
-    SUPERVISOR_NAME,
-    check_processes,
-    check_proxy,
-    recovery_remedies,
-)
-from pycluster.supervisor.diagnostics.proxy_load import check_proxy_load
-from pycluster.supervisor.diagnostics.proxy_panics import check_proxy_panics
-from pycluster.supervisor.diagnostics.refused_clients import check_refused_clients
-from pycluster.supervisor.diagnostics.rejoining import check_addresses, check_probation
+from pycluster.supervisor.diagnostics.file_checks import check_files, read_cluster_files
+from pycluster.supervisor.diagnostics.host_checks import check_membership
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
-    Remedy,
     restart_cluster_remedy,
     restart_node_remedy,
-    restart_witness_remedy,
     start_cluster_remedy,
 )
-from pycluster.supervisor.diagnostics.replication_checks import check_replication
-from pycluster.supervisor.diagnostics.resource_checks import check_resources
+from pycluster.supervisor.diagnostics.resource_checks import check_disk_and_certificate, check_headroom
 from pycluster.supervisor.diagnostics.setting_checks import (
     check_cache_overrides,
     check_database_counts,
     check_setting_drift,
-    check_settings_lag,
 )
-from pycluster.supervisor.diagnostics.settings_lag import query_settings_progress
+from pycluster.supervisor.diagnostics.shards import REPLY_TIMEOUT_S, SLOT_STATS_COMMAND
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.bus_state import has_auto_placement, state_file_problem
+from pycluster.supervisor.directory.bus_state import has_auto_placement
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import settings_at_startup
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.following.lag import followed_databases
 from pycluster.supervisor.hints import program_name
-from pycluster.supervisor.settings.cgroups import usable_cores_count
 from pycluster.supervisor.settings.settings import trial_engine
-from pycluster.supervisor.settings.tls_settings import TLS_FILE_SETTINGS, certificate_warnings
-from pycluster.supervisor.shutdown.nodes import disk_problem
+from pycluster.supervisor.state.collector import query_nodes
 from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.state.sample import locate_node
 from pycluster.supervisor.wording import join_truncated
+
+STOPPED_KIND = "stopped"
+"""The kind of the note that this host is not running."""
+R = TypeVar("R")
 
 
 def run_checks(
@@ -91,50 +72,22 @@ def run_checks(
         problem = (
             f"running an old version that cannot be upgraded online; `{format_cmd('down')}` saves all data"
         )
-        return [
-            Finding(
-                kind="version",
-                where=join_truncated(old),
-                problem=problem,
-                remedy=restart_cluster_remedy(format_cmd),
-            )
-        ]
-    if config.bus_port and is_removed(directory):
-        remedy = Remedy(REMOVED_REMEDY)
-        return [Finding(kind="removed", where="this host", problem=REMOVED_PROBLEM, remedy=remedy)]
+        return [Finding("version", join_truncated(old), problem, restart_cluster_remedy(format_cmd))]
     host = HostState(directory, config)
-    if second_cluster := check_probation(host, format_cmd):
-        return [second_cluster]
+    if conclusive := check_membership(host, format_cmd):
+        return [conclusive]
     files = read_cluster_files(host)
-    findings = [*check_files(files, format_cmd), *_check_host(directory, config, format_cmd)]
+    findings, view = [*check_files(files, format_cmd)], files.newest_view
+    if files.is_up and view:
+        return rank([*findings, *_check_running_cluster(host, query_cluster(host, view, format_cmd))])
     if not files.is_up:
         findings.append(_unchecked_processes_finding(directory, config, format_cmd))
-    if files.newest_view is None:
-        return findings
-    processes = check_processes(host, format_cmd) if files.is_up else []
-    supervisor = _supervisor_remedy(files, [*findings, *processes], format_cmd)
-    cluster = CheckContext(
-        config=config,
-        view=files.newest_view,
-        format_cmd=format_cmd,
-        has_auto_placement=has_auto_placement(directory),
-    )
-    findings += [*check_shards(cluster), *processes]
-    if files.is_up:
-        findings += _check_running_cluster(host, cluster, supervisor)
-        findings += check_proxy(host, format_cmd, supervisor)
-        findings += check_proxy_panics(host.proxy_stats, format_cmd)
-        findings += check_proxy_load(host.proxy_stats, usable_cores_count(), format_cmd)
-        findings += check_refused_clients(host.proxy_stats, format_cmd)
-        findings += check_backups(directory.path, config.cluster_id, format_cmd)
-        findings += check_duties(host.saved.committed_map, format_cmd) if host.saved else ()
-        findings += check_followers(followed_databases(host), format_cmd)
-    return [
-        attrs.evolve(each, remedy=each.remedy.preceded_by(supervisor))
-        if supervisor is not None and each.remedy.needs_supervisor
-        else each
-        for each in findings
-    ]
+    if view:
+        is_auto = has_auto_placement(directory)
+        findings += check_shards(
+            CheckContext(config=config, view=view, format_cmd=format_cmd, has_auto_placement=is_auto)
+        )
+    return rank([*findings, *check_disk_and_certificate(directory, config, format_cmd)])
 
 
 def _unchecked_processes_finding(
@@ -142,91 +95,24 @@ def _unchecked_processes_finding(
 ) -> Finding:
     """Report that no process was checked. A stopped host is only a note, so `doctor` can pass before `up`."""
     if adoption.processes_in_other_namespace(directory, config):
-        return Finding(
-            kind="namespace",
-            where="this host",
-            problem="runs in another PID namespace, so only its files were checked",
-            remedy=Remedy(f"run `{program_name()} doctor` in its container"),
-        )
+        problem = "runs in another PID namespace, so only its files were checked"
+        remedy = Remedy(f"run `{program_name()} doctor` in its container")
+        return Finding("namespace", "this host", problem, remedy)
     action = "follow any other advice, and then start it"
-    return Finding(
-        kind=STOPPED_KIND,
-        where="this host",
-        problem="not running, so only its files were checked",
-        remedy=start_cluster_remedy(format_cmd, action)
+    problem = "not running, so only its files were checked"
+    remedy = (
+        start_cluster_remedy(format_cmd, action)
         if config.nodes
-        else Remedy(f"{action} with `{format_cmd('witness')}`"),
-        is_note=True,
+        else Remedy(f"{action} with `{format_cmd('witness')}`")
     )
+    return Finding(STOPPED_KIND, "this host", problem, remedy, explains=("supervisor",), is_note=True)
 
 
-def _supervisor_remedy(
-    files: ClusterFiles, findings: Sequence[Finding], format_cmd: CommandFormatter
-) -> Remedy | None:
-    """Return the remedy that gets a supervisor running, or None if one is running already."""
-    by_kind = {each.kind: each.remedy for each in findings}
-    if files.is_up and SUPERVISOR_NAME not in by_kind:
-        return None
-    if not files.config.nodes:
-        return Remedy(f"start the witness with `{format_cmd('witness')}`")
-    # `up` refuses to start without a valid state.
-    return by_kind.get("state") or by_kind.get(SUPERVISOR_NAME) or start_cluster_remedy(format_cmd)
-
-
-def _check_host(
-    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
-) -> Iterator[Finding]:
-    """Check the disk and the TLS certificate."""
-    if problem := disk_problem(directory.path):
-        remedy = Remedy(f"free space on the file system of {directory.path}, and check that it is mounted")
-        yield Finding(kind="disk", where="disk", problem=problem, remedy=remedy)
-    for problem in certificate_warnings(config.settings, has_hosts=bool(config.bus_port)):
-        if config.makes_certificates:
-            remedy = Remedy(f"check the clock and that {directory.certificate_dir} is writable")
-            restart = restart_cluster_remedy if config.nodes else restart_witness_remedy
-            remedy = restart(format_cmd).preceded_by(remedy)
-        else:
-            files = join_truncated(
-                [config.settings[name] for name in TLS_FILE_SETTINGS if config.settings.get(name)]
-            )
-            remedy = Remedy(
-                f"put a valid certificate and its key in place ({files}); running nodes reload them"
-            )
-        yield Finding(kind="certificate", where="TLS", problem=problem, remedy=remedy)
-
-
-def _check_running_cluster(
-    host: HostState, cluster: CheckContext, supervisor: Remedy | None
-) -> Iterator[Finding]:
-    """Query the bus and the nodes, and check their replies."""
-    # Without a quorum, no host can be fenced, so the cluster map does not show which hosts are missing.
-    if outage := find_outage(host.directory):
-        outage = outage.with_recover_command(host, cluster.format_cmd)
-        remedy = Remedy(
-            "follow the advice for the bus"
-            if outage is BUS_DOWN
-            else "start the missing hosts, or repair the network between their bus ports"
-        )
-        yield Finding(kind="quorum", where="this host", problem=outage.reason, remedy=remedy)
-    for name in fenced_hosts(host):
-        assert host.saved is not None, "the fenced hosts come from the saved map"
-        disconnected = host.versions.problems if outage and host.versions else ()
-        recover = recover_subcommand(host.saved.committed_map, disconnected)
-        remedy = Remedy(
-            f"start that host with `{program_name()} up --detach` or `{program_name()} witness`, or repair "
-            "the network; if the unreachable hosts are permanently lost, run "
-            f"`{cluster.format_cmd(recover)}`"
-        )
-        problem = "unreachable from the other hosts"
-        yield Finding(kind="host-away", where=f"host {name}", problem=problem, remedy=remedy)
-    yield from check_addresses(host, cluster.format_cmd, is_cut_off=outage is not None)
-    cluster = inspect_cluster(host, cluster)
-    cluster = attrs.evolve(cluster, recovery_remedies=recovery_remedies(host, cluster, supervisor))
-    yield from check_resources(cluster, host.directory.path)
+def _check_running_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
+    cluster = inspect_cluster(cluster)
+    yield from check_cluster(host, cluster)
     yield from check_headroom(host.directory, cluster)
     yield from check_compression(cluster)
-    yield from check_replication(cluster)
-    yield from check_indexes(cluster)
     yield from check_replies(cluster)
     yield from check_users(cluster, partial(_configured_users, host.directory, host.config))
     yield from check_open_slots(cluster)
@@ -247,10 +133,10 @@ def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[F
     remedies |= {plan.plain_port: restart_cluster_remedy(format_cmd) for plan in serving if plan.plain_port}
     return [
         Finding(
-            kind="socket",
-            where=f"port {port}",
-            problem=f"the Unix socket {path} is missing, so clients can connect only over TCP",
-            remedy=remedy,
+            "socket",
+            f"port {port}",
+            f"the Unix socket {path} is missing, so clients can connect only over TCP",
+            remedy,
             is_note=True,
         )
         for port, remedy in remedies.items()
@@ -259,9 +145,7 @@ def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[F
 
 
 def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
-    """Report lagging hosts and nodes, and nodes that differ from a cluster-wide setting or in their number
-    of databases. Nodes behind plain ports may override settings.
-    """
+    """Report nodes that differ in a cluster-wide setting, which nodes behind plain ports may override."""
     if host.saved is None:
         return []
     config, cluster_map = host.config, host.saved.committed_map
@@ -270,17 +154,10 @@ def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Findi
     ]
     if len(cluster_map.hosts) > 1:
         names.append("cluster-databases")
-    progress = query_settings_progress(host.directory, cluster_map)
-    lagging = {
-        member_display_name(member, config): each
-        for member in cluster_map.members
-        if (each := progress.nodes.get(member.node_id)) and each.problem
-    }
-    local_ids = {plan.node_id for plan in config.nodes}
-    remote = {name: each.problem for name, each in lagging.items() if each.node_id not in local_ids}
-    findings = [*check_settings_lag(progress.hosts, remote)]
     if not names:
-        return findings
+        return []
+    rejecting = {key for key, each in host.node_settings.items() if each.problem}
+    lagging = [member_display_name(each, config) for each in cluster_map.members if each.node_id in rejecting]
     observed, _unreachable = query_settings(config, cluster_map, names)
     plain = [
         member_display_name(member, config)
@@ -288,7 +165,7 @@ def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Findi
         if cluster_map.shards_by_id[member.shard_id].plain_port
     ]
     drift = check_setting_drift(observed, plain, lagging, format_cmd)
-    return [*findings, *check_database_counts(observed), *drift]
+    return [*check_database_counts(observed), *drift]
 
 
 def _configured_users(directory: ClusterDirectory, config: ClusterConfig, name: str) -> Users:
@@ -303,30 +180,52 @@ def _configured_users(directory: ClusterDirectory, config: ClusterConfig, name: 
         return frozenset()
 
 
-def read_cluster_files(host: HostState) -> ClusterFiles:
-    """Read the files in the cluster directory, recording any that are damaged or inaccessible."""
-    directory, config = host.directory, host.config
-    folders = {plan.name: directory.node_directory(plan) for plan in config.active_nodes}
-    files = ClusterFiles(
-        config=config,
-        state_path=directory.path / STATE_FILE_NAME,
-        is_up=adoption.is_up(directory, config),
-        saved_views={
-            name: load_view(folder) for name, folder in folders.items() if (folder / VIEW_FILE_NAME).exists()
-        },
-    )
-    try:
-        problem = state_file_problem(directory, config)
-    except OSError as exc:
-        return attrs.evolve(
-            files, state_problem=f"cannot be accessed: {exc.strerror}", is_state_accessible=False
-        )
-    if problem or (state := host.saved) is None:
-        # Only a new host with nodes may lack the file. A witness writes it when it joins.
-        return attrs.evolve(files, state_problem=problem or ("" if config.nodes else "is missing"))
-    cluster_map = state.committed_map
-    return attrs.evolve(
-        files,
-        committed_view=build_view(cluster_map, {}, version=cluster_map.version, host_id=state.host_id),
-        local_ids=frozenset(each.node_id for each in cluster_map.members if each.host_id == state.host_id),
-    )
+def inspect_cluster(cluster: CheckContext) -> CheckContext:
+    """Add the users and the stray keys of the nodes that have responded. Blocks."""
+    nodes = {node.node_id: locate_node(cluster.config, node, node.plain_port) for node in cluster.view.nodes}
+    replies = dict(cluster.replies)
+
+    def follow_up(node_ids: Collection[NodeId], query: Query[R | None]) -> dict[NodeId, R]:
+        """Query responsive nodes with a longer timeout. A node that fails counts as unresponsive."""
+        found = query_nodes([nodes[key] for key in node_ids], query, timeout_s=REPLY_TIMEOUT_S)
+        for each in found:
+            if each.problem:
+                del replies[each.plan.node_id]
+        return {each.plan.node_id: each.reply for each in found if each.reply is not None}
+
+    users = follow_up(replies, Query([("ACL", "LIST")], _parse_users))
+    # Replicas mirror their primary and are skipped.
+    primaries = [key for key, each in replies.items() if each.cluster and each.roles[key].role == "primary"]
+    totals: Query[list[int] | None] = Query([("INFO", "keyspace"), SLOT_STATS_COMMAND], _databases_to_search)
+    suspects = {key: found for key, found in follow_up(primaries, totals).items() if found}
+    counts = [("CLUSTER", "COUNTKEYSINSLOT", str(slot)) for slot in range(SLOT_COUNT if suspects else 0)]
+    stray: dict[NodeId, frozenset[int]] = {}
+    for database in sorted({database for found in suspects.values() for database in found}):
+        searched = [key for key, found in suspects.items() if database in found and key in replies]
+        query: Query[frozenset[int] | None] = Query([("SELECT", str(database)), *counts], _used_slots)
+        for key, used in follow_up(searched, query).items():
+            owned = (range(start, end + 1) for start, end in replies[key].roles[key].slots)
+            stray[key] = stray.get(key, frozenset()) | used.difference(*owned)
+    users = {key: each for key, each in users.items() if key in replies}
+    return attrs.evolve(cluster, replies=replies, users=users, stray_slots=stray)
+
+
+def _parse_users(replies: Replies) -> Users | None:
+    [users] = replies.values()
+    return frozenset(map(str, users)) if isinstance(users, list) else None
+
+
+def _databases_to_search(replies: Replies) -> list[int]:
+    """Return the databases to search for stray keys: none if all keys of a primary are in its own slots."""
+    keyspace, slots = replies.values()
+    keys = keys_by_database(parse_info_fields(str(keyspace)))
+    if isinstance(slots, list):
+        owned_count = sum(int(str(reply_to_dict(stats)["key-count"])) for _slot, stats in slots)
+        if owned_count == sum(keys.values()):
+            return []
+    return list(keys)
+
+
+def _used_slots(replies: Replies) -> frozenset[int]:
+    _selected, *counts = replies.values()
+    return frozenset(slot for slot, count in enumerate(counts) if isinstance(count, int) and count)

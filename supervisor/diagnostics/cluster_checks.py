@@ -1,4 +1,4 @@
-"""Finds inconsistencies between the hosts, nodes and slots of a running cluster, for `doctor`. No I/O."""
+"""Finds inconsistencies between the hosts, nodes and slots of a running cluster. No I/O."""
 
 import shlex
 from collections import Counter
@@ -6,16 +6,12 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import starmap
 
 from pycluster.cluster.map.slot_changes import CloseSlots
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.slots import SlotRange, compress_to_ranges, to_bitset
 from pycluster.cluster.view import NodeId, NodeRecord, OpenSlot, Role
-from pycluster.supervisor.diagnostics.context import BUS_NAME, CheckContext, Users, address_of, on_same_host
-from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.supervisor.diagnostics.context import ISOLATION, CheckContext, Users, address_of, on_same_host
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
-from pycluster.supervisor.diagnostics.remedies import (
-    Remedy,
-    remote_host_remedy,
-    start_cluster_remedy,
-)
+from pycluster.supervisor.diagnostics.remedies import remote_host_remedy
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.wording import join_truncated
@@ -36,7 +32,7 @@ def check_shards(cluster: CheckContext) -> Iterator[Finding]:
             )
         else:
             remedy = cluster.fix_slots_remedy
-        yield Finding(kind="no-owner", where=str(gaps), problem="not assigned to any shard", remedy=remedy)
+        yield Finding("no-owner", str(gaps), "not assigned to any shard", remedy, affects="reads and writes")
     primaries = [node for node in view.nodes if node.role is Role.PRIMARY and (node.slots or node.plain_port)]
     wants_replicas = cluster.config.replicas > 0 or any(node.role is Role.REPLICA for node in view.nodes)
     has_other_hosts = len({(node.bus_host, node.bus_port) for node in view.nodes if node.bus_port}) > 1
@@ -44,25 +40,22 @@ def check_shards(cluster: CheckContext) -> Iterator[Finding]:
         name, replicas = cluster.node_name(primary), view.replicas_of(primary)
         if not replicas and wants_replicas:
             remedy = cluster.add_replica_remedy(primary)
-            yield Finding(kind="no-copy", where=name, problem="this primary has no replica", remedy=remedy)
+            yield Finding("no-copy", name, "this primary has no replica", remedy)
         elif replicas and has_other_hosts and all(on_same_host(primary, each) for each in replicas):
             problem = "this primary and all its replicas are on the same host"
             remedy = remote_host_remedy(
                 f"a host other than {primary.bus_host}", f"add-node --replica-of {address_of(primary)}"
             )
             remedy = cluster.auto_placement_remedy if cluster.has_auto_placement else remedy
-            yield Finding(kind="one-host", where=name, problem=problem, remedy=remedy)
+            yield Finding("one-host", name, problem, remedy)
 
 
 def check_replies(cluster: CheckContext) -> Iterator[Finding]:
-    """Find a bus or nodes that are unresponsive or disagree with the rest of the cluster."""
+    """Find a bus or nodes that disagree with the rest of the cluster."""
     versions = [reply.number(MAP_VERSION_FIELD) for reply in cluster.replies.values()]
     bus_version = cluster.bus.current_epoch if cluster.bus else 0
     newest = max([cluster.view.current_epoch, bus_version, *versions])
-    if cluster.bus is None:
-        remedy = cluster.recovery_remedies.get(BUS_NAME) or start_cluster_remedy(cluster.format_cmd)
-        yield Finding(kind="silent", where="bus", problem="not responding", remedy=remedy)
-    elif bus_version < newest:
+    if cluster.bus and bus_version < newest:
         # `up` refuses a state file that is older than the nodes' views.
         remedy = Remedy(
             "restart this host with the nodes' cluster map",
@@ -71,7 +64,7 @@ def check_replies(cluster: CheckContext) -> Iterator[Finding]:
         if any(node.node_id not in cluster.names for node in cluster.view.nodes):
             remedy = Remedy("allow connections between the bus ports of all hosts in firewalls and routes")
         problem = _outdated_message(bus_version, newest)
-        yield Finding(kind="old-version", where="bus", problem=problem, remedy=remedy)
+        yield Finding("old-version", "bus", problem, remedy, symptom_of=(ISOLATION,))
     for node in cluster.view.nodes:
         yield from _check_node(cluster, node, newest)
 
@@ -108,12 +101,8 @@ def check_users(cluster: CheckContext, configured_users: Callable[[str], Users])
                 )
             else:
                 remedy = _align_users_remedy(cluster, users, expected)
-            yield Finding(
-                kind="users",
-                where=name,
-                problem=f"the password or rules of {join_truncated(names)} differ from those on most nodes",
-                remedy=remedy,
-            )
+            problem = f"the password or rules of {join_truncated(names)} differ from those on most nodes"
+            yield Finding("users", name, problem, remedy)
 
 
 def _user_names(users: Users) -> set[str]:
@@ -125,21 +114,13 @@ def _check_configured_users(cluster: CheckContext, running: Users, configured: U
     if (path := cluster.config.settings.get("aclfile")) and configured and configured != running:
         names = join_truncated(sorted(_user_names(configured ^ running)))
         command = cluster.format_cmd(f"up --aclfile {shlex.quote(path)}")
-        yield Finding(
-            kind="users",
-            where="all nodes",
-            problem=f"the password or rules of {names} differ from those in the ACL file",
-            remedy=Remedy("load the file on each host", command, needs_supervisor=True),
-        )
+        problem = f"the password or rules of {names} differ from those in the ACL file"
+        remedy = Remedy("load the file on each host", command, needs_supervisor=True)
+        yield Finding("users", "all nodes", problem, remedy)
     elif missing := sorted(_user_names(configured) - _user_names(running)):
-        yield Finding(
-            kind="users",
-            where="all nodes",
-            problem=f"configured users are missing: {join_truncated(missing)}",
-            remedy=Remedy(
-                "restart all nodes", cluster.format_cmd("restart --rolling"), needs_supervisor=True
-            ),
-        )
+        problem = f"configured users are missing: {join_truncated(missing)}"
+        remedy = Remedy("restart all nodes", cluster.format_cmd("restart --rolling"), needs_supervisor=True)
+        yield Finding("users", "all nodes", problem, remedy)
 
 
 def _align_users_remedy(cluster: CheckContext, users: Users, expected: Users) -> Remedy:
@@ -167,11 +148,12 @@ def check_open_slots(cluster: CheckContext) -> Iterator[Finding]:
             ]
             if unreachable:
                 yield Finding(
-                    kind="import",
-                    where=format_slots(each.slots),
-                    problem=f"the migration to {cluster.node_name(node)} is stalled: no response from "
+                    "import",
+                    format_slots(each.slots),
+                    f"the migration to {cluster.node_name(node)} is stalled: no response from "
                     f"{join_truncated([cluster.node_name(one) for one in unreachable])}",
-                    remedy=cluster.recovery_remedy(unreachable[0]),
+                    cluster.recovery_remedy(unreachable[0]),
+                    symptom_of=(unreachable[0].node_id,),
                 )
         groups: dict[tuple[NodeId, bool, bool], list[int]] = {}
         for opened in node.open_slots:
@@ -186,14 +168,11 @@ def check_open_slots(cluster: CheckContext) -> Iterator[Finding]:
 def _check_node(cluster: CheckContext, node: NodeRecord, newest: int) -> Iterator[Finding]:
     name, view, restart = cluster.node_name(node), cluster.view, cluster.restart_remedy(node)
     if (reply := cluster.replies.get(node.node_id)) is None:
-        yield Finding(
-            kind="silent", where=name, problem="not responding", remedy=cluster.recovery_remedy(node)
-        )
         return
     version = reply.number(MAP_VERSION_FIELD)
     if 0 < version < newest and (remedy := _outdated_node_remedy(cluster, node, version)):
         problem = _outdated_message(version, newest)
-        yield Finding(kind="old-version", where=name, problem=problem, remedy=remedy)
+        yield Finding("old-version", name, problem, remedy, symptom_of=(node.node_id,))
     # A node on another cluster map version may legitimately report different slots.
     if version == view.current_epoch:
         slots = {each.node_id: to_bitset(starmap(SlotRange, each.slots)) for each in reply.roles.values()}
@@ -207,7 +186,7 @@ def _check_node(cluster: CheckContext, node: NodeRecord, newest: int) -> Iterato
                 f"its slot assignments for {join_truncated(differing)} differ from the cluster map of "
                 "the same version"
             )
-            yield Finding(kind="slots", where=name, problem=problem, remedy=restart)
+            yield Finding("slots", name, problem, restart)
     moving = {slot for each in node.imports for span in each.slots for slot in span}
     moving |= {each.slot for each in node.open_slots}
     if stray := cluster.stray_slots.get(node.node_id, frozenset()) - moving:
@@ -215,7 +194,7 @@ def _check_node(cluster: CheckContext, node: NodeRecord, newest: int) -> Iterato
         # A node deletes only the keys of slots that another shard owns.
         is_unassigned = bool(stray.difference(*(span for each in view.nodes for span in each.slots)))
         remedy = cluster.fix_slots_remedy if is_unassigned else restart
-        yield Finding(kind="stray-keys", where=name, problem=problem, remedy=remedy)
+        yield Finding("stray-keys", name, problem, remedy)
 
 
 def _outdated_node_remedy(cluster: CheckContext, node: NodeRecord, version: int) -> Remedy | None:
@@ -267,9 +246,22 @@ def _open_slots_finding(
     )
     close = Remedy("close the slots", cluster.format_cmd("doctor --fix"), needs_supervisor=True)
     return Finding(
-        kind="open-slots",
-        where=f"{cluster.node_name(node)}, {format_slots(slots)}",
-        problem=f"{state} {cluster.node_name_by_id(other)}{detail}",
-        remedy=close if is_safe else cluster.fix_slots_remedy,
+        "open-slots",
+        f"{cluster.node_name(node)}, {format_slots(slots)}",
+        f"{state} {cluster.node_name_by_id(other)}{detail}",
+        close if is_safe else cluster.fix_slots_remedy,
         auto_fix=CloseSlots(shard_id=node.shard_id, slots=slots) if is_safe else None,
     )
+
+
+def check_indexes(cluster: CheckContext) -> Iterator[Finding]:
+    """Report the backfills of all hosts. The normal backfill of a new index is only a note."""
+    for each in cluster.bus.backfills if cluster.bus else ():
+        action = (
+            "raise maxmemory or delete keys" if each.backfill.is_stalled else "wait until it has finished"
+        )
+        problem = str(each.backfill)
+        remedy = Remedy(action)
+        yield Finding(
+            "search-index", cluster.node_name_by_id(each.node_id), problem, remedy, is_note=not each.is_fault
+        )

@@ -3,12 +3,11 @@
 import time
 from collections.abc import Iterator, Sequence
 
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.view import NodeRecord, Role
 from pycluster.supervisor.connections.exchange import Query
 from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.diagnostics.context import CheckContext
-from pycluster.supervisor.diagnostics.findings import Finding
-from pycluster.supervisor.diagnostics.remedies import Remedy
 from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.state.collector import query_nodes
 from pycluster.supervisor.state.sample import locate_node
@@ -41,14 +40,11 @@ def check_compression(cluster: CheckContext) -> Iterator[Finding]:
         return
     saved_bytes = _estimate_saving(cluster, primaries)
     if saved_bytes >= max(SAVING_BYTES_MIN, SAVING_SHARE_MIN * used_bytes):
-        yield Finding(
-            kind="compression-saving",
-            where="memory",
-            problem=f"{COMPRESSION_SETTING} would save about {saved_bytes / 2**20:.0f} MiB of the "
-            f"{used_bytes / 2**20:.0f} MiB that the primaries use",
-            remedy=remedy,
-            is_note=True,
+        problem = (
+            f"{COMPRESSION_SETTING} would save about {saved_bytes / 2**20:.0f} MiB of the "
+            f"{used_bytes / 2**20:.0f} MiB that the primaries use"
         )
+        yield Finding("compression-saving", "memory", problem, remedy, is_note=True)
 
 
 def _check_allowances(cluster: CheckContext, nodes: Sequence[NodeRecord]) -> Iterator[Finding]:
@@ -56,16 +52,15 @@ def _check_allowances(cluster: CheckContext, nodes: Sequence[NodeRecord]) -> Ite
         reply = cluster.replies[node.node_id]
         limit_bytes = reply.number("maxmemory")
         if node.role is Role.PRIMARY and reply.allowance_bytes > ALLOWANCE_SHARE_MIN * limit_bytes > 0:
-            yield Finding(
-                kind="compression-allowance",
-                where=cluster.node_name(node),
-                problem=f"the compressed data may exceed maxmemory ({limit_bytes / 2**20:.1f} MiB) by "
-                f"{reply.allowance_bytes / 2**20:.1f} MiB, because the node keeps keys that fitted before",
-                remedy=Remedy(
-                    f"lower maxmemory slightly with `{cluster.format_cmd('config set maxmemory SIZE')}`, "
-                    "which evicts the excess; to keep the keys, first raise it by more than the excess"
-                ),
+            problem = (
+                f"the compressed data may exceed maxmemory ({limit_bytes / 2**20:.1f} MiB) by "
+                f"{reply.allowance_bytes / 2**20:.1f} MiB, because the node keeps keys that fitted before"
             )
+            remedy = Remedy(
+                f"lower maxmemory slightly with `{cluster.format_cmd('config set maxmemory SIZE')}`, "
+                "which evicts the excess; to keep the keys, first raise it by more than the excess"
+            )
+            yield Finding("compression-allowance", cluster.node_name(node), problem, remedy)
 
 
 def _estimate_saving(cluster: CheckContext, primaries: Sequence[NodeRecord]) -> int:

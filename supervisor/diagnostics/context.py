@@ -1,4 +1,4 @@
-"""The state that `doctor` checks, with the node names and the remedies that follow from it. No I/O."""
+"""The state that the checks examine, with the node names and the remedies that follow from it. No I/O."""
 
 import shlex
 from collections.abc import Mapping
@@ -7,22 +7,25 @@ from typing import TypeAlias
 
 import attrs
 
+from pycluster.cluster.messages.findings import Remedy
 from pycluster.cluster.messages.local import BusStatus
-from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord
+from pycluster.cluster.slots import SLOT_COUNT
+from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, Role
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
-    Remedy,
     redis_cli_command,
     remote_host_remedy,
     restart_node_remedy,
 )
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.hints import program_name, url_host
 from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.wording import join_with_and
 
 Users: TypeAlias = frozenset[str]
 """The lines of ACL LIST."""
-BUS_NAME = "bus"
+ISOLATION = "isolation"
+"""Stands for this host's lost bus connections in `Finding.explains` and `Finding.symptom_of`."""
 
 
 @attrs.frozen(kw_only=True)
@@ -34,7 +37,7 @@ class CheckContext:
         replies: The status of each node that responded, by node id.
         users: The ACL users of each node that reported them.
         stray_slots: The slots in which a primary has keys without owning them.
-        recovery_remedies: The remedy for each local process if it is unresponsive, by node id or `BUS_NAME`.
+        errors: Why each remaining node did not respond.
         has_auto_placement: The cluster assigns the replicas itself.
     """
 
@@ -45,7 +48,7 @@ class CheckContext:
     replies: Mapping[NodeId, NodeInfo] = attrs.field(factory=dict)
     users: Mapping[NodeId, Users] = attrs.field(factory=dict)
     stray_slots: Mapping[NodeId, frozenset[int]] = attrs.field(factory=dict)
-    recovery_remedies: Mapping[str, Remedy] = attrs.field(factory=dict)
+    errors: Mapping[NodeId, str] = attrs.field(factory=dict)
     has_auto_placement: bool = False
 
     @cached_property
@@ -61,6 +64,23 @@ class CheckContext:
         """Return the display name of a node that may have left the cluster."""
         node = self.view.get(node_id)
         return f"node {node_id:.8}, which has left the cluster" if node is None else self.node_name(node)
+
+    @property
+    def local_replies(self) -> list[tuple[NodePlan, NodeInfo]]:
+        """This host's nodes that have responded, each with its reply."""
+        return [
+            (plan, reply) for plan in self.config.active_nodes if (reply := self.replies.get(plan.node_id))
+        ]
+
+    def impact(self, *node_ids: NodeId, operations: str = "reads and writes") -> str:
+        """Describe the ports and the share of the keys that depend on these nodes."""
+        nodes = [*filter(None, map(self.view.get, node_ids))]
+        if not (primaries := [each for each in nodes if each.role is Role.PRIMARY]):
+            primaries, operations = [*filter(None, map(self.view.primary_of, nodes))], "the redundancy"
+        data = sorted({f"port {each.plain_port}" for each in primaries if each.plain_port})
+        if count := sum({each.node_id: each.slot_count for each in primaries}.values()):
+            data.append(f"{max(100 * count // SLOT_COUNT, 1)} % of the sharded keys")
+        return f"{operations} of {join_with_and(data)}" if data else ""
 
     @property
     def fix_slots_remedy(self) -> Remedy:
@@ -83,7 +103,7 @@ class CheckContext:
     def recovery_remedy(self, node: NodeRecord) -> Remedy:
         """Return the remedy for an unresponsive local or remote node."""
         if node.node_id in self.names:
-            return self.recovery_remedies.get(node.node_id) or self.restart_remedy(node)
+            return self.restart_remedy(node)
         return Remedy(
             f"run `{program_name()} up --detach` on {node.bus_host}; if the node is running there, allow "
             f"connections to {address_of(node)} in firewalls and routes"

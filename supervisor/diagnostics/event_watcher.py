@@ -2,12 +2,13 @@
 
 from collections import deque
 from collections.abc import Sequence
+from functools import partial
 
 import trio
 
 from pycluster.cluster.history.record import with_address
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
-from pycluster.cluster.messages.host_requests import HistoryReply
+from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
 from pycluster.runtime import clock
 from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
@@ -80,9 +81,8 @@ class EventWatcher:
             # A query to a host that has just died blocks until the failure is detected. Do not freeze the
             # display for that long.
             with trio.move_on_after(REMOTE_TIMEOUT_S):
-                answers = await query_other_hosts(
-                    self._directory, TAIL_BYTES_MAX, voters_only=False, with_restarts=True
-                )
+                request = partial(HistoryRequest, bytes_max=TAIL_BYTES_MAX, with_restarts=True)
+                answers = await query_other_hosts(self._directory, self._cluster_map.hosts, request)
             for host, answer in answers:
                 if not answer.problem:
                     found += self._new_events(host, answer.lines)

@@ -9,11 +9,10 @@ from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.map.fault_tolerance import ShardRisk, effect_of_losing, hosts_by_zone
 from pycluster.cluster.map.placement_changes import is_placement_pending
 from pycluster.cluster.map.voters import ZONES_MIN
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.zones import zone_of
-from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.hosts import lease_problem, recover_subcommand
-from pycluster.supervisor.diagnostics.remedies import Remedy
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.wording import join_truncated
@@ -219,4 +218,4 @@ def _spread(cluster_map: ClusterMap, is_zone: bool) -> int:
 
 
 def _note(where: str, problem: str, remedy: Remedy) -> Finding:
-    return Finding(kind="placement", where=where, problem=problem, remedy=remedy, is_note=True)
+    return Finding("placement", where, problem, remedy, is_note=True)

@@ -1,14 +1,17 @@
 """Collects the failover history of all hosts, for `status` and `history`."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING
 
 import attrs
+import trio
 
+from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.history.loss import is_loss_unknown, is_promoted_empty, may_have_lost_writes
 from pycluster.cluster.history.record import FailoverRecord, logged_records, with_address
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
+from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
 from pycluster.runtime import clock
 from pycluster.shared_state.history import (
     HISTORY_FILE_NAME,
@@ -17,23 +20,18 @@ from pycluster.shared_state.history import (
     read_history,
 )
 from pycluster.shared_state.legacy_history import read_side_files, without_legacy_noise
+from pycluster.supervisor.connections.bus_watchdog import query_hosts
 from pycluster.supervisor.directory.adoption import running_bus
-from pycluster.supervisor.directory.bus_state import load_cluster_map, load_persistent_state, own_host_id
+from pycluster.supervisor.directory.bus_state import load_persistent_state, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.report.report import NodeReport
 from pycluster.supervisor.wording import pluralize
 
-if TYPE_CHECKING:
-    from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
-    from pycluster.cluster.messages.host_requests import HistoryReply
-
 HISTORY_BYTES_MAX = 1024 * 1024
 """How much of the history file is read: enough for several failovers on each of a thousand nodes."""
 LOSS_REPORT_WINDOW_MS = 24 * 3_600_000
 """How long `status` keeps reporting lost writes."""
-BUS_TIMEOUT_S = 6.0
-"""Timeout for the local bus; longer than the bus's own timeout for a query to another host."""
 
 
 @attrs.frozen(kw_only=True)
@@ -60,34 +58,26 @@ def collect_history(
     late, to add the time of the first write. `waits_for_pending` waits for that. `skipped_hosts` are the ids
     of hosts not to query.
     """
-    if waits_for_pending:
-        _wait_for_local_records(directory)
     try:
         state = load_persistent_state(directory)
     except SupervisorError:
         state = None  # the history must stay readable if the state file is damaged, which `doctor` reports
+    request = partial(HistoryRequest, waits_for_pending=waits_for_pending, with_replicated=True)
+    if state and waits_for_pending and running_bus(directory):
+        trio.run(
+            query_hosts, directory.bus_socket, [request(host_id=state.host_id, bytes_max=0)], HistoryReply
+        )
     # Records move from the map and the side files to the history file, which is therefore read last.
     logged = [] if state is None else [*logged_records(state.committed_map, state.host_id)]
     legacy = read_side_files(directory.path, None if state is None else state.committed_map)
     own = [*read_history(directory.path / HISTORY_FILE_NAME, bytes_max=bytes_max), *logged, *legacy]
     if state is None or len(state.committed_map.hosts) == 1:
         return _merged_history(own)
-
-    import trio
-
-    from pycluster.bus.runner.shared_lease import host_display_name
-
-    answers = trio.run(
-        partial(
-            query_other_hosts,
-            directory,
-            bytes_max,
-            voters_only,
-            waits_for_pending=waits_for_pending,
-            with_replicated=True,
-            skipped_hosts=skipped_hosts,
-        )
-    )
+    ids = {*(state.committed_map.voters if voters_only else state.committed_map.hosts_by_id)} - {
+        *skipped_hosts
+    }
+    hosts = [each for each in state.committed_map.hosts if each.host_id in ids]
+    answers = trio.run(query_other_hosts, directory, hosts, partial(request, bytes_max=bytes_max))
     # Most lines are the same on all hosts, and are parsed once.
     sources = {line: host for host, answer in answers for line in answer.lines}
     others = [
@@ -105,68 +95,20 @@ def _merged_history(records: Iterable[FailoverRecord]) -> FailoverHistory:
     return FailoverHistory(failovers=tuple(without_legacy_noise(merge_records(records))))
 
 
-def _wait_for_local_records(directory: ClusterDirectory) -> None:
-    """Wait for the pending records of the local bus. A bus that does not respond has nothing to add."""
-    if running_bus(directory) is None:
-        return
-
-    from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
-    from pycluster.supervisor.connections.bus_watchdog import try_query_bus
-
-    try:
-        host_id = own_host_id(directory)
-    except SupervisorError:
-        return  # the history must stay readable if the state file is damaged, which `doctor` reports
-    request = HistoryRequest(host_id=host_id, bytes_max=0, waits_for_pending=True)
-    try_query_bus(directory.bus_socket, request, HistoryReply, timeout_s=BUS_TIMEOUT_S)
-
-
 async def query_other_hosts(
-    directory: ClusterDirectory,
-    bytes_max: int,
-    voters_only: bool,
-    with_restarts: bool = False,
-    waits_for_pending: bool = False,
-    with_replicated: bool = False,
-    skipped_hosts: Collection[str] = (),
-) -> "list[tuple[HostRecord, HistoryReply]]":
-    """Query the other hosts for their history. Return the replies in cluster map order."""
-    import trio
-
-    from pycluster.cluster.messages.host_requests import HistoryReply, HistoryRequest
-    from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
-
+    directory: ClusterDirectory, hosts: Sequence[HostRecord], request: Callable[..., HistoryRequest]
+) -> list[tuple[HostRecord, HistoryReply]]:
+    """Return the history of these `hosts`, except for this host. `request` takes a `host_id`."""
     own_id = own_host_id(directory)
-    cluster_map = load_cluster_map(directory)
-    host_ids = {*(cluster_map.voters if voters_only else cluster_map.hosts_by_id)} - {own_id, *skipped_hosts}
-    hosts = [host for host in cluster_map.hosts if host.host_id in host_ids]
-    answers: dict[str, HistoryReply] = {}
-
-    async def query_host(host: "HostRecord") -> None:
-        if host.is_fenced:
-            answers[host.host_id] = HistoryReply(problem="the host is unreachable")
-            return
-        request = HistoryRequest(
-            host_id=host.host_id,
-            bytes_max=bytes_max,
-            with_restarts=with_restarts,
-            waits_for_pending=waits_for_pending,
-            with_replicated=with_replicated,
-        )
-        try:
-            answer = await query_bus(directory.bus_socket, request, HistoryReply, timeout_s=BUS_TIMEOUT_S)
-        except BusUnresponsiveError:
-            answer = HistoryReply(problem="the local bus is not responding")
-        answers[host.host_id] = answer
-
-    async with trio.open_nursery() as tasks:
-        for host in hosts:
-            tasks.start_soon(query_host, host)
-    return [(host, answers[host.host_id]) for host in hosts]
+    hosts = [each for each in hosts if each.host_id != own_id]
+    requests = [request(host_id=each.host_id) for each in hosts if not each.is_fenced]
+    replies = await query_hosts(directory.bus_socket, requests, HistoryReply)
+    errors = {True: "the host is unreachable", False: "the local bus is not responding"}
+    return [(each, replies.get(each.host_id, HistoryReply(problem=errors[each.is_fenced]))) for each in hosts]
 
 
 def with_history(
-    nodes: Sequence[NodeReport], failovers: Iterable[FailoverRecord], cluster_map: "ClusterMap | None" = None
+    nodes: Sequence[NodeReport], failovers: Iterable[FailoverRecord], cluster_map: ClusterMap | None = None
 ) -> tuple[NodeReport, ...]:
     """Annotate the nodes with their failover history. `failovers` must be ordered oldest first.
 
@@ -216,7 +158,7 @@ def _with_history(
     promotion: FailoverRecord | None,
     crash: FailoverRecord | None,
     losses: Sequence[FailoverRecord],
-    cluster_map: "ClusterMap | None",
+    cluster_map: ClusterMap | None,
 ) -> NodeReport:
     # The record may refer to an earlier node on the same port.
     if node.role == "primary" and promotion is not None and _plain_port_of(promotion) == node.plain_port:
@@ -237,7 +179,7 @@ def _with_history(
     return node
 
 
-def _is_superseded(promotion: FailoverRecord, cluster_map: "ClusterMap") -> bool:
+def _is_superseded(promotion: FailoverRecord, cluster_map: ClusterMap) -> bool:
     """Return whether the map has a later primary than the record. Earlier releases record no run ids."""
     if not promotion.after_run_id or promotion.map_version > cluster_map.version:
         return False
@@ -276,7 +218,7 @@ def describe_loss(node: NodeReport) -> str:
 
 
 def describe_removed_shard_losses(
-    failovers: Iterable[FailoverRecord], cluster_map: "ClusterMap"
+    failovers: Iterable[FailoverRecord], cluster_map: ClusterMap
 ) -> tuple[str, ...]:
     """Describe the recent losses of shards that have since been removed, and so have no primary."""
     since_unix_ms = clock.unix_ms() - LOSS_REPORT_WINDOW_MS

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, spec_fields_from_settings
+from pycluster.node.leftover_files import loadable_files
 from pycluster.runtime.bind import is_loopback
 from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state, multi_host_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
@@ -71,11 +72,9 @@ def shutdown_warnings(directory: ClusterDirectory, config: ClusterConfig) -> lis
 
 
 def _unsaved_data_warning(directory: ClusterDirectory) -> str:
-    """Describe the data that is lost by stopping without save points or an AOF. Older files are still
-    loaded.
-    """
+    """Describe the data that is lost by stopping without save points or an AOF."""
     nodes = directory.path / "nodes"
-    files = [file for pattern in ("*/*.rdb", "*/*/*.aof") for file in nodes.glob(pattern)]
+    files = loadable_files(nodes)
     reason = "save points and the append-only file are disabled"
     if not files:
         return f"the data is not saved: {reason}"
@@ -84,13 +83,6 @@ def _unsaved_data_warning(directory: ClusterDirectory) -> str:
         f"writes since {saved:%Y-%m-%d %H:%M:%S} UTC are not saved: {reason}. The next start loads "
         f"the older files in {nodes}"
     )
-
-
-def fenced_hosts(host: "HostState") -> tuple[str, ...]:
-    """Return the names of the fenced hosts; empty if this host's state is unreadable."""
-    from pycluster.bus.runner.shared_lease import host_display_name
-
-    return tuple(host_display_name(each) for each in host.hosts if each.is_fenced)
 
 
 def recover_subcommand(cluster_map: "ClusterMap", disconnected: Collection[str] = ()) -> str:

@@ -6,8 +6,9 @@ from typing import Self
 
 import attrs
 
+from pycluster.cluster.messages.findings import Remedy
 from pycluster.node.settings.layers import Source
-from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy, redis_cli_for_node
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter, redis_cli_for_node
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.node_settings import (
     cache_budget_bytes,

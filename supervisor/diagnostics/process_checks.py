@@ -1,137 +1,143 @@
-"""Checks the supervisor and the proxy, and chooses the remedies for this host's processes, for `doctor`."""
+"""Checks this host's processes: the supervisor, the bus, the nodes and the proxy."""
 
+import signal
+from collections.abc import Iterable, Iterator
+
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections.probe import Target, execute
-from pycluster.supervisor.diagnostics.context import BUS_NAME, CheckContext
-from pycluster.supervisor.diagnostics.findings import Finding
+from pycluster.runtime.polling import poll
+from pycluster.supervisor.diagnostics.context import ISOLATION, CheckContext
+from pycluster.supervisor.diagnostics.proxy_checks import proxy_bug_remedy
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
-    Remedy,
     redis_cli_for_node,
     restart_cluster_remedy,
+    restart_node_remedy,
     restart_witness_remedy,
     start_cluster_remedy,
 )
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.errors import NotRunningError, SupervisorError
-from pycluster.supervisor.report.report import FAILED_COMMANDS_PREFIX, NodeReport
+from pycluster.supervisor.directory.cluster_config import NodePlan
+from pycluster.supervisor.errors import NotRunningError
+from pycluster.supervisor.processes.process import describe_exit_status
+from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.state.node_problems import FAILED_COMMANDS_PREFIX
 from pycluster.supervisor.wording import join_with_and
 
-SUPERVISOR_NAME = "supervisor"
-PROXY_NAME = "proxy"
+RECONNECT_TIMEOUT_S = 2.0
+"""How long a node may take to connect to a restarted bus."""
 
 
-def check_processes(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
-    """Report a missing or hung supervisor, or else the nodes that have crashed or rejected settings.
-    Blocks.
-    """
-    supervisor = host.supervisor
-    if supervisor is not None and supervisor.is_suspended():
-        return [_supervisor_finding("suspended", _resume_remedy(SUPERVISOR_NAME, supervisor))]
-    try:
-        report = host.query_supervisor()
-    except NotRunningError:
-        if not host.config.nodes:
-            return []
-        problem = "not running, so crashed processes are not restarted"
-        remedy = start_cluster_remedy(format_cmd, "start a supervisor")
-        if supervisor is not None:
-            problem, remedy = (
-                "its control socket refuses connections",
-                _replace_supervisor_remedy(supervisor, format_cmd),
+def check_supervisor(host: HostState, format_cmd: CommandFormatter) -> Iterator[Finding]:
+    """Report a missing or hung supervisor, or else the changes that it could not apply. Blocks."""
+    report, process = host.report, host.supervisor
+    if isinstance(report, ClusterReport):
+        if problem := report.description_problem:
+            remedy = Remedy("fix the cause; the supervisor then catches up")
+            yield Finding("description", "this host", problem, remedy)
+        if problem := report.password_problem:
+            remedy = Remedy(
+                "once the cluster is healthy, put the intended password into the start command's file and "
+                f"run `{format_cmd('up --requirepass-file FILE')}`; for other users, pass --user or --config"
             )
-        return [_supervisor_finding(problem, remedy)]
-    except SupervisorError as exc:
-        return [_supervisor_finding(str(exc), _replace_supervisor_remedy(supervisor, format_cmd))]
-    findings = [
-        Finding(
-            kind="trouble", where=node.name, problem=node.trouble, remedy=_node_error_remedy(node, format_cmd)
-        )
-        for node in report.nodes
-        if node.trouble
-    ]
+            yield Finding("password", "this host", problem, remedy)
+    elif host.config.nodes or not isinstance(report, NotRunningError):
+        problem, remedy = str(report), _replace_supervisor_remedy(process, format_cmd)
+        if process and process.is_suspended():
+            remedy = _resume_remedy("supervisor", process)
+        elif process and isinstance(report, NotRunningError):
+            problem = "its control socket refuses connections"
+        elif isinstance(report, NotRunningError):
+            problem = "not running, so crashed processes are not restarted"
+            remedy = start_cluster_remedy(format_cmd, "start a supervisor")
+        yield Finding("supervisor", "supervisor", problem, remedy, explains=("supervisor",))
+
+
+def check_exits(cluster: CheckContext, report: ClusterReport) -> Iterator[Finding]:
+    """Report the recent crashes and kills in the supervisor's `report`."""
+    format_cmd = cluster.format_cmd
     for node in report.nodes:
-        if node.settings_problem:
-            action = "fix the cause and repeat the change, or restart the node"
-            remedy = Remedy(action, format_cmd(f"restart {node.name}"), needs_supervisor=True)
-            findings.append(
-                Finding(
-                    kind="rejected-setting", where=node.name, problem=node.settings_problem, remedy=remedy
-                )
+        if node.trouble and not node.trouble.startswith(FAILED_COMMANDS_PREFIX):
+            remedy = Remedy(
+                f"fix the error that `{format_cmd(f'logs {node.name}')}` shows, or after an out-of-memory "
+                "kill lower --maxmemory or --cache; this finding clears once the node has run for ten "
+                f"minutes, or after `{format_cmd(f'restart {node.name}')}`"
             )
-    if problem := report.description_problem:
-        remedy = Remedy("fix the cause; the supervisor then catches up")
-        findings.append(Finding(kind="description", where="this host", problem=problem, remedy=remedy))
-    if report.password_problem:
-        action = (
-            "once the cluster is healthy, put the intended password into the start command's file and run "
-            f"`{format_cmd('up --requirepass-file FILE')}`; for other users, pass --user or --config instead"
-        )
-        findings.append(
-            Finding(
-                kind="password", where="this host", problem=report.password_problem, remedy=Remedy(action)
+            yield Finding("trouble", node.name, node.trouble, remedy, cluster.impact(node.node_id))
+    for name, status in report.recent_exits.items():
+        if status == -signal.SIGKILL:
+            problem = "was killed by SIGKILL in the last ten minutes; the sender is unknown"
+            remedy = Remedy(
+                f"check whether `{format_cmd('logs')}` shows a hang, which a watchdog ends that way"
             )
-        )
-    return findings
+            yield Finding("killed", name, problem, remedy, is_note=True)
+        elif name == "proxy":
+            problem = f"crashed in the last ten minutes ({describe_exit_status(status)}) and lost all clients"
+            affects = _clients_of(cluster.config.proxy_port_numbers)
+            yield Finding("proxy-crash", name, problem, proxy_bug_remedy(format_cmd), affects)
 
 
-def check_proxy(host: HostState, format_cmd: CommandFormatter, supervisor: Remedy | None) -> list[Finding]:
-    """Report the proxy ports that are not served. `supervisor` is as for `recovery_remedies`. Blocks."""
-    if not (ports := host.unserved_proxy_ports):
-        return []
-    if host.proxy is None:
-        state, remedy = "not running", supervisor or _startup_failure_remedy(PROXY_NAME, format_cmd)
-    elif host.proxy.is_suspended():
-        state, remedy = "suspended", _resume_remedy(PROXY_NAME, host.proxy)
-    else:
+def check_processes(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> Iterator[Finding]:
+    """Check the bus, the nodes and the proxy. `supervisor` is the remedy for a failed supervisor. Blocks."""
+    format_cmd = cluster.format_cmd
+
+    def examine(name: str, process: ProcessIdentity | None, if_hung: Remedy | None) -> tuple[str, Remedy]:
+        if process and process.is_suspended():
+            return "suspended", _resume_remedy(name, process)
+        remedy = (if_hung if process else None) or supervisor or _startup_failure_remedy(name, format_cmd)
+        return "not serving" if process else "not running", remedy
+
+    if cluster.bus is None:
+        state, remedy = examine(
+            "bus", host.bus, None if host.config.nodes else restart_witness_remedy(format_cmd)
+        )
+        problem = f"not responding ({state})"
+        yield Finding("silent", "bus", problem, remedy, "failovers", explains=(ISOLATION,))
+    for plan in host.config.active_nodes:
+        if (reply := cluster.replies.get(key := plan.node_id)) is None and cluster.view.get(key):
+            process = host.nodes[key].identity if key in host.nodes else None
+            state, remedy = examine(plan.name, process, _hung_node_remedy(cluster, plan))
+            problem = (
+                f"not responding ({cluster.errors.get(key, state) if state == 'not serving' else state})"
+            )
+            yield Finding("silent", plan.name, problem, remedy, cluster.impact(key), explains=(key,))
+        elif reply and reply.problems.commands:
+            remedy = _failed_commands_remedy(plan.name, reply.link, format_cmd)
+            yield Finding("trouble", plan.name, reply.problems.commands, remedy, cluster.impact(key))
+    for key in _unlinked_nodes(host, cluster):
+        problem = "has lost its bus, so its cluster map is outdated and it can route to the wrong primary"
+        remedy = restart_node_remedy(name := cluster.names[key], format_cmd)
+        yield Finding("bus-link", name, problem, remedy, cluster.impact(key), explains=(key,))
+    if ports := host.unserved_proxy_ports:
         action = f"fix any error that `{format_cmd('logs proxy')}` shows, then restart the proxy"
-        state, remedy = "not serving", Remedy(action, format_cmd("restart proxy"), needs_supervisor=True)
-    problem = f"{state}, so clients of port {join_with_and([*map(str, ports)])} get no replies"
-    return [Finding(kind=PROXY_NAME, where=PROXY_NAME, problem=problem, remedy=remedy)]
+        state, remedy = examine(
+            "proxy", host.proxy, Remedy(action, format_cmd("restart proxy"), needs_supervisor=True)
+        )
+        problem = f"{state}, so {_clients_of(ports)} get no replies"
+        yield Finding("proxy", "proxy", problem, remedy, _clients_of(ports))
 
 
-def recovery_remedies(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> dict[str, Remedy]:
-    """Return the remedies for the unresponsive local nodes, by node id, and for `BUS_NAME`. Blocks.
-
-    `supervisor` is the remedy for a failed supervisor, or None if the supervisor is healthy.
-    """
-    config, format_cmd, bus, found = host.config, cluster.format_cmd, host.bus, {}
-    for plan in config.nodes:
-        if plan.node_id in cluster.replies:
-            continue
-        node = host.nodes.get(plan.node_id)
-        if node is None:
-            found[plan.node_id] = supervisor or _startup_failure_remedy(plan.name, format_cmd)
-        elif node.identity.is_suspended():
-            found[plan.node_id] = _resume_remedy(plan.name, node.identity)
-        else:
-            found[plan.node_id] = _hung_node_remedy(config, plan, format_cmd)
-    if bus is not None and bus.is_suspended():
-        found[BUS_NAME] = _resume_remedy(BUS_NAME, bus)
-    elif not config.nodes:
-        found[BUS_NAME] = restart_witness_remedy(format_cmd)
-    else:
-        found[BUS_NAME] = supervisor or _startup_failure_remedy(BUS_NAME, format_cmd)
-    return found
+def _clients_of(ports: Iterable[int]) -> str:
+    return f"clients of port {join_with_and([*map(str, ports)])}"
 
 
-def _supervisor_finding(problem: str, remedy: Remedy) -> Finding:
-    return Finding(kind=SUPERVISOR_NAME, where=SUPERVISOR_NAME, problem=problem, remedy=remedy)
+def _unlinked_nodes(host: HostState, cluster: CheckContext) -> list[str]:
+    """Return the ids of the responsive local nodes that stay disconnected from a running bus."""
+    ids = [plan.node_id for plan, reply in cluster.local_replies if not reply.is_loading]
+    for _ in poll(RECONNECT_TIMEOUT_S, RECONNECT_TIMEOUT_S / 20):
+        if not (ids := [each for each in ids if host.bus_status and each in host.bus_status.unlinked]):
+            break
+        host = HostState(host.directory, host.config)
+    return ids
 
 
 def _resume_remedy(name: str, process: ProcessIdentity) -> Remedy:
     return Remedy(f"resume {name}", f"kill -CONT {process.pid}")
 
 
-def _hung_node_remedy(config: ClusterConfig, plan: NodePlan, format_cmd: CommandFormatter) -> Remedy:
-    """Return the remedy for a running but unresponsive node. `restart` refuses a node that is executing a
-    script.
-    """
-    try:
-        reply = str(execute(Target.for_local_node(config, plan), [("PING",)])[0])
-    except OSError as exc:
-        reply = str(exc)
+def _hung_node_remedy(cluster: CheckContext, plan: NodePlan) -> Remedy:
+    """Return the remedy for a running but unresponsive node. `restart` refuses a node in a script."""
+    config, format_cmd, reply = cluster.config, cluster.format_cmd, cluster.errors.get(plan.node_id, "")
     if "BUSY" not in reply:
         action = f"wait if {plan.name} is loading data or running a slow command; otherwise restart it"
         return Remedy(action, format_cmd(f"restart {plan.name}"), needs_supervisor=True)
@@ -161,16 +167,10 @@ def _startup_failure_remedy(name: str, format_cmd: CommandFormatter) -> Remedy:
     )
 
 
-def _node_error_remedy(node: NodeReport, format_cmd: CommandFormatter) -> Remedy:
-    if node.trouble.startswith(FAILED_COMMANDS_PREFIX):
-        logs = format_cmd(f"logs {node.name}")
-        install = Remedy(f"check `{logs}`, install the primary's release on this host if it is newer")
-        # A rolling restart would wait for this replica to be in sync.
-        if node.role == "replica" and node.link != "up":
-            return restart_cluster_remedy(format_cmd).preceded_by(install)
-        return Remedy("restart its processes", format_cmd("restart --rolling")).preceded_by(install)
-    return Remedy(
-        f"fix the error that `{format_cmd(f'logs {node.name}')}` shows, or after an out-of-memory kill lower "
-        "--maxmemory or --cache; this finding clears once the node has run for ten minutes, or after "
-        f"`{format_cmd(f'restart {node.name}')}`"
-    )
+def _failed_commands_remedy(name: str, link: str | None, format_cmd: CommandFormatter) -> Remedy:
+    logs = format_cmd(f"logs {name}")
+    install = Remedy(f"check `{logs}`, install the primary's release on this host if it is newer")
+    # A rolling restart would wait for this replica to be in sync.
+    if link not in (None, "up"):
+        return restart_cluster_remedy(format_cmd).preceded_by(install)
+    return Remedy("restart its processes", format_cmd("restart --rolling")).preceded_by(install)

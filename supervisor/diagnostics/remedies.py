@@ -1,10 +1,9 @@
-"""The remedy that `doctor` reports with each finding, and remedies that several checks share. No I/O."""
+"""The remedies that several checks share. No I/O."""
 
 import shlex
 from collections.abc import Callable, Mapping
 
-import attrs
-
+from pycluster.cluster.messages.findings import Remedy
 from pycluster.runtime.user_lines import DEFAULT_USER
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.hints import program_name, url_host
@@ -13,29 +12,6 @@ from pycluster.supervisor.settings.tls_settings import client_files
 
 CommandFormatter = Callable[[str], str]
 """Expands a subcommand to the full shell command, including the program name and `--dir`."""
-
-
-@attrs.frozen
-class Remedy:
-    """The action that resolves a finding.
-
-    Attributes:
-        action: An imperative sentence; never empty.
-        command: The shell command that completes the action on this host; empty for a manual action.
-        needs_supervisor: `command` works only while the cluster's supervisor is running.
-    """
-
-    action: str = attrs.field(validator=attrs.validators.min_len(1))
-    command: str = ""
-    needs_supervisor: bool = attrs.field(default=False, kw_only=True)
-
-    def __str__(self) -> str:
-        return f"{self.action}: `{self.command}`" if self.command else self.action
-
-    def preceded_by(self, first: "Remedy") -> "Remedy":
-        """Combine `first` and this remedy, in that order."""
-        command = " && ".join(filter(None, (first.command, self.command)))
-        return Remedy(f"{first.action}, then {self.action}", command)
 
 
 def start_cluster_remedy(format_cmd: CommandFormatter, action: str = "start the cluster") -> Remedy:

@@ -1,52 +1,66 @@
-"""Finds shards that cannot accept writes or whose replication has stalled, for `doctor`. No I/O."""
+"""Finds shards that cannot accept writes or whose replication has stalled. No I/O."""
 
 from collections.abc import Iterator, Sequence
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
-from pycluster.cluster.view import NodeId, NodeRecord, Role
+from pycluster.cluster.view import NodeRecord, Role
 from pycluster.supervisor.diagnostics.context import CheckContext, address_of, on_same_host
-from pycluster.supervisor.diagnostics.findings import Finding
-from pycluster.supervisor.diagnostics.remedies import Remedy
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
+
+_BUS_GUESS = "; check that firewalls"
 
 
 def check_replication(cluster: CheckContext) -> Iterator[Finding]:
-    """Report the faults that the bus has detected. For all other shards, report the faults that the nodes
-    have detected.
-    """
-    reported: set[NodeId] = set()
-    faults: list[ShardWait | ReplicationStall] = (
-        [*cluster.bus.waits, *cluster.bus.stalls] if cluster.bus else []
-    )
-    for fault in faults:
-        shard = _affected_shard_nodes(cluster, fault)
-        reported.update(node.node_id for node in shard)
-        where = f"port {fault.plain_port}" if fault.plain_port else format_slots(fault.slots)
-        remedy = _replication_remedy(cluster, shard)
-        if isinstance(fault, ShardWait):
-            problem = f"cannot accept writes: waiting for {fault.waits_for}"
-            if remedy is None or not ("NOACK" in fault.waits_for or _unreachable_nodes(cluster, shard)):
-                remedy = _wait_remedy(cluster)
-            yield Finding(kind="waits", where=where, problem=problem, remedy=remedy)
-        else:
-            # The bus appends its own advice after a semicolon.
-            problem = fault.problem.partition("; ")[0]
-            yield Finding(
-                kind="replication", where=where, problem=problem, remedy=remedy or _wait_remedy(cluster)
+    """Report each shard's fault once. A replica's own report outranks those of the bus and its primary."""
+    reported: set[str] = set()
+    for wait in cluster.bus.waits if cluster.bus else ():
+        shard, lacks_acks = _affected_shard_nodes(cluster, wait), "NOACK" in wait.waits_for
+        reported.update(node.shard_id for node in shard)
+        remedy = (
+            _replication_remedy(cluster, shard) if lacks_acks or _unreachable_nodes(cluster, shard) else None
+        )
+        problem = f"cannot accept writes: waiting for {wait.waits_for.partition(_BUS_GUESS)[0]}"
+        ids = tuple(node.node_id for node in shard)
+        affects = cluster.impact(*ids, operations="writes" if lacks_acks else "reads and writes")
+        yield Finding("waits", _name(wait), problem, remedy or _wait_remedy(cluster), affects, symptom_of=ids)
+    links = [
+        (node, reply.problems.link)
+        for node in cluster.view.nodes
+        if (reply := cluster.replies.get(node.node_id))
+        and reply.problems.link
+        and node.shard_id not in reported
+    ]
+    for node, problem in links:
+        if node.role is Role.REPLICA:
+            reported.add(node.shard_id)
+            yield _stall(
+                cluster, cluster.node_name(node), problem, [cluster.view.shard(node.shard_id)[0], node]
             )
-    # A replica's own report is more specific than that of its primary.
-    for node in sorted(cluster.view.nodes, key=lambda node: node.role is Role.PRIMARY):
-        reply = cluster.replies.get(node.node_id)
-        if reply and node.node_id not in reported and (problem := reply.problems.link):
-            shard = cluster.view.shard(node.shard_id)
-            reported.add(shard[0].node_id)
+    for stall in cluster.bus.stalls if cluster.bus else ():
+        if (shard := _affected_shard_nodes(cluster, stall)) and shard[0].shard_id not in reported:
+            reported.add(shard[0].shard_id)
+            named = [node for node in shard[1:] if address_of(node) in stall.problem] or shard[1:]
+            yield _stall(cluster, _name(stall), stall.problem.partition("; ")[0], [shard[0], *named])
+    for node, problem in links:
+        if node.shard_id not in reported:
             # The replica that a primary reports may be a server outside the cluster.
-            remedy = _replication_remedy(cluster, [shard[0], node]) if node.role is Role.REPLICA else None
-            remedy = remedy or Remedy(
+            remedy = Remedy(
                 f"if that replica's host is up and can reach {address_of(node)}, restart the replica"
             )
-            yield Finding(kind="replication", where=cluster.node_name(node), problem=problem, remedy=remedy)
+            ids = tuple(each.node_id for each in cluster.view.shard(node.shard_id))
+            yield Finding("replication", cluster.node_name(node), problem, remedy, symptom_of=ids)
+
+
+def _name(fault: ShardWait | ReplicationStall) -> str:
+    return f"port {fault.plain_port}" if fault.plain_port else format_slots(fault.slots)
+
+
+def _stall(cluster: CheckContext, where: str, problem: str, nodes: Sequence[NodeRecord]) -> Finding:
+    ids = tuple(node.node_id for node in nodes)
+    remedy = _replication_remedy(cluster, nodes) or _wait_remedy(cluster)
+    return Finding("replication", where, problem, remedy, cluster.impact(*ids[1:]), symptom_of=ids)
 
 
 def _affected_shard_nodes(cluster: CheckContext, fault: ShardWait | ReplicationStall) -> Sequence[NodeRecord]:

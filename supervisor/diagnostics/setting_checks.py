@@ -1,33 +1,65 @@
-"""Finds nodes whose settings differ from the rest of the cluster or from `--cache`, for `doctor`. No I/O."""
+"""Finds nodes whose settings differ from the rest of the cluster or from `--cache`."""
 
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator
 
+import attrs
+
+from pycluster.bus.runner.shared_lease import host_display_name
+from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.cluster.messages.findings import Finding, Remedy
+from pycluster.cluster.messages.settings import SettingsReply
 from pycluster.node.settings.layers import Source
 from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
-from pycluster.supervisor.diagnostics.findings import Finding
-from pycluster.supervisor.diagnostics.remedies import CommandFormatter, Remedy
+from pycluster.supervisor.diagnostics.context import CheckContext
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.node_settings import maxmemory_bytes, shard_settings
 from pycluster.supervisor.report.limits import describe_limit
-from pycluster.supervisor.report.report import HostSettings
+from pycluster.supervisor.report.report import ClusterReport, HostSettings
 from pycluster.supervisor.settings.port_entries import port_entries
+from pycluster.supervisor.state.host import HostState
 
 
-def check_settings_lag(hosts: Iterable[HostSettings], remote_nodes: Mapping[str, str]) -> Iterator[Finding]:
-    """Report the hosts that lag, and the nodes of other hosts, whose problems are given by node name."""
-    for each in hosts:
+def host_settings(host: HostState) -> Iterator[HostSettings]:
+    """Yield the progress of each host that has reported its cluster-wide settings. Blocks."""
+    for each in host.hosts:
+        if (
+            host.saved
+            and (reply := host.settings_replies.get(each.host_id))
+            and (reply.report or reply.problem)
+        ):
+            yield _summarize(each, reply, host.saved.committed_map.settings.version)
+
+
+def _summarize(host: HostRecord, reply: SettingsReply, wanted: int) -> HostSettings:
+    name, report = host_display_name(host), reply.report
+    if report is None:
+        problem = f"may lag behind the cluster-wide settings: {reply.problem}"
+        return HostSettings(name=name, version=None, problem=problem, has_failed=reply.is_failure)
+    problem = ""
+    if report.problem or report.version < wanted:
+        reason = report.problem or "its supervisor is starting or busy with another change"
+        problem = f"lags behind version {wanted} of the cluster-wide settings: {reason}"
+    version = report.version if report.version >= 0 else None
+    return HostSettings(name=name, version=version, problem=problem, has_failed=reply.is_failure)
+
+
+def check_settings_lag(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
+    """Report the hosts and the nodes that have not applied their settings. Blocks."""
+    remedy = Remedy("fix the cause on that host; its supervisor then catches up")
+    for each in host_settings(host):
         if each.problem:
-            yield Finding(
-                kind="settings-lag",
-                where=f"host {each.name}",
-                problem=each.problem,
-                remedy=Remedy("fix the cause on that host; its supervisor then catches up"),
-                is_note=not each.has_failed,
-            )
-    for name, problem in remote_nodes.items():
-        remedy = Remedy("fix the cause and repeat the change, or restart the node on its host")
-        yield Finding(kind="rejected-setting", where=name, problem=problem, remedy=remedy)
+            problem = each.problem
+            yield Finding("settings-lag", f"host {each.name}", problem, remedy, is_note=not each.has_failed)
+    problems = {key: each.problem for key, each in host.node_settings.items()}
+    if isinstance(host.report, ClusterReport):
+        problems = {each.node_id: each.settings_problem for each in host.report.nodes} | problems
+    for node in cluster.view.nodes:
+        if problem := problems.get(node.node_id):
+            restart = cluster.restart_remedy(node)
+            remedy = attrs.evolve(restart, action=f"fix the cause and repeat the change, or {restart.action}")
+            yield Finding("rejected-setting", cluster.node_name(node), problem, remedy)
 
 
 def check_setting_drift(
@@ -48,13 +80,9 @@ def check_setting_drift(
                 expected = each.value or "none"
                 command = format_cmd(f"config set {each.name} {shlex.quote(each.value)}")
                 action = "apply the cluster-wide value again"
-                yield Finding(
-                    kind="settings",
-                    where=node,
-                    problem=f"{each.name} is {value or 'none'}, but the cluster-wide value is {expected}",
-                    remedy=Remedy(action, command, needs_supervisor=True),
-                    is_note=node not in rejecting,
-                )
+                problem = f"{each.name} is {value or 'none'}, but the cluster-wide value is {expected}"
+                remedy = Remedy(action, command, needs_supervisor=True)
+                yield Finding("settings", node, problem, remedy, is_note=node not in rejecting)
 
 
 def check_cache_overrides(config: ClusterConfig, format_cmd: CommandFormatter) -> Iterator[Finding]:
@@ -70,14 +98,12 @@ def check_cache_overrides(config: ClusterConfig, format_cmd: CommandFormatter) -
         if shard_settings(without, entry.port).source("maxmemory") not in (Source.CACHE, Source.PORT):
             continue
         limit, share = (maxmemory_bytes(each, entry.port) for each in (config, without))
-        yield Finding(
-            kind="cache-override",
-            where=entry.scope,
-            problem=f"CONFIG SET maxmemory overrides --cache {config.cache}: the limit is "
-            f"{describe_limit(limit)} instead of {describe_limit(share)}",
-            remedy=Remedy("remove the override", format_cmd("config unset maxmemory"), needs_supervisor=True),
-            is_note=not share or 0 < limit <= share,
+        problem = (
+            f"CONFIG SET maxmemory overrides --cache {config.cache}: the limit is "
+            f"{describe_limit(limit)} instead of {describe_limit(share)}"
         )
+        remedy = Remedy("remove the override", format_cmd("config unset maxmemory"), needs_supervisor=True)
+        yield Finding("cache-override", entry.scope, problem, remedy, is_note=not share or 0 < limit <= share)
 
 
 def check_database_counts(observed: Iterable[ObservedSetting]) -> Iterator[Finding]:
@@ -86,9 +112,6 @@ def check_database_counts(observed: Iterable[ObservedSetting]) -> Iterator[Findi
         if each.name == "cluster-databases" and each.others:
             highest = max(int(value) for value in (each.value, *each.others.values()) if value)
             differing = ", ".join(f"{value} on {node}" for node, value in sorted(each.others.items()))
-            yield Finding(
-                kind="settings",
-                where="all hosts",
-                problem=f"cluster-databases is {differing}, but {each.value} on the remaining nodes",
-                remedy=Remedy(f"run `pycluster up --cluster-databases {highest}` on every host"),
-            )
+            problem = f"cluster-databases is {differing}, but {each.value} on the remaining nodes"
+            remedy = Remedy(f"run `pycluster up --cluster-databases {highest}` on every host")
+            yield Finding("settings", "all hosts", problem, remedy)

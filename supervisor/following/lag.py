@@ -1,7 +1,7 @@
 """The state and lag of each followed database, for `status`, `doctor` and the metrics."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -89,8 +89,8 @@ class FollowedDatabase:
             yield from (f"  {line}" for line in self.configuration_error.splitlines())
 
 
-def followed_databases(host: HostState) -> list[FollowedDatabase]:
-    """Return the databases that have reports, and that of this host's supervised follower. Blocks."""
+def followed_databases(host: HostState, silent: Collection[str] = ()) -> list[FollowedDatabase]:
+    """Return the databases with reports or a supervised follower, skipping `silent` node ids. Blocks."""
     error = configuration_error(host.directory)
     try:
         settings = FollowerSettings.load(host.directory)
@@ -108,6 +108,7 @@ def followed_databases(host: HostState) -> list[FollowedDatabase]:
             return [FollowedDatabase(name=expected, state=UNKNOWN, problem=problem)] if expected else []
 
     holders = report_holders(host.config, host.saved.committed_map) if host.saved else []
+    holders = [each for each in holders if each.plan.node_id not in silent]
     with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
         found = [database for databases in pool.map(read, holders) for database in databases]
     return [

@@ -4,6 +4,7 @@ import json
 import logging
 import signal
 import sys
+from collections import Counter
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
@@ -16,14 +17,16 @@ from pycluster.runtime.lifecycle.loaded_code import import_now
 from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.runtime.reporting import logs
+from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.sockets.trio_listeners import listen_at
 from pycluster.supervisor.console.monitor import ClusterMonitor
 from pycluster.supervisor.console.site import ConsoleSite
+from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
+from pycluster.supervisor.diagnostics.host_checks import check_addresses
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.certificate import CertificateExpiry
-from pycluster.supervisor.metrics.cluster_conflicts import conflict_warnings
 from pycluster.supervisor.metrics.cluster_samples import (
     FailoverCounters,
     add_cluster_metrics,
@@ -49,10 +52,9 @@ NODE_TIMEOUT_S = 2.0
 CACHE_TTL_MS = 100
 """The rendered page is cached for this long."""
 DEFERRED_MODULES = (
-    "bus.runner.shared_lease",
     "cluster.consensus.recovery",
-    "cluster.messages.versions",
     "node.acl_file",
+    "node.settings.override_file",
     "node.settings.units",
 )
 """The modules that this process preloads, because a lazy import could happen after an upgrade."""
@@ -102,13 +104,14 @@ async def _serve(spec: MetricsSpec) -> None:
     metrics = MetricsHandler(directory)
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as tasks:
+            tasks.start_soon(metrics.findings.run, lambda: HostState(directory, metrics.config()))
             if spec.port:
                 server = HttpListener(metrics.config, metrics.respond)
                 listeners = await listen_at(spec.bind, spec.port)
                 tasks.start_soon(partial(trio.serve_listeners, server.serve, listeners))
                 log.info("serving /metrics on port %d", spec.port)
             if spec.console_port:
-                monitor = ClusterMonitor(directory)
+                monitor = ClusterMonitor(directory, metrics.findings)
                 server = HttpListener(
                     metrics.config, ConsoleSite(monitor, metrics.config, metrics.auth).respond
                 )
@@ -128,7 +131,8 @@ class MetricsHandler:
         self._collector = Collector(directory, METRICS_QUERY, timeout_s=NODE_TIMEOUT_S)
         self._failovers = FailoverCounters.from_directory(directory)
         self._certificate = CertificateExpiry()
-        self._readiness = Readiness(directory)
+        self._readiness = Readiness()
+        self.findings = FindingsCache()
         self.auth = BasicAuth(self.config)
         self._limited_log = LimitedLog(log)
         self._scrape_lock = trio.Lock()
@@ -160,12 +164,14 @@ class MetricsHandler:
 
     async def _respond_ready(self, *, is_local: bool) -> Response:
         """Serve `/ready`. It needs no authentication, but only local clients get the reason for a failure."""
-        config = self.config()
-        local_ids = [plan.node_id for plan in config.active_nodes]
-        problems = await self._readiness.problems(local_ids, config.proxy_port_numbers)
+        host = HostState(self._directory, self.config())
+        problems = await self._readiness.problems(host)
         text = "ready" if not problems else "; ".join(problems) if is_local else "not ready"
-        if is_local and config.bus_port:
-            text += "".join(f"\nwarning: {each}" for each in await conflict_warnings(self._directory))
+        findings = await self.findings.problems() if is_local and problems else []
+        if is_local and not problems:
+            # Probes are frequent, so a ready host checks only for a second cluster.
+            findings = await trio.to_thread.run_sync(lambda: [*check_addresses(host, str, is_cut_off=False)])
+        text += "".join(f"\nwarning: {escape_line(each.summary)}" for each in findings)
         return Response(
             status=HTTPStatus.SERVICE_UNAVAILABLE if problems else HTTPStatus.OK, body=f"{text}\n".encode()
         )
@@ -210,6 +216,10 @@ class MetricsHandler:
                 add_host_metrics(cluster, host)
             except OSError as exc:
                 self._limited_log.warning("cannot report the state of the hosts: %s", exc)
+        counts = Counter((each.kind, each.where) for each in await self.findings.problems())
+        for (kind, where), count in counts.items():
+            series = cluster.with_labels(kind=kind, where=where)
+            series.gauge("pycluster_findings", "Problems that `pycluster status` reports", count)
         self._failovers.add_to(cluster)
         return page.encode()
 

@@ -15,14 +15,11 @@ from pycluster.cluster.map.replacement import (
 )
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role, ShardId
 from pycluster.runtime import clock
-from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
-from pycluster.supervisor.connections.proxy_control import query_proxy_stats
-from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state
-from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.diagnostics.hosts import lease_problem
+from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.errors import file_error
-from pycluster.supervisor.state.backfills import backfills_of, unready_in
+from pycluster.supervisor.state.host import HostState
 
-BUS_TIMEOUT_S = 2.0
 CACHE_TTL_MS = 200
 """How long a result is cached. The endpoint is unauthenticated, so this limits the load on the bus."""
 
@@ -30,53 +27,40 @@ CACHE_TTL_MS = 200
 class Readiness:
     """Checks readiness by querying the host's bus, which already tracks the state of its nodes."""
 
-    def __init__(self, directory: ClusterDirectory) -> None:
-        self._directory = directory
+    def __init__(self) -> None:
         self._lock = trio.Lock()
         self._problems: Sequence[str] = ()
         self._checked_ms = -CACHE_TTL_MS
 
-    async def problems(
-        self, local_ids: Collection[NodeId], proxy_ports: Collection[int] = ()
-    ) -> Sequence[str]:
-        """Return the reasons why the host is not ready; empty if it is. `local_ids` holds the ids of the
-        host's nodes, and `proxy_ports` the ports that its proxy must serve.
-
-        Raises:
-            SupervisorError: the directory cannot be read.
-        """
+    async def problems(self, host: HostState) -> Sequence[str]:
+        """Return the reasons why the host is not ready. Raises `SupervisorError` if a file is unreadable."""
         async with self._lock:
             if self._checked_ms + CACHE_TTL_MS <= clock.monotonic_ms():
-                self._problems = [*await self._check(local_ids), *await self._check_proxy(proxy_ports)]
+                self._problems = await trio.to_thread.run_sync(_check, host)
                 self._checked_ms = clock.monotonic_ms()
             return self._problems
 
-    async def _check_proxy(self, ports: Collection[int]) -> list[str]:
-        served = await trio.to_thread.run_sync(query_proxy_stats, self._directory) if ports else {}
-        return [f"the proxy does not serve port {port}" for port in ports if port not in served]
 
-    async def _check(self, local_ids: Collection[NodeId]) -> Sequence[str]:
-        try:
-            isolation = lease_error(self._directory)
-        except OSError as exc:
-            raise file_error(f"cannot read {self._directory.path}", exc) from exc
-        if isolation is not None:
-            return [isolation or "this host has no write lease yet"]
-        # Read the map before the nodes' state, so that the state covers every replica that the map counts.
-        state = await trio.to_thread.run_sync(load_persistent_state, self._directory)
-        if problems := list(membership_problems(state.committed_map, state.host_id)):
-            return problems
-        members = (each.node_id for each in state.committed_map.members if each.host_id == state.host_id)
-        local_ids = dict.fromkeys((*local_ids, *members))
-        try:
-            bus = await query_bus_status(self._directory.bus_socket, with_nodes=True, timeout_s=BUS_TIMEOUT_S)
-        except BusUnresponsiveError as exc:
-            return [f"the bus is not responding: {exc}"]
-        nodes = {node.record.node_id: node.record for node in bus.nodes}
-        # All hosts build a new index at the same time, and must not become unready together.
-        new_indexes = {each.node_id for each in backfills_of(bus) if not each.backfill.is_rebuild}
-        unready = {each.node_id: each.obstacle for each in unready_in(bus) if each.node_id not in new_indexes}
-        return list(readiness_problems(nodes, local_ids, unready))
+def _check(host: HostState) -> list[str]:
+    try:
+        if isolation := lease_problem(host.directory):
+            return [isolation]
+    except OSError as exc:
+        raise file_error(f"cannot read {host.directory.path}", exc) from exc
+    # Read the map before the nodes' state, so that the state covers every replica that the map counts.
+    state = load_persistent_state(host.directory)
+    if problems := list(membership_problems(state.committed_map, state.host_id)):
+        return problems
+    if (bus := host.bus_status) is None:
+        return ["the bus is not responding"]
+    members = (each.node_id for each in state.committed_map.members if each.host_id == state.host_id)
+    local_ids = dict.fromkeys((*(plan.node_id for plan in host.config.active_nodes), *members))
+    nodes = {node.record.node_id: node.record for node in bus.nodes}
+    # All hosts build a new index at the same time, and must not become unready together.
+    new_indexes = {each.node_id for each in bus.backfills if not each.backfill.is_rebuild}
+    unready = {each.node_id: each.obstacle for each in bus.unready if each.node_id not in new_indexes}
+    unserved = [f"the proxy does not serve port {port}" for port in host.unserved_proxy_ports]
+    return [*readiness_problems(nodes, local_ids, unready), *unserved]
 
 
 def membership_problems(cluster_map: ClusterMap, host_id: HostId) -> Iterator[str]:

@@ -5,14 +5,14 @@ from pathlib import Path
 
 from pycluster.supervisor.processes.log_tail import last_log_message
 from pycluster.supervisor.processes.process import describe_exit_status
+from pycluster.supervisor.settings.cgroups import oom_kill_count
 
-VMSTAT = Path("/proc/vmstat")
 CRASH_LOOP_THRESHOLD = 3
 """This many consecutive crashes without a stable period count as a crash loop."""
 
 
 class CrashDiagnoser:
-    """Detects OOM kills from the kernel's counter, which does not identify the killed process."""
+    """Detects OOM kills from the cgroup's counter, which does not identify the killed process."""
 
     def __init__(self) -> None:
         self._oom_kills = oom_kill_count()
@@ -27,16 +27,7 @@ class CrashDiagnoser:
         """
         before, self._oom_kills = self._oom_kills, oom_kill_count()
         if exit_status == -signal.SIGKILL and self._oom_kills > before:
-            return "killed by the OOM killer: limit its memory with --maxmemory"
+            return "probably killed by the OOM killer: it has killed a process of the same cgroup"
         if failures < CRASH_LOOP_THRESHOLD:
             return ""
         return f"crashing repeatedly: {last_log_message(log) or describe_exit_status(exit_status)} ({log})"
-
-
-def oom_kill_count() -> int:
-    """Return the number of OOM kills since boot, or 0 if the kernel does not report it."""
-    try:
-        lines = VMSTAT.read_text().splitlines()
-    except OSError:
-        return 0
-    return next((int(line.split()[1]) for line in lines if line.startswith("oom_kill ")), 0)

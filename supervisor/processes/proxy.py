@@ -19,6 +19,7 @@ import trio
 from pycluster.node.proxy.spec import ProxyConfig, default_workers
 from pycluster.node.proxy.takeover import SUCCESSOR_RECORD_NAME
 from pycluster.node.settings.layers import member_settings
+from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.member_login import secrets_of
@@ -67,6 +68,8 @@ class ProxyManager(HelperManager):
         self._restart_problems: list[str] = []
         self._replacement_lock = trio.Lock()
         self._cause = ""
+        self.last_exit = (0, 0)
+        """The status and monotonic time of the last exit, unless a restart has been requested since."""
         self._progressed = trio.Event()
 
     async def wait_applied(self) -> None:
@@ -88,7 +91,7 @@ class ProxyManager(HelperManager):
 
     async def restart(self) -> list[str]:
         """Replace the proxy and wait for its successor. Return the errors."""
-        self._restart_problems = []
+        self._restart_problems, self.last_exit = [], (0, 0)
         if self._config is not None:
             self._to_restart = self.identity
             self.apply_config(self._config)
@@ -99,6 +102,9 @@ class ProxyManager(HelperManager):
         self._is_stopping = True
         async with self._replacement_lock:
             await super().stop()
+
+    def _handle_exit(self, status: int | None) -> None:
+        self.last_exit = (0 if status == -signal.SIGTERM else status or 0, clock.monotonic_ms())
 
     def _is_applied(self) -> bool:
         if self._is_stopping:

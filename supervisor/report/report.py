@@ -21,8 +21,6 @@ REMOVED = "removed"
 """The state of a running node or witness whose host is no longer a member."""
 UNKNOWN = "unknown"
 """The state of another host's node, as seen from a host that is cut off or removed."""
-FAILED_COMMANDS_PREFIX = "could not run"
-"""The prefix of `trouble` for a replica that failed to execute replicated commands."""
 
 
 @attrs.frozen(kw_only=True)
@@ -217,6 +215,8 @@ class ClusterReport:
         removed_shard_losses: Describes the recent losses of shards that no longer exist.
         emptied_shards: Describes the shards that have recently got a primary without keys.
         missing_history: Describes the voters that could not be queried, or the history's recent gaps.
+        recent_exits: The exit status of each node or proxy that has recently exited for an unknown reason.
+        has_process_fault: A proxy has panicked or crashed, or a node has lost its bus.
     """
 
     cluster_id: str
@@ -246,6 +246,8 @@ class ClusterReport:
     removed_shard_losses: tuple[str, ...] = ()
     emptied_shards: tuple[str, ...] = ()
     missing_history: tuple[str, ...] = ()
+    recent_exits: Mapping[str, int] = attrs.field(factory=dict)
+    has_process_fault: bool = False
     proxy_ports: tuple[ProxyPort, ...] = ()
     proxy: ProcessReport | None = None
     proxy_stats: Mapping[str, Mapping[str, Any]] = attrs.field(factory=dict)
@@ -267,7 +269,7 @@ class ClusterReport:
         """
         has_faults = bool(self.hosts_away or self.waits or self.replication_stalls or self.index_faults)
         has_faults |= any(each.has_failed for each in self.host_settings) or bool(self.description_problem)
-        has_faults |= self.proxy is not None and self.proxy.state != SERVING
+        has_faults |= self.has_process_fault or (self.proxy is not None and self.proxy.state != SERVING)
         if self.outage or (not self.nodes and self.bus.state != SERVING):
             return "down"
         if not self.all_nodes:

@@ -37,6 +37,13 @@ def memory_cgroup_directories() -> list[Path]:
     return [mount.directory / group for mount, group in _cgroups("memory", None)]
 
 
+def oom_kill_count() -> int:
+    """Return how many processes of the calling process's cgroup the OOM killer has killed; 0 if unknown."""
+    names = ("memory.events", "memory.oom_control")
+    text = "".join(_read(folder / name) for folder in memory_cgroup_directories() for name in names)
+    return sum(map(int, re.findall(r"^oom_kill ([0-9]+)$", text, re.MULTILINE)))
+
+
 def usable_cores_count() -> int:
     """Return the number of cores that the calling process can use, given its affinity and its CPU quotas."""
     quotas = (quota for mount, group in _cgroups("cpu", None) for quota in _cpu_quotas(mount, group))

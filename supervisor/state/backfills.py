@@ -6,7 +6,6 @@ from math import inf
 
 from pycluster.cluster.messages.backfills import NodeBackfill
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-from pycluster.cluster.messages.readiness import UnreadyReplica
 from pycluster.supervisor.connections.bus_watchdog import try_query_bus
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
@@ -21,25 +20,13 @@ Selector = Callable[[NodeBackfill], bool]
 
 def query_backfills(directory: ClusterDirectory, selects: Selector) -> list[NodeBackfill]:
     """Return the selected backfills of all hosts. Blocks."""
-    return [*filter(selects, backfills_of(query_status(directory)))]
+    return [*filter(selects, status.backfills)] if (status := query_status(directory)) else []
 
 
 def query_status(directory: ClusterDirectory) -> BusStatus | None:
     """Return None if the bus does not reply. The coordinator still checks each switchover then. Blocks."""
     request = BusStatusRequest(with_nodes=False)
     return try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
-
-
-def unready_in(status: BusStatus | None) -> Sequence[UnreadyReplica]:
-    """Return the replicas in a bus's status that are not ready to be promoted."""
-    # A metrics process that a fork server of release 0.5.0 has started uses that release's `BusStatus`.
-    return getattr(status, "unready", ())
-
-
-def backfills_of(status: BusStatus | None) -> Sequence[NodeBackfill]:
-    """Return the backfills in a bus's status, if there is one."""
-    # A metrics process that a fork server of release 0.4.0 has started uses that release's `BusStatus`.
-    return getattr(status, "backfills", ())
 
 
 def wait_for_backfills(directory: ClusterDirectory, selects: Selector, notify: Callable[[str], None]) -> None:

@@ -6,6 +6,8 @@ from typing import NamedTuple
 
 _DB_FIELD_PATTERN = re.compile(r"db\d+")
 COORDINATION_SETTING = "coordination-memory-max"
+FAILED_COMMANDS_PREFIX = "could not run"
+"""The prefix of `trouble` for a replica that failed to execute replicated commands."""
 FULL_MARGIN_BYTES = 1024 * 1024
 FULL_MARGIN_RATIO = 0.01
 """A full node may have up to this fraction of its limit free, as client buffers also count towards the
@@ -26,7 +28,7 @@ or with a large value.
 
 class NodeProblems(NamedTuple):
     """Descriptions of failed disk writes, of writes refused with OOM and of stalled replication, a change
-    that would raise the hit rate, and a warning that precedes OOM. Each is empty if there is none.
+    that would raise the hit rate, a warning that precedes OOM, and failed replicated commands; or empty.
     """
 
     disk: str = ""
@@ -34,6 +36,7 @@ class NodeProblems(NamedTuple):
     link: str = ""
     advice: str = ""
     memory_warning: str = ""
+    commands: str = ""
 
 
 def find_problems(fields: Mapping[str, str]) -> NodeProblems:
@@ -41,8 +44,10 @@ def find_problems(fields: Mapping[str, str]) -> NodeProblems:
     disk, link = " and ".join(_disk_problems(fields)), " and ".join(_link_problems(fields))
     if disk and fields.get("full_sync_unsaved") == "1":
         disk += ", so the data of its last full sync is not on disk"
-    memory = _memory_problem(fields)
-    return NodeProblems(disk, memory, link, memory_advice(fields), "" if memory else _memory_warning(fields))
+    memory, count = _memory_problem(fields), fields.get("master_commands_not_run", "0")
+    warning = "" if memory else _memory_warning(fields)
+    failed = f"{FAILED_COMMANDS_PREFIX} {count} commands replicated from its primary; see its log for details"
+    return NodeProblems(disk, memory, link, memory_advice(fields), warning, "" if count == "0" else failed)
 
 
 def _memory_problem(fields: Mapping[str, str]) -> str:

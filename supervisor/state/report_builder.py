@@ -9,7 +9,6 @@ from pycluster.cluster.view import Health, NodeRecord, Role
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.report.report import (
     FAILED,
-    FAILED_COMMANDS_PREFIX,
     SERVING,
     SILENT,
     ClusterReport,
@@ -93,11 +92,6 @@ def _with_reply(
     node: NodeReport, reply: NodeInfo, primary: NodeInfo | None, loads: CommandRateMeter
 ) -> NodeReport:
     """Add what a local node reports about itself. `primary` is the reply of its primary, if that is local."""
-    if not node.trouble and (count := reply.number("master_commands_not_run")):
-        trouble = (
-            f"{FAILED_COMMANDS_PREFIX} {count} commands replicated from its primary; see its log for details"
-        )
-        node = attrs.evolve(node, trouble=trouble)
     if node.plain_port and node.role == "primary" and reply.databases:
         databases = loads.read(
             f"{node.pid} {node.node_id}", reply.databases, reply.number("uptime_in_seconds")
@@ -105,6 +99,7 @@ def _with_reply(
         node = attrs.evolve(node, databases=databases)
     return attrs.evolve(
         node,
+        trouble=node.trouble or reply.problems.commands,
         link=reply.link,
         offset=reply.offset,
         lag_bytes=reply.lag_behind(primary) if primary and reply.link == "up" else None,

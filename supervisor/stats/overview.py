@@ -13,7 +13,6 @@ from pycluster.supervisor.diagnostics.outage import Outage
 from pycluster.supervisor.report.report import unavailable_shards
 from pycluster.supervisor.report.table import Column, table_lines
 from pycluster.supervisor.settings.compression import format_ratio
-from pycluster.supervisor.state.backfills import backfills_of
 from pycluster.supervisor.state.node_info import NodeInfo
 from pycluster.supervisor.state.sample import NodeState, Sample
 from pycluster.supervisor.stats.proxy_rows import ProxyRow
@@ -221,7 +220,9 @@ def build_overview(before: Mapping[str, NodeInfo], sample: Sample[NodeInfo], sec
         bus_answers=sample.bus is not None,
         has_supervisor=sample.has_supervisor,
         replication_stalls=tuple(map(str, sample.bus.stalls if sample.bus else ())),
-        index_faults=tuple(str(each) for each in backfills_of(sample.bus) if each.is_fault),
+        index_faults=tuple(
+            str(each) for each in (sample.bus.backfills if sample.bus else ()) if each.is_fault
+        ),
     )
 
 

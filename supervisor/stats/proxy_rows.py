@@ -25,11 +25,6 @@ class ProxyRow:
     retries: int | None
     timeouts: int | None
 
-    @property
-    def problem(self) -> str:
-        """A sentence that reports that the port is not served; empty if it is."""
-        return "" if self.is_serving else f"{self.kind} port {self.port} is not served"
-
 
 def proxy_rows(
     before: Mapping[int, Mapping[str, int]], sample: Sample[Any], seconds: float

@@ -100,6 +100,8 @@ class ChildManager:
             )
             head_start_ms, probe_delay_ms = self._head_starts_ms(child)
             child.crash_reason = self._diagnose_crash(child)
+            is_explained = child.restart_requested or child.crash_reason
+            child.last_exit = (0 if is_explained else child.exit_status or 0, clock.monotonic_ms())
             self._record_restart(child)
             if child.restart_requested:
                 child.backoff.reset()

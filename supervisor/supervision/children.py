@@ -32,6 +32,7 @@ class Child:
     Attributes:
         plan: The node's configuration; None for the bus.
         crash_reason: A diagnosis of the last crash, for the user.
+        last_exit: The status and monotonic time of the last exit; the status is 0 if its reason is known.
         spawned: Set once the first process has been started or adopted.
         exited: Set when the process has exited and its exit status has been collected, if it is available.
         removed: Set when the node has left the cluster. It is not restarted afterwards.
@@ -48,6 +49,7 @@ class Child:
     exit_status: int | None = None
     problem: str = ""
     crash_reason: str = ""
+    last_exit: tuple[int, int] = (0, 0)
     backoff: Backoff = attrs.field(factory=Backoff)
     restart_requested: bool = False
     node_reply: NodeInfo | None = None

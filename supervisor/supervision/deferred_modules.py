@@ -4,7 +4,6 @@ DEFERRED_MODULES = (
     "bus.peers.stream",
     "cluster.consensus.recovery",
     "cluster.controller.replica_placement",
-    "cluster.messages.versions",
     "node.acl_file",
     "node.settings.override_file",
     "node.settings.units",

@@ -6,6 +6,7 @@ import os
 import attrs
 import trio
 
+from pycluster.runtime import clock
 from pycluster.supervisor.connections.exchange import ProbeError
 from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -75,15 +76,21 @@ class ClusterReporter:
                     _process_report(each, SILENT if is_unresponsive else str(each.state)),
                     settings_problem=self._settings.progress_of(each).describe(),
                 )
-        return build_report(
+        report = build_report(
             self._directory.path,
             self._tree.config,
             supervisor_pid=os.getpid(),
             bus=_process_report(self._tree.bus, str(self._tree.bus.state)),
             processes=processes,
             node_replies=node_replies,
-            loads=self._loads,
+            loads=self._loads if marks_unresponsive else None,
         )
+        exits = {each.name: each.last_exit for each in self._tree.nodes} | {
+            "proxy": self._tree.proxy.last_exit
+        }
+        since_ms = clock.monotonic_ms() - CRASH_REPORT_TTL_MS
+        recent = {name: status for name, (status, at_ms) in exits.items() if status and at_ms > since_ms}
+        return attrs.evolve(report, recent_exits=recent)
 
     async def _probe(self, each: Child, node_replies: dict[str, NodeInfo]) -> None:
         if each.plan is None or each.identity is None:

@@ -20,13 +20,7 @@ from pycluster.supervisor.report.redundancy import (
 )
 from pycluster.supervisor.rolling_restart.nodes import next_to_restart
 from pycluster.supervisor.rolling_restart.replacement import collect_cluster_state
-from pycluster.supervisor.state.backfills import (
-    ProgressNotes,
-    backfills_of,
-    check_progress,
-    query_status,
-    unready_in,
-)
+from pycluster.supervisor.state.backfills import ProgressNotes, check_progress, query_status
 from pycluster.supervisor.state.convergence import has_quorum
 from pycluster.supervisor.supervision.children import Child
 from pycluster.supervisor.supervision.process_tree import ProcessTree
@@ -156,12 +150,14 @@ class NodeRestarter:
         notes = ProgressNotes(partial(log.info, "%s: %s", node.name))
         while True:
             status = await trio.to_thread.run_sync(query_status, self._directory, abandon_on_cancel=True)
+            if status is None:
+                return has_waited
             outdated = [
                 each.name
-                for each in unready_in(status)
+                for each in status.unready
                 if each.awaited_by == node_id and each.obstacle == Obstacle.OUTDATED_SETTINGS.value
             ]
-            if backfills := [each for each in backfills_of(status) if each.awaited_by == node_id]:
+            if backfills := [each for each in status.backfills if each.awaited_by == node_id]:
                 check_progress(backfills)
                 notes.show(backfills)
                 last_progress_ms = clock.monotonic_ms()

@@ -17,6 +17,7 @@ from pycluster.runtime import clock
 from pycluster.supervisor.backups.scheduler import BackupScheduler
 from pycluster.supervisor.connections.control import ControlServer
 from pycluster.supervisor.description.replicas import predict_replica_losses
+from pycluster.supervisor.diagnostics.diagnosis import outage_warnings, own_findings
 from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
 from pycluster.supervisor.diagnostics.outage import Outage
 from pycluster.supervisor.directory.adoption import running_nodes
@@ -42,6 +43,7 @@ from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
 from pycluster.supervisor.startup.backup_options import BackupOptions
 from pycluster.supervisor.startup.claim import DirectoryClaim
+from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.supervision.children import Child, ChildEvent
 from pycluster.supervisor.supervision.cluster_meet import meet
 from pycluster.supervisor.supervision.compression_sync import CompressionSync
@@ -64,6 +66,8 @@ from pycluster.supervisor.supervision.shard_recreation import recreate_shards
 from pycluster.supervisor.supervision.startup_monitor import StartupMonitor, start_timeout_s
 
 log = logging.getLogger(__name__)
+
+CHECK_THREADS_MAX = 8
 
 
 class SupervisorRun:
@@ -101,6 +105,7 @@ class SupervisorRun:
         self._startup = StartupMonitor(self._tree, self.report)
         self._stop_requested = trio.Event()
         self._serving = False
+        self._check_threads = trio.CapacityLimiter(CHECK_THREADS_MAX)
         self._change_lock = trio.Lock()
         self._placement = PlacementAgent(directory, lambda: self._config, self._membership, self._change_lock)
         self._secrets = SecretRotation(self._tree, self._change_lock)
@@ -256,6 +261,11 @@ class SupervisorRun:
             unwritten=unwritten,
             forwarders=forwarders,
         )
+        if not (self._startup.awaited_hosts or self._stop_requested.is_set()):
+            for line in await trio.to_thread.run_sync(
+                outage_warnings, HostState(self._directory, self._config)
+            ):
+                self._display.show_note(line)
         if warning := self._users.warning(self._claimed.named_users):
             log.warning("%s", warning)
             self._display.show_note(f"password  NOT changed: {warning}")
@@ -338,6 +348,12 @@ class SupervisorRun:
                 }
             case "Status":
                 return {"t": "Report", "report": (await self.report()).to_plain()}
+            case "Findings":
+                host = HostState(self._directory, self._config)
+                findings = await trio.to_thread.run_sync(
+                    own_findings, host, self._reporter.cached_report(), limiter=self._check_threads
+                )
+                return {"t": "Done", "findings": [*map(to_plain, findings)]}
             case "Restart":
                 if not request.get("force"):
                     await self._compression.wait_committed()

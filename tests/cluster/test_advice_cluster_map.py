@@ -70,7 +70,7 @@ def test_outdated_node_with_keys_of_another_shard_is_restarted(
     moved.succeed("restart", str(port + 1))
     moved.succeed("cli", "--port", str(port + 1), "CLUSTER", "ADDSLOTS", "0")
     for_stray_keys = advised_commands(moved, f"{port}: has keys in slot 0")
-    assert [follow_advice(moved, f"{port}: its cluster map is outdated")] == for_stray_keys
+    assert [follow_advice(moved, f"{port}: has lost its bus")] == for_stray_keys
     _check(moved)
 
 
@@ -88,8 +88,7 @@ def test_nodes_with_other_slots_in_the_same_version_are_restarted(
     file.save(initial_state(diverged, state.host_id, incarnation=state.incarnation))
     _start_unreachable_bus(command_line, moved)
     assert f"restart {port} " in follow_advice(moved, f"{port}: its slot assignments")
-    # That restart has produced a new version.
-    follow_advice(moved, f"{port + 1}: its cluster map is outdated")
+    follow_advice(moved, f"{port + 1}: has lost its bus")
     _check(moved)
 
 

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.extended("the unit tests check which remedy each fault 
 
 FAILED_COMMANDS = "commands replicated from its primary"
 STALLED = "remedy: restart"
-"""Matches both reports of a stall: the replica's own, and that of the bus, which replaces it."""
+"""Matches both reports of a stall: that of the bus, and the replica's own, which replaces it."""
 
 
 def _start(cli: CommandLine, options: str) -> int:

@@ -300,7 +300,7 @@ def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandL
 
     def is_reported() -> bool:
         done = command_line.run("status")
-        return done.returncode == 1 and problem in done.stdout
+        return done.returncode == 1 and problem.replace(" ", ": ", 1) in done.stdout
 
     raise_beyond_the_file_limit()
     wait_until(is_reported, "the retry")

@@ -15,9 +15,9 @@ from support.advice import follow_advice
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
+from pycluster.cluster.messages.findings import Finding
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.diagnostics.checks import run_checks
-from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.provisioning.ports import find_free_port_range

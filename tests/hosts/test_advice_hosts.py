@@ -118,12 +118,12 @@ def test_remote_node_recovers_from_the_loss_of_its_bus_or_its_host(runbook: Runb
     first, second, _witness = _start(runbook)
     second.cli.kill_supervisor()
     kill_all([_bus(second)])
-    [doctor] = advised_commands(first.cli, "its cluster map is outdated")
+    [doctor] = advised_commands(first.cli, "its bus port does not")
     assert "recover" not in runbook.run(second, doctor, status=1).partition("bus: not responding")[0]
     follow_advice(second.cli, "bus: not responding")
     _check(first)
     second.machine.kill_all()
-    [up] = advised_commands(first.cli, ": not responding")
+    up = advised_commands(first.cli, UNREACHABLE)[0]
     runbook.run(second, up)
     _check(first)
 

@@ -50,7 +50,7 @@ def test_lagging_host_and_node_are_reported_on_another_host(runbook: Runbook) ->
     os.kill(pid := second.cli.pids()[plan.name], signal.SIGSTOP)
     try:
         first.cli.succeed("config", "set", "hz", "30")
-        assert f":{plan.port} has not applied hz: not responding" in first.cli.run("status").stdout
+        assert f":{plan.port}: has not applied hz: not responding" in first.cli.run("status").stdout
     finally:
         os.kill(pid, signal.SIGCONT)
     wait_until_resolved(first.cli, "has not applied", source="status")

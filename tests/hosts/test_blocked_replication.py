@@ -38,7 +38,7 @@ def test_blocked_replication_triggers_failover_only_if_it_restores_writes(
             )
             status = third.cli.run("status")
             assert status.returncode == 1
-            assert f"port {PLAIN_PORT} cannot accept writes" in status.stdout
+            assert f"port {PLAIN_PORT}: cannot accept writes" in status.stdout
             assert f"allow connections to {first.machine.address}:{PORT}" in status.stdout
             assert {shard.primary_id for shard in first.cluster_map.shards} == primaries
 

@@ -67,7 +67,7 @@ def test_recovery_resumes_after_the_hosts_were_removed(runbook: Runbook, *, is_r
     else:
         runbook.run(second, "pycluster down")
         runbook.run(second, "pycluster up --detach --cluster-require-full-coverage yes")
-        [recover] = advised_commands(second.cli, f"port {REDIS_PORT} cannot", source="status")
+        [recover] = advised_commands(second.cli, "not assigned to any shard", source="status")
         assert advised_commands(second.cli, "not assigned to any shard") == [recover]
     runbook.run(second, printed_restore(runbook.run(second, recover, stdin="y\n")))
     with second.machine.in_namespace():

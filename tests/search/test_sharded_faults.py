@@ -151,7 +151,9 @@ def test_stalled_backfill_is_reported_and_ends_the_wait_of_a_planned_step(cluste
         )
         with pytest.raises(SupervisorError, match=stall):
             wait_for_backfills(cluster.cli.directory, lambda each: each.node_id == primary.node_id, print)
-        wait_until(lambda: stall in cluster.cli.run("status").stdout, "the stall in `status`")
+        wait_until(
+            lambda: stall.replace(" ", ": ", 1) in cluster.cli.run("status").stdout, "the stall in `status`"
+        )
 
 
 def test_search_waits_while_a_slot_is_migrated_key_by_key(cluster: ProxiedCluster) -> None:

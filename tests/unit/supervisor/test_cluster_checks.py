@@ -7,6 +7,7 @@ import pytest
 
 from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.controller.view_builder import build_view
+from pycluster.cluster.messages.findings import Finding
 from pycluster.cluster.messages.local import BusStatus, ReplicationStall, ShardWait
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, OpenSlot, SlotImport
@@ -18,7 +19,6 @@ from pycluster.supervisor.diagnostics.cluster_checks import (
     check_users,
 )
 from pycluster.supervisor.diagnostics.context import CheckContext, Users
-from pycluster.supervisor.diagnostics.findings import Finding
 from pycluster.supervisor.diagnostics.replication_checks import check_replication
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.provisioning.up_options import UpOptions
@@ -96,8 +96,8 @@ def test_healthy_cluster_passes_all_checks() -> None:
 def test_unassigned_slots_are_reported() -> None:
     [finding] = check_shards(cluster_with(view=view_with(0, slots=(SlotRange(10, 8191),))))
     assert str(finding) == (
-        "slots 0-9: not assigned to any shard; remedy: repair the slots: `redis-cli --cluster fix "
-        "127.0.0.1:7000`"
+        "slots 0-9: not assigned to any shard; affects reads and writes; remedy: repair the slots: "
+        "`redis-cli --cluster fix 127.0.0.1:7000`"
     )
 
 
@@ -124,25 +124,23 @@ def test_shard_on_single_host_is_reported_in_multi_host_cluster() -> None:
 @pytest.mark.parametrize(
     ("cluster", "expected"),
     [
-        (cluster_with(bus=None), ("silent", "bus")),
         (cluster_with(bus=bus_with(VIEW.current_epoch - 1)), ("old-version", "bus")),
-        (cluster_with(2, None), ("silent", "7002")),
         (cluster_with(2, attrs.evolve(reply_with(1), roles={})), ("old-version", "7002")),
         (cluster_with(2, attrs.evolve(reply_with(), roles={})), ("slots", "7002")),
         (cluster_with(stray_slots=STRAY), ("stray-keys", "7001")),
     ],
 )
-def test_unresponsive_outdated_or_disagreeing_process_is_reported(
+def test_outdated_or_disagreeing_process_is_reported(
     cluster: CheckContext, expected: tuple[str, str]
 ) -> None:
     assert kinds(list(check_replies(cluster))) == [expected]
 
 
-@pytest.mark.parametrize(("bus", "kind"), [(None, "silent"), (bus_with(1), "old-version")])
+@pytest.mark.parametrize(("bus", "expected"), [(None, []), (bus_with(1), [("old-version", "bus")])])
 def test_restart_is_not_suggested_for_a_node_that_is_outdated_because_of_its_bus(
-    bus: BusStatus | None, kind: str
+    bus: BusStatus | None, expected: list[tuple[str, str]]
 ) -> None:
-    assert kinds(list(check_replies(cluster_with(2, reply_with(1), bus=bus)))) == [(kind, "bus")]
+    assert kinds(list(check_replies(cluster_with(2, reply_with(1), bus=bus)))) == expected
 
 
 def test_blocked_shard_missing_from_the_view_is_reported() -> None:
@@ -172,7 +170,7 @@ DISCONNECTED = reply_with(master_link_problem="no link", master_link_problem_sin
     [
         (cluster_with(bus=bus_with(stalls=(STALL,))), "slots 0-8191"),
         (cluster_with(2, DISCONNECTED), "7002"),
-        (cluster_with(2, DISCONNECTED, bus=bus_with(stalls=(STALL,))), "slots 0-8191"),
+        (cluster_with(2, DISCONNECTED, bus=bus_with(stalls=(STALL,))), "7002"),
     ],
 )
 def test_stalled_replica_is_reported_once(cluster: CheckContext, where: str) -> None:
@@ -185,7 +183,8 @@ def test_cross_host_replication_stall_suggests_a_firewall_rule() -> None:
     config = CONFIG.without_nodes([plan.node_id for plan in CONFIG.nodes[1:]])
     [finding] = check_replication(cluster_with(view=view, config=config, bus=bus_with(stalls=(STALL,))))
     assert str(finding) == (
-        "slots 0-8191: replication is blocked; remedy: allow connections from 10.0.0.2 to 127.0.0.1:7000 in "
+        "slots 0-8191: replication is blocked; affects the redundancy of 50 % of the sharded keys; "
+        "remedy: allow connections from 10.0.0.2 to 127.0.0.1:7000 in "
         "firewalls and routes; if they are allowed, run `pycluster restart 7002` on 10.0.0.2"
     )
 

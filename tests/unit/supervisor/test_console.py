@@ -6,7 +6,6 @@ from importlib import resources
 
 import attrs
 import pytest
-from unit.cluster.plans import CLUSTER_ID
 from unit.supervisor.samples import sample_of
 
 from pycluster.supervisor.console.keyspaces import Keyspace, keyspaces
@@ -18,7 +17,6 @@ from pycluster.supervisor.console.lists import (
     slowlog_entries,
 )
 from pycluster.supervisor.console.monitor import event_fields
-from pycluster.supervisor.console.problems import describe_problems
 from pycluster.supervisor.console.site import content_security_policy, is_allowed_host_header
 from pycluster.supervisor.console.timeline import POINTS_MAX, Point, Timeline, point_between
 from pycluster.supervisor.diagnostics.events import ClusterEvent
@@ -26,8 +24,9 @@ from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.provisioning.ports import parse_console_port
 from pycluster.supervisor.state.node_info import Histogram, NodeInfo
+from pycluster.supervisor.state.queries import METRICS_QUERY, STATUS_QUERY
 from pycluster.supervisor.state.sample import Sample
-from pycluster.supervisor.stats.overview import NodeRow, Overview
+from pycluster.supervisor.stats.overview import NodeRow
 from pycluster.supervisor.stats.rates import Rates
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
@@ -74,29 +73,6 @@ def test_timeline_keeps_only_the_last_hour() -> None:
     assert (plain["ops_per_s"][0], plain["p50_us"][0]) == (1.235, None)
 
 
-def test_client_visible_problems_are_listed_first() -> None:
-    overview = Overview(
-        cluster_id=CLUSTER_ID,
-        rows=(
-            NodeRow(name="7003", role="replica", shard="a", state="down", problem="refused"),
-            NodeRow(name="7000", role="primary", shard="a", slots=16_000, state="trouble", problem="is full"),
-        ),
-        waits=("slots 0-383 cannot be written to: waiting for 7001",),
-        bus_answers=True,
-        has_supervisor=False,
-        replication_stalls=("port 6379: blocked",),
-    )
-    assert list(describe_problems(overview)) == [
-        "slots 0-383 cannot be written to: waiting for 7001",
-        "384 slots have no owner",
-        "port 6379: blocked",
-        "7000 is full",
-        "7003 is down (refused)",
-        "no supervisor is running: processes that exit on this host are not restarted until the "
-        "next `pycluster up`",
-    ]
-
-
 def test_keyspaces_aggregate_their_primaries() -> None:
     rates = Rates(ops_per_s=0, reads_per_s=0, hit_share=None, p50_us=None, p99_us=None, evictions_per_s=2)
     row = NodeRow(name="", role="primary", shard="", rates=rates, keys=5, memory_bytes=10, evicted_keys=3)
@@ -126,6 +102,13 @@ def test_lists_escape_unprintable_keys_and_commands() -> None:
         {"node": "7000", "unix_s": 50, "took_us": 20_000, "call": f"get {expected}"}
     ]
     assert [each["key"] for each in (*(hot_keys(now) or ()), *(big_keys(now) or ()))] == [expected, expected]
+
+
+def test_slow_log_omits_monitoring_commands() -> None:
+    own = [*TOP_LISTS_QUERY.commands, *METRICS_QUERY.commands, *STATUS_QUERY.commands, ("HOTKEYS", "SAMPLE")]
+    calls = [*own, ("GET", "info"), ("CONFIG", "SET", "hz", "5"), ("FLUSHALL",)]
+    lists = parse_top_lists([[[1, 50, 20_000, list(call)] for call in calls], [], [], []])
+    assert [each.command_line for each in lists.slow or ()] == ["GET info", "CONFIG SET hz 5", "FLUSHALL"]
 
 
 def test_older_node_provides_only_slow_log() -> None:

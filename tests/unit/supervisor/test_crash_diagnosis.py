@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.supervisor.processes import crash_diagnosis
 from pycluster.supervisor.processes.crash_diagnosis import CrashDiagnoser
+from pycluster.supervisor.settings import cgroups
 
 
 def test_crash_loop_is_reported_with_last_log_message(tmp_path: Path) -> None:
@@ -16,12 +16,17 @@ def test_crash_loop_is_reported_with_last_log_message(tmp_path: Path) -> None:
     assert "SIGSEGV" in diagnoser.diagnose(-11, 3, tmp_path / "none")
 
 
-def test_oom_kill_is_reported_on_first_crash(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    vmstat = tmp_path / "vmstat"
-    monkeypatch.setattr(crash_diagnosis, "VMSTAT", vmstat)
-    vmstat.write_text("pgfault 7\noom_kill 2\n")
+@pytest.mark.parametrize("name", ["memory.events", "memory.oom_control"])
+def test_oom_killer_is_suspected_only_after_a_kill_in_the_same_cgroup(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    monkeypatch.setattr(cgroups, "memory_cgroup_directories", lambda: [tmp_path / "own"])
+    for group in ("own", "other"):
+        (tmp_path / group).mkdir()
+        (tmp_path / group / name).write_text("oom_kill_disable 0\noom_kill 2\n")
     diagnoser = CrashDiagnoser()
+    (tmp_path / "other" / name).write_text("oom_kill 3\n")
     assert diagnoser.diagnose(-9, 1, tmp_path) == ""
-    vmstat.write_text("pgfault 8\noom_kill 3\n")
-    assert diagnoser.diagnose(-9, 1, tmp_path).startswith("killed by the OOM killer")
+    (tmp_path / "own" / name).write_text("oom_kill 3\n")
+    assert diagnoser.diagnose(-9, 1, tmp_path).startswith("probably killed by the OOM killer")
     assert diagnoser.diagnose(-9, 1, tmp_path) == ""

@@ -9,6 +9,7 @@ from trio.testing import MockClock, memory_stream_pair
 from pycluster.supervisor.connections.exchange import ProbeError
 from pycluster.supervisor.connections.node_connection import NodeConnection
 from pycluster.supervisor.console.monitor import ClusterMonitor
+from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.process import MetricsHandler
@@ -39,7 +40,7 @@ async def test_console_keeps_polling_after_exception(
 
     monkeypatch.setattr(ClusterMonitor, "_poll", poll)
     with trio.move_on_after(5):
-        await ClusterMonitor(ClusterDirectory(tmp_path)).run()
+        await ClusterMonitor(ClusterDirectory(tmp_path), FindingsCache()).run()
     assert len(polls) > 1
 
 

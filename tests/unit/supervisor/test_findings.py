@@ -6,12 +6,13 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.cli.commands.doctor import repair
+from pycluster.cli.commands.doctor import persistent_findings, repair
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME
-from pycluster.supervisor.diagnostics.checks import read_cluster_files, run_checks
-from pycluster.supervisor.diagnostics.findings import ClusterFiles, Finding, check_files, persistent_findings
-from pycluster.supervisor.diagnostics.remedies import Remedy, redis_cli_command
+from pycluster.supervisor.diagnostics.checks import run_checks
+from pycluster.supervisor.diagnostics.file_checks import ClusterFiles, check_files, read_cluster_files
+from pycluster.supervisor.diagnostics.remedies import redis_cli_command
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory

@@ -7,10 +7,10 @@ import pytest
 
 from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.controller.view_builder import build_view
+from pycluster.cluster.messages.findings import Finding
 from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.context import CheckContext
-from pycluster.supervisor.diagnostics.findings import Finding
-from pycluster.supervisor.diagnostics.headroom_checks import check_full_sync_space, check_memory_budget
+from pycluster.supervisor.diagnostics.resource_checks import check_full_sync_space, check_memory_budget
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.provisioning.up_options import UpOptions

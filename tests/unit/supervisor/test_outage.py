@@ -18,7 +18,6 @@ from pycluster.cli.commands.status import status_text
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.runtime import clock, polling
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
-from pycluster.supervisor.console.problems import describe_problems
 from pycluster.supervisor.diagnostics import hosts
 from pycluster.supervisor.diagnostics.outage import BUS_DOWN, REMOVAL, RENEWAL_GRACE_MS, Outage, find_outage
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -70,7 +69,6 @@ def test_status_and_top_report_a_host_with_an_outage_as_down(outage: Outage, sta
     assert (healthy.state, overview.state) == ("ok", "down")
     assert [row.state for row in overview.rows] == [state, "ok"]
     assert overview.render_lines(["event"] * 9, width=200, height=9)[-1] == outage.reason
-    assert next(describe_problems(overview)) == outage.reason
 
 
 @pytest.mark.parametrize(

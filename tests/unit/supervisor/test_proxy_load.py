@@ -1,9 +1,10 @@
 """The default number of proxy threads, and the report of a saturated proxy."""
 
 import pytest
+from unit.supervisor.test_cluster_checks import cluster_with
 
 from pycluster.node.proxy.spec import default_workers
-from pycluster.supervisor.diagnostics.proxy_load import check_proxy_load
+from pycluster.supervisor.diagnostics.proxy_checks import check_proxy_ports
 
 
 def test_default_workers_are_half_of_the_cores_within_limits() -> None:
@@ -12,7 +13,7 @@ def test_default_workers_are_half_of_the_cores_within_limits() -> None:
 
 @pytest.mark.parametrize("stats", [{"utilization": 0.8}, {}], ids=["spare time", "earlier release"])
 def test_proxy_that_is_not_known_to_be_saturated_is_not_reported(stats: dict[str, float]) -> None:
-    assert check_proxy_load({6380: stats}, 8, str) == []
+    assert [*check_proxy_ports(cluster_with(format_cmd=str), {6380: stats}, 8)] == []
 
 
 @pytest.mark.parametrize(
@@ -26,6 +27,6 @@ def test_proxy_that_is_not_known_to_be_saturated_is_not_reported(stats: dict[str
 )
 def test_remedy_for_a_saturated_proxy_fits_its_cause(workers: int, clients: int, remedy: str) -> None:
     stats = {"utilization": 0.97, "workers": workers, "connected_clients": clients}
-    (finding,) = check_proxy_load({6380: stats}, 8, str)
+    (finding,) = [*check_proxy_ports(cluster_with(format_cmd=str), {6380: stats}, 8)]
     assert (finding.where, "97 % of a core" in finding.problem) == ("port 6380", True)
     assert str(finding.remedy).startswith(remedy)

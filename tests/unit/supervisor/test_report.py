@@ -9,10 +9,9 @@ import attrs
 import pytest
 
 from pycluster.cli.commands.status import (
-    missing_replica_warnings,
     status_text,
-    unassigned_slot_warnings,
 )
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.report.report import (
     CUT_OFF,
@@ -85,9 +84,6 @@ def test_cluster_with_unassigned_slot_is_degraded() -> None:
     roles = {**ROLES, PRIMARY: attrs.evolve(ROLES[PRIMARY], slots=((0, 16382),))}
     report = _report({PRIMARY: SERVING, REPLICA: SERVING}, {PRIMARY: _node_reply(PRIMARY, roles)})
     assert report.state == "degraded"
-    assert unassigned_slot_warnings(report, Path("data")) == [
-        "slot 16383: not assigned to any shard; run `pycluster doctor --dir data` for a fix"
-    ]
 
 
 @pytest.mark.parametrize("state", [SERVING, STOPPED, CUT_OFF])
@@ -149,12 +145,12 @@ def test_status_text_has_one_line_per_node() -> None:
     assert "is degraded" in text
 
 
-def test_failed_save_is_listed_below_node_table() -> None:
-    node_reply = _node_reply(PRIMARY, ROLES, rdb_last_bgsave_status="err")
+def test_findings_are_listed_below_node_table() -> None:
+    report = _report({PRIMARY: SERVING, REPLICA: STOPPED}, {PRIMARY: _node_reply(PRIMARY, ROLES)})
     text = status_text(
-        _report({PRIMARY: SERVING, REPLICA: STOPPED}, {PRIMARY: node_reply}), up="pycluster up"
+        report, up="up", findings=[Finding("disk", "7000", "full", Remedy("free space"), "writes")]
     )
-    assert text.endswith("\n\n7000 could not save its RDB snapshot; `doctor` shows the fix")
+    assert text.endswith("\n\n7000: full; affects writes; remedy: free space")
 
 
 def test_node_refusing_writes_is_listed_and_degrades_cluster() -> None:
@@ -164,8 +160,8 @@ def test_node_refusing_writes_is_listed_and_degrades_cluster() -> None:
     )
     report = _report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies)
     assert report.state == "degraded"
-    assert status_text(report, up="pycluster up").endswith(
-        "\n\n7000 refuses writes with OOM: maxmemory (1.0 MiB) is reached and the policy is noeviction"
+    assert report.nodes[0].memory_problem == (
+        "refuses writes with OOM: maxmemory (1.0 MiB) is reached and the policy is noeviction"
     )
 
 
@@ -178,39 +174,19 @@ def test_stalled_replica_is_listed_and_degrades_cluster() -> None:
     )
     report = _report(states, node_replies)
     assert report.state == "degraded"
-    assert status_text(report, up="pycluster up").endswith(
-        "\n\n7001 has made no replication progress for 5 s: closed"
-    )
+    assert report.nodes[1].link_problem == "has made no replication progress for 5 s: closed"
 
 
-def test_failed_replicated_commands_are_listed_below_node_table() -> None:
+def test_failed_replicated_commands_are_reported() -> None:
     node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
     node_replies[REPLICA] = _node_reply(REPLICA, ROLES, master_commands_not_run="2")
-    text = status_text(_report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies), up="pycluster up")
-    assert text.endswith(
-        "\n\n7001: could not run 2 commands replicated from its primary; see its log for details"
+    assert _report({PRIMARY: SERVING, REPLICA: SERVING}, node_replies).nodes[1].trouble == (
+        "could not run 2 commands replicated from its primary; see its log for details"
     )
 
 
 def test_exited_process_has_no_resource_usage() -> None:
     assert UsageMeter().read(2**22 + 1) is None
-
-
-def test_primary_without_replica_causes_warning(tmp_path: Path) -> None:
-    two_primaries = {
-        PRIMARY: ROLES[PRIMARY],
-        REPLICA: attrs.evolve(ROLES[REPLICA], role="primary", primary_id=None),
-    }
-    for roles, notes in ((ROLES, 0), (two_primaries, 1)):
-        report = _report(dict.fromkeys(roles, SERVING), {PRIMARY: _node_reply(PRIMARY, roles)})
-        assert len(missing_replica_warnings(report, CONFIG, tmp_path)) == notes
-    # The other primary has no slots, and therefore no data to lose.
-    (note,) = missing_replica_warnings(report, CONFIG, tmp_path)
-    assert note.startswith("7000: no replica; add one with `")
-    assert missing_replica_warnings(report, attrs.evolve(CONFIG, replicas=0), tmp_path) == []
-    # A node with an unknown role may be the primary's replica.
-    nodes = (report.nodes[0], attrs.evolve(report.nodes[1], role=None))
-    assert missing_replica_warnings(attrs.evolve(report, nodes=nodes), CONFIG, tmp_path) == []
 
 
 def test_node_being_removed_is_omitted() -> None:

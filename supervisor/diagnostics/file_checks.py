@@ -1,66 +1,27 @@
-"""The `Finding` type of `doctor`, and the checks of the files in a cluster directory. No I/O."""
+"""Reads and checks the files in a cluster directory."""
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import attrs
 
-from pycluster.cluster.map.slot_changes import CloseSlots
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.view import ClusterView
+from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view
 from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
-    Remedy,
     restart_cluster_remedy,
     restart_node_remedy,
     start_cluster_remedy,
 )
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import state_file_problem
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.hints import program_name
+from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.wording import join_truncated
-
-STOPPED_KIND = "stopped"
-"""The kind of the note that this host is not running."""
-CONCLUSIVE_KINDS = ("quorum", "removed", "namespace", STOPPED_KIND)
-"""The kinds of findings that need no confirmation by a second run."""
-
-
-@attrs.frozen(kw_only=True)
-class Finding:
-    """A problem that `doctor` has found.
-
-    Attributes:
-        kind: The machine-readable category.
-        where: The affected node, file or slots.
-        problem: A description of the problem.
-        remedy: The action that resolves it.
-        auto_fix: The change that `doctor --fix` can safely apply, if any.
-        is_note: The state is harmless and may be intentional.
-    """
-
-    kind: str
-    where: str
-    problem: str
-    remedy: Remedy = attrs.field(validator=attrs.validators.instance_of(Remedy))
-    auto_fix: CloseSlots | None = None
-    is_note: bool = False
-
-    @property
-    def command(self) -> str:
-        """The command of the remedy; empty for a manual action."""
-        return self.remedy.command
-
-    def __str__(self) -> str:
-        return f"{self.where}: {self.problem}; remedy: {self.remedy}"
-
-
-def persistent_findings(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:
-    """Return each finding of the second run if the first run had a finding of the same kind and location.
-
-    Findings of the `CONCLUSIVE_KINDS` are always returned.
-    """
-    known = {(finding.kind, finding.where) for finding in before}
-    return [each for each in after if each.kind in CONCLUSIVE_KINDS or (each.kind, each.where) in known]
 
 
 @attrs.frozen(kw_only=True)
@@ -100,19 +61,16 @@ def check_files(files: ClusterFiles, format_cmd: CommandFormatter) -> Iterator[F
     """Find damaged files and inconsistencies between files."""
     if files.state_problem:
         remedy = _rebuild_remedy(files, format_cmd)
-        yield Finding(kind="state", where="bus.state", problem=files.state_problem, remedy=remedy)
+        yield Finding("state", "bus.state", files.state_problem, remedy)
     elif files.committed_view is not None:
         yield from _check_node_lists(files, files.committed_view, format_cmd)
     for name, view in files.saved_views.items():
         if view is None:
-            yield Finding(
-                kind="kept-view",
-                where=name,
-                problem="its cluster.view file is damaged; that file is needed to rebuild a lost bus.state",
-                remedy=restart_node_remedy(name, format_cmd)
-                if files.is_up
-                else start_cluster_remedy(format_cmd),
+            problem = "its cluster.view file is damaged; that file is needed to rebuild a lost bus.state"
+            remedy = (
+                restart_node_remedy(name, format_cmd) if files.is_up else start_cluster_remedy(format_cmd)
             )
+            yield Finding("kept-view", name, problem, remedy)
 
 
 def _check_node_lists(
@@ -127,21 +85,15 @@ def _check_node_lists(
         if not plan.is_leaving and committed_view.get(plan.node_id) is None
     ]
     if unknown:
-        yield Finding(
-            kind="nodes",
-            where="bus.state",
-            problem=f"does not list {join_truncated(unknown)}, although cluster.json does",
-            remedy=remedy,
-        )
+        problem = f"does not list {join_truncated(unknown)}, although cluster.json does"
+        yield Finding("nodes", "bus.state", problem, remedy)
     surplus = [node for node in committed_view.nodes if node.node_id in files.local_ids - planned.keys()]
     if surplus:
-        yield Finding(
-            kind="nodes",
-            where="cluster.json",
-            problem=f"does not list {join_truncated([node.name for node in surplus])}, although "
-            "bus.state does for this host",
-            remedy=remedy,
+        problem = (
+            f"does not list {join_truncated([node.name for node in surplus])}, although "
+            "bus.state does for this host"
         )
+        yield Finding("nodes", "cluster.json", problem, remedy)
 
 
 def _rebuild_remedy(files: ClusterFiles, format_cmd: CommandFormatter) -> Remedy:
@@ -163,3 +115,30 @@ def _rebuild_remedy(files: ClusterFiles, format_cmd: CommandFormatter) -> Remedy
     if not files.is_state_accessible:
         action = f"make {files.state_path} readable and writable for this user, or remove it and {action}"
     return Remedy(action, " && ".join([*stop, format_cmd("up --detach --rebuild-state")]))
+
+
+def read_cluster_files(host: HostState) -> ClusterFiles:
+    """Read the files in the cluster directory, recording any that are damaged or inaccessible."""
+    directory, config = host.directory, host.config
+    folders = {plan.name: directory.node_directory(plan) for plan in config.active_nodes}
+    files = ClusterFiles(
+        config=config,
+        state_path=directory.path / STATE_FILE_NAME,
+        is_up=adoption.is_up(directory, config),
+        saved_views={
+            name: load_view(folder) for name, folder in folders.items() if (folder / VIEW_FILE_NAME).exists()
+        },
+    )
+    try:
+        problem = state_file_problem(directory, config)
+    except OSError as exc:
+        return attrs.evolve(
+            files, state_problem=f"cannot be accessed: {exc.strerror}", is_state_accessible=False
+        )
+    if problem or (state := host.saved) is None:
+        # Only a new host with nodes may lack the file. A witness writes it when it joins.
+        return attrs.evolve(files, state_problem=problem or ("" if config.nodes else "is missing"))
+    local_ids = frozenset(
+        each.node_id for each in state.committed_map.members if each.host_id == state.host_id
+    )
+    return attrs.evolve(files, committed_view=host.view, local_ids=local_ids)

@@ -1,0 +1,107 @@
+"""The findings that all tools report, and the messages by which hosts exchange them."""
+
+import attrs
+
+from pycluster.cluster.map.slot_changes import CloseSlots
+from pycluster.cluster.messages.local import ShardWait, message_class
+from pycluster.cluster.view import is_hex_id
+
+
+@attrs.frozen
+class Remedy:
+    """The action that resolves a finding.
+
+    Attributes:
+        action: An imperative sentence; never empty.
+        command: The shell command that completes the action on this host; empty for a manual action.
+        needs_supervisor: `command` works only while the cluster's supervisor is running.
+    """
+
+    action: str = attrs.field(validator=attrs.validators.min_len(1))
+    command: str = ""
+    needs_supervisor: bool = attrs.field(default=False, kw_only=True)
+
+    def __str__(self) -> str:
+        return f"{self.action}: `{self.command}`" if self.command else self.action
+
+    def preceded_by(self, first: "Remedy") -> "Remedy":
+        """Combine `first` and this remedy, in that order."""
+        command = " && ".join(filter(None, (first.command, self.command)))
+        return Remedy(f"{first.action}, then {self.action}", command)
+
+
+@attrs.frozen
+class Finding:
+    """A problem of the cluster.
+
+    Attributes:
+        kind: The machine-readable category.
+        where: The process, host, file, port or slots that have the problem.
+        problem: The evidence. Quoted errors and log lines follow the first colon.
+        remedy: The action that resolves it.
+        affects: The operations and the ports or keys that suffer; empty if clients are not affected.
+        explains: The node ids and other components whose symptoms this finding accounts for.
+        symptom_of: The node ids and other components whose failure would account for this finding.
+        auto_fix: The change that `doctor --fix` can safely apply, if any.
+        is_note: The state is harmless and may be intentional.
+    """
+
+    kind: str
+    where: str
+    problem: str
+    remedy: Remedy = attrs.field(validator=attrs.validators.instance_of(Remedy))
+    affects: str = ""
+    explains: tuple[str, ...] = attrs.field(default=(), kw_only=True)
+    symptom_of: tuple[str, ...] = attrs.field(default=(), kw_only=True)
+    auto_fix: CloseSlots | None = attrs.field(default=None, kw_only=True)
+    is_note: bool = attrs.field(default=False, kw_only=True)
+
+    @property
+    def command(self) -> str:
+        """The command of the remedy; empty for a manual action."""
+        return self.remedy.command
+
+    @property
+    def summary(self) -> str:
+        """The line for HTTP clients, without quoted errors, which may contain keys and client addresses."""
+        is_public = self.kind in ("quorum", "waits", "second-cluster")
+        problem = self.problem if is_public else self.problem.partition(": ")[0]
+        return f"{self.where}: {problem}" + (f"; affects {self.affects}" if self.affects else "")
+
+    def to_plain(self) -> dict[str, str]:
+        """Convert to the fields of `--json`."""
+        names = ("kind", "where", "problem", "affects", "remedy", "command")
+        return {name: str(getattr(self, name)) for name in names}
+
+    def __str__(self) -> str:
+        affects = f"; affects {self.affects}" if self.affects else ""
+        return f"{self.where}: {self.problem}{affects}; remedy: {self.remedy}"
+
+
+@message_class
+@attrs.frozen(kw_only=True)
+class FindingsRequest:
+    """Requests a host's findings about its own processes. Release 0.6.0 does not support it."""
+
+    wire_name = "FindingsRequest"
+
+    host_id: str = attrs.field(validator=is_hex_id)
+
+
+@message_class
+@attrs.frozen(kw_only=True)
+class FindingsReply:
+    """The reply to `FindingsRequest`.
+
+    Attributes:
+        waits: The shards that cannot accept writes; None unless the host is the coordinator.
+        problem: Why the host's processes were not checked; empty if they were.
+        is_unreachable: `problem` is the error of the connection to the host's bus.
+    """
+
+    wire_name = "FindingsReply"
+
+    findings: tuple[Finding, ...] = ()
+    waits: tuple[ShardWait, ...] | None = None
+    problem: str = ""
+    is_unreachable: bool = False

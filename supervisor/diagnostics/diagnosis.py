@@ -1,0 +1,137 @@
+"""Builds the one list of findings for `up`, `status`, `doctor`, `/ready`, the console and the metrics.
+
+Each host checks its own processes. The host that builds the list fetches those findings over the bus, adds
+what it observes from outside, and drops the symptoms of known causes.
+"""
+
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import attrs
+
+from pycluster.cluster.messages.findings import Finding, Remedy
+from pycluster.cluster.view import ClusterView, NodeRecord
+from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.supervisor.diagnostics.cluster_checks import check_indexes, check_shards
+from pycluster.supervisor.diagnostics.context import CheckContext
+from pycluster.supervisor.diagnostics.duty_checks import check_backups, check_duties, check_followers
+from pycluster.supervisor.diagnostics.file_checks import check_files, read_cluster_files
+from pycluster.supervisor.diagnostics.host_checks import check_hosts, check_membership
+from pycluster.supervisor.diagnostics.process_checks import check_exits, check_processes, check_supervisor
+from pycluster.supervisor.diagnostics.proxy_checks import check_proxy_ports
+from pycluster.supervisor.diagnostics.remedies import CommandFormatter
+from pycluster.supervisor.diagnostics.replication_checks import check_replication
+from pycluster.supervisor.diagnostics.resource_checks import check_disk_and_certificate, check_resources
+from pycluster.supervisor.diagnostics.setting_checks import check_settings_lag
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.following.lag import followed_databases
+from pycluster.supervisor.report.report import ClusterReport
+from pycluster.supervisor.settings.cgroups import usable_cores_count
+from pycluster.supervisor.state.collector import query_nodes
+from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.state.queries import STATUS_QUERY
+from pycluster.supervisor.state.sample import locate_node
+
+_CAUSES_FIRST = (
+    *("state", "disk", "slow-disk", "secret", "certificate", "second-cluster", "replaced", "supervisor"),
+    *("bus-port", "host-away", "bus-link", "trouble", "silent", "quorum", "proxy", "proxy-crash"),
+    *("client-limit", "no-owner", "waits", "replication"),
+)
+_OUTAGES = ("quorum", "waits", "import")
+"""The symptoms that remain in the list, with the remedy of their cause."""
+
+
+def diagnose(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
+    """Return the findings about a running cluster. `doctor` adds slower checks of consistency. Blocks."""
+    if conclusive := check_membership(host, format_cmd):
+        return [conclusive]
+    if (view := host.view) is None:
+        return [*check_files(read_cluster_files(host), format_cmd)]
+    return rank(check_cluster(host, query_cluster(host, view, format_cmd)))
+
+
+def own_findings(host: HostState, report: ClusterReport) -> list[Finding]:
+    """Return the findings that the supervisor, which has built `report`, sends to other hosts. Blocks."""
+    if host.view is None:
+        raise SupervisorError("its bus.state cannot be read")
+    local = [node for plan in host.config.nodes if (node := host.view.get(plan.node_id))]
+    cluster = _query(host, host.view, local, host.format_cmd)
+    findings = (each for each in _check_own_host(host, cluster, None) if not each.is_note)
+    return [*check_exits(cluster, report), *findings]
+
+
+def query_cluster(host: HostState, view: ClusterView, format_cmd: CommandFormatter) -> CheckContext:
+    """Query the supervisor, the other hosts and all nodes concurrently, because each may hang. Blocks."""
+    with ThreadPoolExecutor() as pool:
+        pool.submit(lambda: host.report)
+        status = pool.submit(lambda: host.cluster_status)
+        return attrs.evolve(_query(host, view, view.nodes, format_cmd), bus=status.result())
+
+
+def check_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
+    """Yield the unranked findings for the result of `query_cluster`. Blocks."""
+    findings = [*check_supervisor(host, cluster.format_cmd)]
+    supervisor = next((each.remedy for each in findings if each.kind == "supervisor"), None)
+    yield from findings
+    yield from check_exits(cluster, host.report) if isinstance(host.report, ClusterReport) else ()
+    yield from _check_own_host(host, cluster, supervisor)
+    yield from (*check_shards(cluster), *check_replication(cluster), *check_indexes(cluster))
+    yield from check_settings_lag(host, cluster)
+    yield from check_duties(host.saved.committed_map, cluster.format_cmd) if host.saved else ()
+    yield from check_followers(followed_databases(host, cluster.errors), cluster.format_cmd)
+    yield from check_hosts(host, cluster)
+
+
+def rank(findings: Iterable[Finding]) -> list[Finding]:
+    """Put causes first, drop their symptoms, and start a supervisor in the remedies that need one."""
+    order = {kind: index for index, kind in enumerate(_CAUSES_FIRST)}
+    found = sorted(findings, key=lambda each: (each.is_note, order.get(each.kind, len(order))))
+    start = next((each.remedy for each in found if "supervisor" in each.explains), None)
+    if start:
+        # `up` refuses to start without a valid state.
+        start = next((each.remedy for each in found if each.kind == "state"), start)
+    causes, ranked = {key: each for each in reversed(found) for key in each.explains}, []
+    for each in found:
+        cause = next((causes[key] for key in each.symptom_of if key in causes), each)
+        if cause is each or each.kind in _OUTAGES:
+            remedy = (
+                cause.remedy.preceded_by(start) if start and cause.remedy.needs_supervisor else cause.remedy
+            )
+            ranked.append(attrs.evolve(each, remedy=remedy))
+    return ranked
+
+
+def outage_warnings(host: HostState) -> list[str]:
+    """Return the findings that affect clients, for `up` on one of several hosts. Blocks."""
+    try:
+        findings = diagnose(host, host.format_cmd) if host.config.bus_port else []
+    except (SupervisorError, OSError) as exc:
+        return [f"warning: cannot check the cluster: {exc}"]
+    return [escape_line(f"warning: {each}") for each in findings if each.affects]
+
+
+def _query(
+    host: HostState, view: ClusterView, nodes: Iterable[NodeRecord], format_cmd: CommandFormatter
+) -> CheckContext:
+    answers = query_nodes((locate_node(host.config, each, each.plain_port) for each in nodes), STATUS_QUERY)
+    return CheckContext(
+        config=host.config,
+        view=view,
+        format_cmd=format_cmd,
+        bus=host.bus_status,
+        replies={
+            each.reply.myself: each.reply
+            for each in answers
+            if each.reply and each.reply.myself == each.plan.node_id
+        },
+        errors={each.plan.node_id: each.problem for each in answers if each.problem},
+        has_auto_placement=bool(host.saved and host.saved.committed_map.placement.is_auto),
+    )
+
+
+def _check_own_host(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> Iterator[Finding]:
+    yield from check_disk_and_certificate(host.directory, host.config, cluster.format_cmd)
+    yield from check_processes(host, cluster, supervisor)
+    yield from check_proxy_ports(cluster, host.proxy_stats, usable_cores_count())
+    yield from check_resources(cluster, host.directory.path)
+    yield from check_backups(host.directory.path, host.config.cluster_id, cluster.format_cmd)
