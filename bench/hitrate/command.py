@@ -12,6 +12,7 @@ from rich.console import Console
 from pycluster.bench.entry_point import check_output_path, run_command
 from pycluster.bench.errors import BenchError
 from pycluster.bench.hitrate.failover import column_names, measure_failover
+from pycluster.bench.hitrate.limits import verdicts
 from pycluster.bench.hitrate.recorded import read_recording
 from pycluster.bench.hitrate.replay import ServerCache
 from pycluster.bench.hitrate.results import ReplayResult, build_table, save_plot
@@ -101,6 +102,8 @@ def main(
         else:
             rows, columns = _replay(traces, entries, caches), [cache.name for cache in caches]
         console.print(build_table(rows, columns))
+        if not (files or entries or names or quick or failover):
+            console.print(*verdicts(rows), sep="\n")
         if picture is not None:
             save_plot(rows, picture)
     except (BenchError, OSError) as exc:
