@@ -6,10 +6,22 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+import attrs
 import click
 
 from pycluster.bench.compare import UnknownBenchmarkError
+from pycluster.bench.definitions.django import DJANGO_BENCHMARKS
 from pycluster.bench.definitions.kinds.base import Benchmark
+from pycluster.bench.definitions.kinds.django import (
+    CACHE_PORT,
+    CLUSTER_CACHE,
+    HIT_CPU,
+    NEAR_CACHE,
+    TCP,
+    CachedHit,
+    DjangoCall,
+    time_metric_name,
+)
 from pycluster.bench.definitions.kinds.loads import ClosedLoop, RequestLoad
 from pycluster.bench.definitions.kinds.ports import PORT_KINDS, PortsLoad, port_metric_name
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
@@ -36,8 +48,11 @@ LIMITS_PERCENT = {
     "ports-get-one": 10.0,
     "ports-get-50": 10.0,
     "ports-set-p16": 10.0,
+    "ports-open-20k": 10.0,
+    "ports-open-50k": 10.0,
+    **{benchmark.name: 10.0 for benchmark in DJANGO_BENCHMARKS},
 }
-"""The most important benchmarks, with the allowed increase in CPU time per operation for each."""
+"""The most important benchmarks, with the allowed increase in cost per operation for each."""
 
 DEFAULT_LIMIT_PERCENT = 3.0
 COST, THROUGHPUT = "cpu per op", "throughput"
@@ -47,39 +62,64 @@ AUTOGROUP_PATH = Path("/proc/self/autogroup")
 """Holds the session's priority when Linux schedules by session (autogroup)."""
 
 
-def is_supported(benchmark: Benchmark) -> bool:
-    """Return whether the benchmark is a closed loop that reports CPU time and throughput."""
-    if isinstance(benchmark, PortsLoad):
-        names = {metric.name for metric in benchmark.figures}
-        return all(port_metric_name(name, PORT_KINDS[0]) in names for name in (COST, THROUGHPUT))
-    return isinstance(benchmark, ClosedLoop | RequestLoad)
+@attrs.frozen
+class Check:
+    """One line of the report: its label, and the names of the metrics that it compares."""
+
+    label: str
+    cost: str
+    throughput: str | None = None
 
 
-def percent_change(row: RowResult, metric: str, port: str | None = None) -> Estimate:
-    """Return the increase of a metric from the baseline to the subject, in percent."""
-    metric = metric if port is None else port_metric_name(metric, port)
-    ratio = next(result for result in row.figures if result.figure.name == metric).ratio(0)
-    assert ratio is not None, "CPU time and throughput are positive"
+def checks(benchmark: Benchmark) -> list[Check]:
+    """Return the comparisons for a benchmark, or none if the guard does not support it."""
+    name = benchmark.name
+    match benchmark:
+        case ClosedLoop() | RequestLoad():
+            return [Check(name, COST, THROUGHPUT)]
+        case PortsLoad():
+            metrics = {metric.name for metric in benchmark.figures}
+            per_port = (
+                Check(
+                    f"{name} at the {port}", port_metric_name(COST, port), port_metric_name(THROUGHPUT, port)
+                )
+                for port in PORT_KINDS
+            )
+            return [each for each in per_port if {each.cost, each.throughput} <= metrics]
+        case DjangoCall():
+            backends = (CLUSTER_CACHE, TCP, NEAR_CACHE, CACHE_PORT)
+            return [Check(f"{name}, {backend}", time_metric_name(backend)) for backend in backends]
+        case CachedHit():
+            return [Check(name, HIT_CPU)]
+    return []
+
+
+def percent_change(row: RowResult, metric: str) -> Estimate | None:
+    """Return a metric's increase from the baseline in percent, or None if the baseline lacks the feature."""
+    result = next(result for result in row.figures if result.figure.name == metric)
+    if not result.peers[0]:
+        return None
+    ratio = result.ratio(0)
+    assert ratio is not None, "time and throughput are positive"
     return Estimate((ratio.median - 1) * 100, (ratio.low - 1) * 100, (ratio.high - 1) * 100, ratio.count)
 
 
-def format_result(row: RowResult, baseline: str, port: str | None = None) -> str:
+def format_result(row: RowResult, baseline: str, check: Check) -> str:
     """Format a result as ``get-100-p16: 4.0 % slower than 1a2b3c4, 2.0 to 6.0 %; throughput ...``.
 
-    "Slower" and "faster" refer to CPU time.
+    "Slower" and "faster" refer to CPU time, or to the elapsed time of a Django call.
     """
-    cost, throughput = percent_change(row, COST, port), percent_change(row, THROUGHPUT, port)
+    if (cost := percent_change(row, check.cost)) is None:
+        return f"{check.label}: not supported by {baseline}"
     if cost.low <= 0 <= cost.high:
         summary = f"as fast as {baseline}, {cost.low:+.1f} to {cost.high:+.1f} %"
     else:
         direction = "slower" if cost.median > 0 else "faster"
         low, high = sorted((abs(cost.low), abs(cost.high)))
         summary = f"{abs(cost.median):.1f} % {direction} than {baseline}, {low:.1f} to {high:.1f} %"
-    return f"{_label(row, port)}: {summary}; throughput {throughput.low:+.1f} to {throughput.high:+.1f} %"
-
-
-def _label(row: RowResult, port: str | None) -> str:
-    return row.work.name if port is None else f"{row.work.name} at the {port}"
+    if check.throughput and (throughput := percent_change(row, check.throughput)):
+        summary += f"; throughput {throughput.low:+.1f} to {throughput.high:+.1f} %"
+    return f"{check.label}: {summary}"
 
 
 @contextlib.contextmanager
@@ -128,9 +168,9 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
         )
     except ValueError as exc:
         raise UnknownBenchmarkError(str(exc)) from exc
-    benchmarks = list(filter(is_supported, chosen))
+    benchmarks = list(filter(checks, chosen))
     if len(benchmarks) < len(chosen):
-        raise click.BadParameter("--guard supports only closed-loop throughput rows", param_hint="--only")
+        raise click.BadParameter("--guard supports only throughput rows and Django rows", param_hint="--only")
     start_ms = clock.monotonic_ms()
     try:
         kinds, cores = (server_kind("pycluster"), commit_kind(baseline)), choose_cores(None, None)
@@ -151,12 +191,12 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
     slower = []
     for row in rows:
         limit = LIMITS_PERCENT.get(row.work.name, DEFAULT_LIMIT_PERCENT)
-        for port in PORT_KINDS if isinstance(row.work, PortsLoad) else (None,):
-            click.echo(format_result(row, baseline_name, port))
-            if percent_change(row, COST, port).low > limit:
-                slower.append(_label(row, port))
+        for check in checks(row.work):
+            click.echo(format_result(row, baseline_name, check))
+            if (change := percent_change(row, check.cost)) and change.low > limit:
+                slower.append(check.label)
     if slower:
-        raise click.ClickException(f"rows that regressed beyond their limit: {', '.join(slower)}")
+        raise click.ClickException(f"rows that regressed beyond their limit: {'; '.join(slower)}")
 
 
 if __name__ == "__main__":

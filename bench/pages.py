@@ -6,6 +6,16 @@ from collections.abc import Iterator, Mapping, Sequence
 import attrs
 
 from pycluster.bench.chart import draw_chart
+from pycluster.bench.definitions.kinds.django import (
+    CACHE_PORT,
+    CLUSTER_CACHE,
+    LOCMEM,
+    NEAR_CACHE,
+    PYLIBMC,
+    TCP,
+    time_metric_name,
+)
+from pycluster.bench.definitions.kinds.metrics import FLOOR_SERVER
 from pycluster.bench.definitions.kinds.ports import PORT_KINDS, port_metric_name
 from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import Estimate
@@ -28,7 +38,24 @@ class Summary:
     rows: Mapping[str, str]
 
 
-PORTS, CPU = "ports", "cpu-per-operation"
+DJANGO, PORTS, CPU, FLOOR = "django", "ports", "cpu-per-operation", "floor-server"
+DJANGO_COLUMNS = {
+    "django-get": "`get`",
+    "django-set": "`set`",
+    "django-get-many": "`get_many` of 20",
+    "django-aget": "`aget`",
+    "django-cache-page": "`cache_page` hit",
+}
+DJANGO_ROWS = {
+    CLUSTER_CACHE: "**pycluster's backend**",
+    TCP: "The same over TCP",
+    NEAR_CACHE: "The same with its near cache",
+    CACHE_PORT: "`RedisCache`, cache port",
+    PYLIBMC: "pylibmc, memcached",
+    LOCMEM: "`LocMemCache`",
+}
+CACHED_HIT = {"cached-hit": "A `@cached` hit"}
+FLOOR_ROWS = {"get-100-p1": "without a pipeline", "get-100-p16": "with a pipeline of 16"}
 PORTS_ROWS = {
     "ports-redis-py: time": "Time of a redis-py GET",
     "ports-get-one: cpu per op": "CPU per GET, one client",
@@ -38,6 +65,10 @@ PORTS_ROWS = {
     "ports-set-500k: throughput": "SET throughput, 500 kB values",
     "ports-open-10k: p50": "10,000 op/s: median latency",
     "ports-open-10k: p99": "10,000 op/s: p99 latency",
+    "ports-open-20k: p50": "20,000 op/s: median latency",
+    "ports-open-20k: p99": "20,000 op/s: p99 latency",
+    "ports-open-50k: p50": "50,000 op/s: median latency",
+    "ports-open-50k: p99": "50,000 op/s: p99 latency",
     "ports-latency: throughput": "100,000 op/s: achieved rate",
     "ports-latency: p50": "100,000 op/s: median latency",
     "ports-latency: p99": "100,000 op/s: p99 latency",
@@ -106,7 +137,11 @@ def render(published: Published, sections: str, page: str) -> dict[str, str]:
         page: The summary page, whose generated blocks are replaced.
     """
     files = {RESULTS: _report(published, sections)}
-    page = replace_block(PAGE, page, PORTS, _ports_table(published.runs))
+    # A metric records the value of the first peer only.
+    valkey_runs = [run for run in published.runs if run.peers and run.peers[0].startswith(VALKEY)]
+    page = replace_block(PAGE, page, DJANGO, _django_table(valkey_runs))
+    page = replace_block(PAGE, page, PORTS, _ports_table(valkey_runs))
+    page = replace_block(PAGE, page, FLOOR, _floor_sentence(published.runs))
     for name, summary in SUMMARIES.items():
         found = list(_select((published.headline,) if name == CPU else published.runs, summary.rows))
         table = _cpu_table(published.headline, found) if name == CPU else _summary_table(found)
@@ -170,7 +205,7 @@ def _select(runs: Sequence[PublishedRun], rows: Mapping[str, str]) -> Iterator[_
 
 
 def _cpu_table(run: PublishedRun, found: Sequence[_Selected]) -> str:
-    peers = [peer for peer in run.peers if peer.startswith((VALKEY, "redis", "floor"))]
+    peers = [peer for peer in run.peers if peer.startswith((VALKEY, "redis"))]
     lines = [
         [label, _value(metric), *(_median(metric.ratios.get(peer)) for peer in peers)]
         for label, _, metric in found
@@ -185,20 +220,42 @@ def _summary_table(found: Sequence[_Selected]) -> str:
     return f"{table}\n\n{_captions(found)}"
 
 
+def _django_table(runs: Sequence[PublishedRun]) -> str:
+    """Render one line for each backend, and the cost of a cached function's hit."""
+    lines, used = list[list[str]](), list[_Selected]()
+    for backend, label in DJANGO_ROWS.items():
+        keys = {f"{row}: {time_metric_name(backend)}": title for row, title in DJANGO_COLUMNS.items()}
+        used = list(_select(runs, keys))
+        lines.append([label, *(_value_and_ratio(metric) for _, _, metric in used)])
+    if not used:
+        return "No results are published. Run `scripts/bench --only django` to measure them."
+    lines.append(["`RedisCache`, Valkey", *(_peer_value(metric) for _, _, metric in used)])
+    table = markdown_table(["Backend", *(title for title, _, _ in used)], lines, text_columns=1)
+    hits = list(_select(runs, CACHED_HIT))
+    sentences = (
+        f"{label} takes {_median(hit.value)} the client CPU time of a GET." for label, _, hit in hits
+    )
+    return "\n\n".join((table, *sentences, _captions([*used, *hits])))
+
+
 def _ports_table(runs: Sequence[PublishedRun]) -> str:
-    """Render one column for each kind of port, from the runs whose first peer is Valkey."""
-    runs = [run for run in runs if run.peers and run.peers[0].startswith(VALKEY)]
-    columns = [
-        list(_select(runs, {port_metric_name(key, port): label for key, label in PORTS_ROWS.items()}))
-        for port in PORT_KINDS
-    ]
-    lines = []
-    for selected in zip(*columns, strict=True):
-        label, _, first = selected[0]
-        cells = (f"{_value(metric)} ({_median(metric.ratio_to(VALKEY))})" for _, _, metric in selected)
-        lines.append([label, f"{format_number(first.peer_value)} {first.unit}", *cells])
+    """Render one column for each kind of port. A cell is empty if its port was not measured."""
+    lines, used = list[list[str]](), list[_Selected]()
+    for key, label in PORTS_ROWS.items():
+        if found := list(_select(runs, {port_metric_name(key, port): port for port in PORT_KINDS})):
+            cells = {port: _value_and_ratio(metric) for port, _, metric in found}
+            lines.append([label, _peer_value(found[0][2]), *(cells.get(port, "") for port in PORT_KINDS)])
+            used += found
     headings = ["Measurement", "Valkey", *(port.capitalize() for port in PORT_KINDS)]
-    return f"{markdown_table(headings, lines, text_columns=1)}\n\n{_captions(columns[0])}"
+    return f"{markdown_table(headings, lines, text_columns=1)}\n\n{_captions(used)}"
+
+
+def _floor_sentence(runs: Sequence[PublishedRun]) -> str:
+    found = list(_select([run for run in runs if FLOOR_SERVER in run.peers], FLOOR_ROWS))
+    if not found:
+        return ""
+    ratios = ", and ".join(f"{_median(metric.ratio_to(FLOOR_SERVER))} {label}" for label, _, metric in found)
+    return f"Relative to a server that does no work, the CPU time of a GET is {ratios}.\n\n{_captions(found)}"
 
 
 def _captions(found: Sequence[_Selected]) -> str:
@@ -208,6 +265,14 @@ def _captions(found: Sequence[_Selected]) -> str:
 
 def _value(metric: PublishedMetric) -> str:
     return f"{format_number(metric.value.median)} {metric.unit}"
+
+
+def _value_and_ratio(metric: PublishedMetric) -> str:
+    return f"{_value(metric)} ({_median(metric.ratio_to(VALKEY))})"
+
+
+def _peer_value(metric: PublishedMetric) -> str:
+    return f"{format_number(metric.peer_value)} {metric.unit}"
 
 
 def _median(ratio: Estimate | None) -> str:

@@ -32,7 +32,7 @@ def main(paths: tuple[Path, ...], root: Path) -> None:
 
     Each file gets its own table, even if files have rows in common. Rows that no file has keep their
     published values. The CPU table and its chart come from the first file that has all headline rows. If a
-    file has those rows and the floor server, its comparison with the speed goals is printed.
+    file has the floor server, its comparison with the speed goals is printed.
 
     Without FILE, only regenerates the pages from bench/published/.
     """
@@ -51,7 +51,7 @@ def main(paths: tuple[Path, ...], root: Path) -> None:
     for path, comparison in zip(paths, comparisons, strict=True):
         suffix = " and the headline" if comparison is headline else ""
         click.echo(f"{path}: published {len(comparison.rows)} rows{suffix}")
-        if _has_headline(comparison) and FLOOR_SERVER in comparison.peers:
+        if FLOOR_SERVER in comparison.peers:
             click.echo(_peer_goals(comparison, peer_names))
 
 

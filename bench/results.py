@@ -114,12 +114,12 @@ def judge(
 def build_row_result(
     benchmark: Benchmark, subject: Sequence[Measurements], *peers: Sequence[Measurements], laps: int = 1
 ) -> RowResult:
-    """Group the per-lap results of a benchmark by metric."""
+    """Group the per-lap results of a benchmark by metric. A peer may lack a metric."""
     figures = tuple(
         MetricResult(
             figure=metric,
             subject=tuple(lap[metric.name] for lap in subject),
-            peers=tuple(tuple(lap[metric.name] for lap in peer) for peer in peers),
+            peers=tuple(tuple(lap[metric.name] for lap in peer if metric.name in lap) for peer in peers),
             laps=laps,
         )
         for metric in benchmark.figures

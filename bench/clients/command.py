@@ -68,7 +68,7 @@ BENCHMARKS = (
     _row("asyncio", f"GET, asyncio, {CONCURRENT_TASKS} tasks", throughput(1.2, 2), 20_000),
     _row("trio", f"GET, trio, {CONCURRENT_TASKS} tasks", throughput(1.5, 3), 20_000),
     _row("cached", "@cached, hit in the cluster", _relative("time", "us", 1, 0.5), 5_000),
-    _hit_row("untagged", "untagged @cached hit, relative to a GET", 2, 1.5),
+    _hit_row("untagged", "untagged @cached hit, relative to a GET", 1.5, 1.5),
     _hit_row("tag", "hit with one tag, relative to an untagged hit", 1.4, 1.15),
     _hit_row("depends", "hit with one dependency, relative to an untagged hit", 1.4, 1.15),
     _hit_row("async-untagged", "untagged @cached hit, asyncio, relative to a GET", 2, 1.5),

@@ -17,7 +17,7 @@ def _per_port(
     metric: Metric, floors: tuple[float | None, float | None] = (None, None), target: float | None = None
 ) -> tuple[Metric, ...]:
     """Repeat a metric for each kind of port. The limits apply to the Redis port and to the cache port."""
-    limits = ((None, None), *((floor, target) for floor in floors))
+    limits = ((None, None), *((floor, target) for floor in floors), (None, None))
     return tuple(
         attrs.evolve(metric, name=port_metric_name(metric.name, port), floor=floor, target=port_target)
         for port, (floor, port_target) in zip(PORT_KINDS, limits, strict=True)
@@ -49,6 +49,18 @@ _FULL_LOAD = PortsLoad(
     lap_s=0.5,
 )
 
+
+def _partial_load(rate: int) -> PortsLoad:
+    metrics = (_microseconds("p50"), _microseconds("p99"), cpu_per_op(), _RATE)
+    return attrs.evolve(
+        _FULL_LOAD,
+        name=f"ports-open-{rate // 1_000}k",
+        title=_FULL_LOAD.title.replace("100,000/s", f"{rate:,}/s"),
+        figures=tuple(each for metric in metrics for each in _per_port(metric)),
+        rate=rate,
+    )
+
+
 PORTS_BENCHMARKS: tuple[Benchmark, ...] = (
     PortsLoad(
         name="ports-redis-py",
@@ -59,7 +71,7 @@ PORTS_BENCHMARKS: tuple[Benchmark, ...] = (
     PortsLoad(
         name="ports-get-one",
         title="GET 100 B, pipeline 1, one client",
-        figures=(*_per_port(cpu_per_op(), (1.5, 2.0), 1.0), *_per_port(throughput())),
+        figures=(*_per_port(cpu_per_op(), (1.7, 2.0), 1.5), *_per_port(throughput())),
     ),
     PortsLoad(
         name="ports-get-50",
@@ -93,13 +105,7 @@ PORTS_BENCHMARKS: tuple[Benchmark, ...] = (
         writes=1,
     ),
     _FULL_LOAD,
-    attrs.evolve(
-        _FULL_LOAD,
-        name="ports-open-10k",
-        title=_FULL_LOAD.title.replace("100,000/s", "10,000/s"),
-        figures=(*_per_port(_microseconds("p50")), *_per_port(_microseconds("p99"))),
-        rate=10_000,
-    ),
+    *map(_partial_load, (10_000, 20_000, 50_000)),
     PortsIdle(
         name="ports-idle",
         title="all processes without clients",

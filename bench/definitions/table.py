@@ -8,6 +8,7 @@ from typing import Literal
 
 import attrs
 
+from pycluster.bench.definitions.django import DJANGO_BENCHMARKS
 from pycluster.bench.definitions.durability import DURABILITY_BENCHMARKS
 from pycluster.bench.definitions.filters import FILTER_BENCHMARKS
 from pycluster.bench.definitions.json_documents import JSON_BENCHMARKS
@@ -203,9 +204,9 @@ _MEMORY_MB_LIMITS = (40.0, 20.0)
 _CPU_PERCENT_LIMITS = (1.0, 0.3)
 
 BENCHMARKS: tuple[Benchmark, ...] = (
-    _closed_loop_benchmark("get", _SMALL, 16, cpu=(1.0, 0.65), rate=(1.0, 1.3), goal=_floor_goal(1.3, 1.2)),
+    _closed_loop_benchmark("get", _SMALL, 16, cpu=(1.0, 0.65), rate=(1.0, 1.3), goal=_floor_goal(1.35, 1.2)),
     _closed_loop_benchmark("set", _SMALL, 16, cpu=(1.0, 0.65), rate=(1.0, 1.3), goal=_FASTER_PEER_GOAL),
-    _closed_loop_benchmark("get", _SMALL, 1, cpu=(1.05, 0.9), goal=_floor_goal(1.1, 1.05)),
+    _closed_loop_benchmark("get", _SMALL, 1, cpu=(1.05, 0.9), goal=_floor_goal(1.15, 1.08)),
     _closed_loop_benchmark("set", _SMALL, 1, cpu=(1.05, 0.9)),
     _closed_loop_benchmark("get", _SMALL, 1, cpu=(1.05, 0.9), clients=500, goal=_floor_goal(1.15, 1.05)),
     *(_closed_loop_benchmark(verb, _LARGE, 16, rate=(1.0, 1.2)) for verb in ("get", "set")),
@@ -254,6 +255,17 @@ BENCHMARKS: tuple[Benchmark, ...] = (
             absolute("idle node CPU", "%", *_CPU_PERCENT_LIMITS),
         ),
         nodes=6,
+        replicas=1,
+    ),
+    ClusterStart(
+        name="up-100",
+        title="pycluster up --nodes 100 --replicas 1",
+        figures=(
+            absolute("time to ready", "s", 30, 10),
+            absolute("idle node CPU", "%", *_CPU_PERCENT_LIMITS),
+        ),
+        extra=True,
+        nodes=100,
         replicas=1,
     ),
     ServerStart(
@@ -406,6 +418,7 @@ BENCHMARKS: tuple[Benchmark, ...] = (
     *MONITORING_BENCHMARKS,
     *MEMCACHED_BENCHMARKS,
     *PROXY_BENCHMARKS,
+    *DJANGO_BENCHMARKS,
     *PORTS_BENCHMARKS,
 )
 

@@ -9,12 +9,13 @@ from typing import TypeAlias
 import attrs
 
 from pycluster.bench.definitions.kinds.base import Benchmark, PyclusterBenchmark
+from pycluster.bench.definitions.kinds.django import ApplicationLoad
 from pycluster.bench.definitions.kinds.loads import ClosedLoop, MemcachedLoad, SteadyLoad
 from pycluster.bench.definitions.kinds.memory import MemcachedHits, MemcachedItems
 from pycluster.bench.definitions.kinds.ports import PortsLoad
 from pycluster.bench.errors import BenchError
 from pycluster.bench.results import RowResult, build_row_result
-from pycluster.bench.runners.cluster.ports import Deployment, ports_laps, running_deployment
+from pycluster.bench.runners.deployments import DeploymentLoad, SharedDeployments
 from pycluster.bench.runners.durability import NO_SYNC_DELAY_OPTIONS, start_replication
 from pycluster.bench.runners.eviction import PEER_POLICY
 from pycluster.bench.runners.laps import Lap, alternate, run_laps
@@ -38,6 +39,8 @@ def batch_by_server_config(benchmarks: Sequence[Benchmark]) -> Iterator[list[Ben
             return benchmark.options, benchmark.replicas, benchmark.tls
         if isinstance(benchmark, PortsLoad):
             return PortsLoad
+        if isinstance(benchmark, ApplicationLoad):
+            return ApplicationLoad
         return ((), 0, False) if isinstance(benchmark, SteadyLoad) else benchmark.name
 
     for config, group in itertools.groupby(benchmarks, server_config):
@@ -65,19 +68,19 @@ def measure_rounds(
     for benchmark in batch:
         if kinds[0] is None or kinds[0] == FLOOR or not can_run(kinds[0], benchmark):
             raise BenchError(f"the subject cannot run {benchmark.name}: use --subject pycluster")
-    is_load = isinstance(batch[0], SteadyLoad | PortsLoad) or type(batch[0]) in LAP_RUNNERS
+    is_load = isinstance(batch[0], SteadyLoad | DeploymentLoad) or type(batch[0]) in LAP_RUNNERS
     totals: dict[str, Round] = {benchmark.name: [[] for _ in kinds] for benchmark in batch}
     for turn in itertools.count() if is_load else range(batch[0].fresh_rounds_max):
         rows = []
         with contextlib.ExitStack() as stack:
             shared: dict[ServerKind, Server] = {}
-            deployments: dict[ServerKind, Deployment] = {}
+            deployments = SharedDeployments(stack)
             for benchmark in batch:
                 columns = [index for index, kind in enumerate(kinds) if kind and can_run(kind, benchmark)]
                 setups = [Setup(kind, cores, quick) for kind in kinds if kind and can_run(kind, benchmark)]
                 laps = benchmark.laps if is_load and not quick else 1
-                if isinstance(benchmark, PortsLoad):
-                    measured = _run_ports_round(benchmark, setups, laps, turn, stack, deployments)
+                if isinstance(benchmark, DeploymentLoad):
+                    measured = deployments.run(benchmark, setups, laps, turn)
                 elif is_load:
                     measured = _run_load_round(benchmark, setups, laps, turn, stack, shared)
                 else:
@@ -109,23 +112,6 @@ def _run_event_round(benchmark: Benchmark, setups: Sequence[Setup], turn: int) -
     with pinned_to_core(setups[0].cores.load if type(benchmark) in PINNED_RUNNERS else None):
         results = alternate(turn, *(partial(run, benchmark, setup) for setup in setups))
     return [[result] for result in results]
-
-
-def _run_ports_round(
-    benchmark: PortsLoad,
-    setups: Sequence[Setup],
-    count: int,
-    turn: int,
-    shared_stack: contextlib.ExitStack,
-    shared: dict[ServerKind, Deployment],
-) -> Round:
-    """Run ``count`` laps per deployment. Each lap has a lead-in, so there is no warm-up turn."""
-    for setup in setups:
-        if setup.kind not in shared:
-            shared[setup.kind] = shared_stack.enter_context(running_deployment(setup.kind))
-    with contextlib.ExitStack() as stack:
-        laps = [stack.enter_context(ports_laps(benchmark, shared[setup.kind])) for setup in setups]
-        return run_laps(laps, count=count, first_turn=turn, warm_up_turns=0)
 
 
 def _run_load_round(

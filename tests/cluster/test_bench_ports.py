@@ -8,7 +8,7 @@ from pycluster.bench.servers import info, server_kind, wait_for
 
 
 def test_deployment_includes_every_process_and_counts_its_memory_once() -> None:
-    with running_deployment(server_kind("pycluster")) as deployment:
+    with running_deployment(server_kind("pycluster"), with_plain_port=True) as deployment:
         processes = [psutil.Process(member.pid) for member in deployment.members]
         sockets = [each for process in processes for each in process.net_connections()]
         listening = {each.laddr.port for each in sockets if each.status == psutil.CONN_LISTEN}

@@ -6,7 +6,7 @@ import attrs
 
 from pycluster.bench.definitions.kinds.base import Benchmark
 
-PORT_KINDS = ("node port", "Redis port", "cache port")
+PORT_KINDS = ("node port", "Redis port", "cache port", "plain port")
 
 
 def port_metric_name(name: str, port_kind: str) -> str:

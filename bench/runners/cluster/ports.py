@@ -40,7 +40,7 @@ from pycluster.bench.servers import (
 from pycluster.bench.wire import Connection, encode, execute
 from pycluster.supervisor.provisioning.ports import find_free_port_range
 
-SHARDED_NODES, REDIS_PORT_NODES = 6, 2
+SHARDED_NODES, NODES_PER_PORT = 6, 2
 LEAD_IN_S = 0.5
 """Unmeasured load before each lap, during which the scheduler and the proxy adapt to the load."""
 LAG_MAX_S = 60.0
@@ -91,9 +91,14 @@ class Deployment:
             processes.wait_until_idle(member.pid)
 
 
-def running_deployment(kind: ServerKind) -> contextlib.AbstractContextManager[Deployment]:
-    """Run the README's cluster with default settings, or a peer with one replica."""
-    return _running_cluster(kind) if kind.name == "pycluster" else _running_peer(kind)
+def running_deployment(
+    kind: ServerKind, *, with_plain_port: bool = False
+) -> contextlib.AbstractContextManager[Deployment]:
+    """Run the README's cluster with default settings, or a peer with one replica.
+
+    A plain port adds two nodes to the cluster, which would distort its memory and its idle cost.
+    """
+    return _running_cluster(kind, with_plain_port) if kind.name == "pycluster" else _running_peer(kind)
 
 
 @contextlib.contextmanager
@@ -131,7 +136,7 @@ def measure_ports_memory(benchmark: PortsMemory, setup: Setup) -> Measurements:
     keys = benchmark.keys_quick if setup.quick else benchmark.keys
 
     def measure(kind: str) -> float:
-        with running_deployment(setup.kind) as deployment:
+        with running_deployment(setup.kind, with_plain_port=kind == "plain port") as deployment:
             port = deployment.ports[kind]
             _fill(benchmark, deployment, port, keys)
             wait_for(lambda: sum(map(_key_count, deployment.node_ports)) == 2 * keys, what="the replicas")
@@ -214,15 +219,20 @@ def _key_count(port: int) -> int:
 
 
 @contextlib.contextmanager
-def _running_cluster(kind: ServerKind) -> Iterator[Deployment]:
-    nodes = SHARDED_NODES + REDIS_PORT_NODES
-    base = find_free_port_range(nodes + 2)
-    node_ports, redis_port, cache_port = range(base, base + nodes), base + nodes, base + nodes + 1
+def _running_cluster(kind: ServerKind, with_plain_port: bool) -> Iterator[Deployment]:
+    options = {"Redis port": "--redis-port", "cache port": "--cache-port"}
+    nodes = SHARDED_NODES + NODES_PER_PORT
+    if with_plain_port:
+        options["plain port"] = "--plain-port"
+        nodes += NODES_PER_PORT
+    base = find_free_port_range(nodes + len(options))
+    node_ports = range(base, base + nodes)
+    ports = {name: port for port, name in enumerate(options, base + nodes)}
     argv = [kind.argv[0], "up", "--dir", "cluster", "--port", str(base), "--nodes", str(SHARDED_NODES)]
-    argv += ["--replicas", "1", "--redis-port", str(redis_port), "--cache-port", str(cache_port)]
+    argv += ["--replicas", "1", *(f"{options[name]}={port}" for name, port in ports.items())]
 
     def is_ready() -> bool:
-        if any(send_inline(port, b"DBSIZE") != b":0" for port in (redis_port, cache_port)):
+        if any(send_inline(port, b"DBSIZE") != b":0" for port in ports.values()):
             return False
         links = [info(port, "replication").get("master_link_status") for port in node_ports]
         return links.count("up") == nodes // 2
@@ -235,12 +245,12 @@ def _running_cluster(kind: ServerKind) -> Iterator[Deployment]:
         if not pids.issuperset(map(server_pid, node_ports)):
             raise BenchError("a node does not descend from the supervisor, so its usage would be omitted")
         yield Deployment(
-            ports=dict(zip(PORT_KINDS, (base, redis_port, cache_port), strict=True)),
+            ports={"node port": base, **ports},
             node_ports=node_ports,
             members=[Server(kind=kind, port=base, pid=pid) for pid in pids],
         )
         # An empty cluster stops without writing large snapshots.
-        for port in (redis_port, cache_port):
+        for port in ports.values():
             execute(port, ("FLUSHALL",))
 
 

@@ -3,10 +3,10 @@ from typing import get_type_hints
 import pytest
 
 from pycluster.bench.definitions.kinds.loads import ClosedLoop, SteadyLoad
-from pycluster.bench.definitions.kinds.ports import PortsLoad
 from pycluster.bench.definitions.report import REPORT_STAGES, SUMMARY_STAGES
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
-from pycluster.bench.pages import PORTS_ROWS, SUMMARIES
+from pycluster.bench.pages import CACHED_HIT, DJANGO_COLUMNS, PORTS_ROWS, SUMMARIES
+from pycluster.bench.runners.deployments import DeploymentLoad
 from pycluster.bench.runners.measure import LAP_RUNNERS, PINNED_RUNNERS, UNPINNED_RUNNERS
 
 
@@ -61,13 +61,20 @@ def test_report_lists_existing_benchmarks_once() -> None:
 
 
 def test_summary_measures_exactly_the_rows_of_the_generated_tables() -> None:
-    keys = [*PORTS_ROWS, *(key for summary in SUMMARIES.values() for key in summary.rows)]
+    keys = [
+        *DJANGO_COLUMNS,
+        *CACHED_HIT,
+        *PORTS_ROWS,
+        *(key for summary in SUMMARIES.values() for key in summary.rows),
+    ]
     measured = sorted(name for stage in SUMMARY_STAGES for name in stage.rows)
     assert measured == sorted({key.partition(":")[0] for key in keys})
 
 
 def test_every_benchmark_type_has_one_runner() -> None:
-    fresh = {type(benchmark) for benchmark in BENCHMARKS if not isinstance(benchmark, SteadyLoad | PortsLoad)}
+    fresh = {
+        type(benchmark) for benchmark in BENCHMARKS if not isinstance(benchmark, SteadyLoad | DeploymentLoad)
+    }
     assert fresh == LAP_RUNNERS.keys() ^ PINNED_RUNNERS.keys() ^ UNPINNED_RUNNERS.keys()
     for benchmark_type, runner in (*LAP_RUNNERS.items(), *(PINNED_RUNNERS | UNPINNED_RUNNERS).items()):
         assert get_type_hints(runner)["benchmark"] is benchmark_type

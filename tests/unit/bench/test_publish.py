@@ -80,8 +80,9 @@ def test_headline_rows_print_the_goals_and_update_the_chart(tmp_path: Path) -> N
     assert result.exit_code == 0, result.output
     assert "| Floor |" not in (tmp_path / RESULTS).read_text()
     goals = result.output
-    assert "| `get-100-p16` | the floor server | 1.25x (1.25 to 1.25) | 1.3x | 1.2x | floor |" in goals
+    assert "| `get-100-p16` | the floor server | 1.25x (1.25 to 1.25) | 1.35x | 1.2x | floor |" in goals
     assert "| the faster of Valkey and Redis | 0.62x (0.62 to 0.62) | 0.65x | 0.55x | floor |" in goals
+    assert "is 1.25x without a pipeline, and 1.25x with" in (tmp_path / PAGE).read_text()
     assert "- **Missed:** `get-100-p16`, " in goals
     assert list(ElementTree.parse(tmp_path / CHARTS[0]).getroot().itertext()).count("0.50") == len(
         HEADLINE_ROWS
@@ -94,10 +95,11 @@ def test_summary_replaces_every_generated_table_and_prints_no_speed_goals(tmp_pa
     result = run_publish(tmp_path, path)
     assert result.exit_code == 0
     page = (tmp_path / PAGE).read_text()
-    assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 1
-    assert (
-        "| CPU per GET, one client | 2.00 us | 1.00 us (0.50x) | 1.00 us (0.50x) | 1.00 us (0.50x) |" in page
-    )
+    assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 2
+    assert f"| CPU per GET, one client | 2.00 us |{' 1.00 us (0.50x) |' * 4}\n" in page
+    assert f"| pylibmc, memcached |{' 1.00 us (0.50x) |' * 5}\n" in page
+    assert f"| `RedisCache`, Valkey |{' 2.00 us |' * 5}\n" in page
+    assert "A `@cached` hit takes 1.00x" in page
     assert "| Floor |" not in result.output
 
 

@@ -37,7 +37,11 @@ def test_only_rows_with_the_same_server_settings_share_processes() -> None:
 
 def test_all_port_loads_share_one_cluster() -> None:
     batches = batch_by_server_config(select_benchmarks(("ports",)))
-    assert [len(batch) for batch in batches] == [8, 1, 1]
+    assert [len(batch) for batch in batches] == [10, 1, 1]
+
+
+def test_all_application_loads_share_one_cluster() -> None:
+    assert len(list(batch_by_server_config(select_benchmarks(("django", "cached-hit"))))) == 1
 
 
 def test_peer_is_measured_once_for_all_kinds_of_port() -> None:
@@ -48,14 +52,20 @@ def test_peer_is_measured_once_for_all_kinds_of_port() -> None:
         return {"time": port}
 
     peer = Deployment(ports=dict.fromkeys(PORT_KINDS, 1), node_ports=(), members=())
-    assert peer.per_port(measure) == {"time, node port": 1, "time, Redis port": 1, "time, cache port": 1}
-    cluster = Deployment(ports=dict(zip(PORT_KINDS, (2, 3, 4), strict=True)), node_ports=(), members=())
+    assert peer.per_port(measure) == {
+        "time, node port": 1,
+        "time, Redis port": 1,
+        "time, cache port": 1,
+        "time, plain port": 1,
+    }
+    cluster = Deployment(ports=dict(zip(PORT_KINDS, (2, 3, 4, 5), strict=True)), node_ports=(), members=())
     assert cluster.per_port(measure, 1) == {
         "time, node port": 2,
         "time, Redis port": 3,
         "time, cache port": 4,
+        "time, plain port": 5,
     }
-    assert measured == [1, 4, 3, 2]
+    assert measured == [1, 5, 4, 3, 2]
 
 
 def test_peers_run_only_the_rows_that_they_support() -> None:

@@ -1,0 +1,1 @@
+"""Runners for the cache calls of a Django application."""
