@@ -7,6 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -135,11 +136,12 @@ class Capabilities:
     no_hosts: str = ""
     no_disks: str = ""
     no_postgres: str = ""
+    no_django: str = ""
     no_storage: str = ""
 
 
 def probe_capabilities(*, single_host: bool) -> Capabilities:
-    """Try to create a network namespace and to mount a file system, and look for PostgreSQL."""
+    """Try to create a network namespace and to mount a file system, and look for PostgreSQL and Django."""
     no_hosts, no_disks = "needs several hosts" if single_host else "", ""
     try:
         Lan(1).close()
@@ -151,7 +153,11 @@ def probe_capabilities(*, single_host: bool) -> Capabilities:
     except OSError as exc:
         no_disks = f"needs to mount a tmpfs, which requires root ({exc})"
     return Capabilities(
-        no_hosts=no_hosts, no_disks=no_disks, no_postgres=postgres_problem(), no_storage=_storage_problem()
+        no_hosts=no_hosts,
+        no_disks=no_disks,
+        no_postgres=postgres_problem(),
+        no_django="" if find_spec("django") else "needs Django: run `pip install django`",
+        no_storage=_storage_problem(),
     )
 
 
@@ -174,7 +180,7 @@ class Deployment(ABC):
         self._load(directories)
         self._addresses = addresses
         self._base_port = port
-        self._seeds = [
+        self.seeds = [
             (each.target.host, each.target.port)
             for each in self.topology.endpoints()
             if each.kind is PortKind.CLUSTER
@@ -233,7 +239,7 @@ class Deployment(ABC):
         """Create a client for a port that uses the Redis protocol."""
         settings |= {"unix_sockets": port is Port.UNIX}
         if port in CLUSTER_PORTS:
-            settings["seeds"] = self._seeds
+            settings["seeds"] = self.seeds
         return Cluster(*self.address(port), decode_responses=True, **settings)
 
     def fail_back(self) -> str:

@@ -70,6 +70,8 @@ def exclusion(cell: Cell, capabilities: Capabilities) -> Result | None:
         return Result(Status.NOT_APPLICABLE)
     if capabilities.no_postgres and workload.needs_postgres:
         return Result(Status.SKIPPED, capabilities.no_postgres)
+    if capabilities.no_django and workload.needs_django:
+        return Result(Status.SKIPPED, capabilities.no_django)
     if capabilities.no_hosts and (event.needs_hosts or cell.port is Port.RELAY):
         return Result(Status.SKIPPED, capabilities.no_hosts)
     if capabilities.no_disks and event.needs_disks:

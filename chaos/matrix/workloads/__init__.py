@@ -7,6 +7,7 @@ from pycluster.chaos.matrix.workloads.caches import Guards, TaggedCaches
 from pycluster.chaos.matrix.workloads.compression import CompressedCache
 from pycluster.chaos.matrix.workloads.coordination import Counters, Limiters, Locks
 from pycluster.chaos.matrix.workloads.data_types import Filters, Search
+from pycluster.chaos.matrix.workloads.django_cache import DjangoNearCache
 from pycluster.chaos.matrix.workloads.interpreters import Interpreters
 from pycluster.chaos.matrix.workloads.memcached import Memcached
 from pycluster.chaos.matrix.workloads.memory import FullCache
@@ -37,4 +38,5 @@ WORKLOADS: Mapping[str, type[Workload]] = {
     "settings": Settings,
     "memcached": Memcached,
     "wsgi": Interpreters,
+    "django": DjangoNearCache,
 }

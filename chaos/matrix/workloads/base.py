@@ -43,6 +43,7 @@ class Workload(ABC):
     events: ClassVar[frozenset[str] | None] = None
     """The only events to run with, for an expensive workload whose result does not depend on the event."""
     needs_postgres: ClassVar[bool] = False
+    needs_django: ClassVar[bool] = False
     needs_full_cache: ClassVar[bool] = False
     """Whether the workload runs only in the events whose profile has `is_full_cache`."""
     pause_s: ClassVar[float] = 0.4

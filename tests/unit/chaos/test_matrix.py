@@ -121,6 +121,12 @@ def test_cells_that_need_root_are_skipped_with_the_reason():
     assert exclusion(Cell("locks", Port.NODE, "migration"), limited) is None
 
 
+def test_django_row_is_skipped_without_django():
+    cell = Cell("django", Port.NODE, "crash-primary")
+    assert exclusion(cell, Capabilities()) is None
+    assert exclusion(cell, Capabilities(no_django="missing")) == Result(Status.SKIPPED, "missing")
+
+
 def test_postgres_row_is_skipped_without_postgresql_and_alone_in_events_that_lose_writes():
     limited = Capabilities(no_postgres="missing")
     assert exclusion(Cell("postgres", Port.NODE, "crash-bus"), limited) == Result(Status.SKIPPED, "missing")

@@ -1,0 +1,85 @@
+"""The near cache of the Django backend."""
+
+import json
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from typing import Any
+
+from pycluster.chaos.matrix.invariants import BoundedStaleness, Register, ViolationError
+from pycluster.chaos.matrix.ports import CLUSTER_PORTS, Port
+from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
+from pycluster.runtime.polling import poll
+
+BOUND_S = 1.0
+CALL_TIMEOUT_S = 60.0
+COPY_TIMEOUT_S, COPY_INTERVAL_S = 1.0, 0.02
+COUNTERS = ("{a}", "{b}", "{c}")
+"""One hash tag in each third of the slots, so that a fault of any shard affects a key."""
+
+
+class DjangoNearCache(Workload):
+    """A Django process, which must read its own writes at once and those of a second client within `bound`.
+
+    It is a child process, because a backend's clients cannot be closed.
+    """
+
+    ports = CLUSTER_PORTS
+    needs_django = True
+
+    def prepare(self) -> None:
+        self._writer, self._copies = self.connect(), 0
+        self._counters = {key: BoundedStaleness(BOUND_S) for key in COUNTERS}
+        self._own = Register("the process's own value")
+        self._start_process()
+
+    def step(self) -> None:
+        for key, counter in self._counters.items():
+            counter.committed(self._writer.incr(f"{self.prefix}:1:{key}"), time.monotonic())
+        with self._own.writing(value := self.unique()):
+            self._call("set", "own", value, None)
+        self._read_until_local()
+
+    def verify(self, circumstances: Circumstances) -> None:
+        self._read_until_local()
+
+    def _read_until_local(self) -> None:
+        """Check reads until the near cache holds every key, so that the next writes have copies to drop."""
+        for _ in poll(COPY_TIMEOUT_S, COPY_INTERVAL_S):
+            self._own.check(self._call("get", "own"))
+            for key, counter in self._counters.items():
+                start_s = time.monotonic()
+                counter.check(key, self._call("get", key, 0), start_s)
+            if self._copies == len(COUNTERS) + 1:
+                return
+        raise NoProgressError("the near cache does not hold every key")
+
+    def _start_process(self) -> None:
+        urls = [f"redis://{host}:{port}" for host, port in self.deployment.seeds]
+        options = {
+            "near_cache": {"bound": BOUND_S, "hot_reads": 0},
+            "unix_sockets": self.port is Port.UNIX,
+            "ignore_exceptions": False,
+        }
+        settings = json.dumps([urls, {"KEY_PREFIX": self.prefix, "OPTIONS": options}])
+        self._log = self.resources.enter_context(tempfile.TemporaryFile("w+"))  # noqa: SIM115
+        # Unlike a pipe, a socket supports a timeout.
+        self._socket, child = socket.socketpair()
+        self.resources.enter_context(self._socket).settimeout(CALL_TIMEOUT_S)
+        self._outcomes = self.resources.enter_context(self._socket.makefile("rb"))
+        argv = [sys.executable, "-m", f"{__package__}.django_process", settings]
+        with child:
+            process = subprocess.Popen(argv, stdin=child.fileno(), stdout=child.fileno(), stderr=self._log)
+        self.resources.callback(self.resources.enter_context(process).kill)
+
+    def _call(self, method: str, *args: object) -> Any:
+        self._socket.sendall(json.dumps([method, *args]).encode() + b"\n")
+        if not (line := self._outcomes.readline()):
+            self._log.seek(0)
+            raise ViolationError(f"the Django process exited in {method}: {self._log.read()[-300:]}")
+        if "error" in (outcome := json.loads(line)):
+            raise NoProgressError(outcome["error"])
+        self._copies = outcome["copies"]
+        return outcome["result"]
