@@ -4,13 +4,14 @@ import os
 from pathlib import Path
 
 REDIS_PORT = int(os.environ["SHOP_PORT"]) + 2
-CACHE_PORT = int(os.environ["SHOP_PORT"]) + 3
+NODE_PORTS = [int(os.environ["SHOP_PORT"]) + offset for offset in (10, 11, 12)]
 
-# The cache port spreads pages and sessions over all shards, and evicts keys when memory is full.
+# The backend spreads pages and sessions over all shards, which evict keys when memory is full.
 CACHES = {
     "default": {
-        "BACKEND": "django.core.cache.backends.redis.RedisCache",
-        "LOCATION": f"redis://127.0.0.1:{CACHE_PORT}",
+        "BACKEND": "pycluster.client.patterns.django.ClusterCache",
+        "LOCATION": [f"redis://127.0.0.1:{port}" for port in NODE_PORTS],
+        "OPTIONS": {"serializer": "pickle"},
     }
 }
 SESSION_ENGINE = "django.contrib.sessions.backends.cache"

@@ -72,7 +72,7 @@ def test_pattern_example_runs(
 
 
 def test_fastapi_example_caches_invalidates_and_rate_limits(scripted: tuple[str, int]) -> None:
-    example, _starlette = examples("fastapi.md")
+    [example] = examples("fastapi.md")
     names = run(example, {7000: scripted[1]})
     with TestClient(names["app"]) as browser:
         assert browser.get("/products/1").json() == {"number": 1, "price": 5.0}
@@ -84,15 +84,6 @@ def test_fastapi_example_caches_invalidates_and_rate_limits(scripted: tuple[str,
         responses = [browser.get("/products/9") for _ in range(100)]
     assert (responses[0].status_code, responses[-1].status_code) == (404, 429)
     assert 0 < int(responses[-1].headers["Retry-After"]) <= 60
-
-
-def test_starlette_example_can_start_repeatedly(scripted: tuple[str, int]) -> None:
-    _fastapi, example = examples("fastapi.md")
-    app = run(example, {7000: scripted[1]})["app"]
-    for _ in range(2):  # a test suite starts the application once for each test
-        with TestClient(app) as browser:
-            assert [browser.get("/products/7").json() for _ in range(2)] == [{"number": 7}] * 2
-            assert browser.get("/products/7").status_code == 200
 
 
 DJANGO_CHECK = """
@@ -118,8 +109,8 @@ assert SessionStore(session.session_key)["user"] == "Ada"
 def test_django_example_caches_pages_and_sessions(
     ports: dict[int, int], tmp_path: Path, backend: str
 ) -> None:
-    django_settings, urls, own_settings, *shell = examples("django.md")
-    settings = with_ports(django_settings + (own_settings if backend == "pycluster" else ""), ports)
+    own_settings, urls, django_settings, *shell = examples("django.md")
+    settings = with_ports(own_settings + (django_settings if backend == "django" else ""), ports)
     project = 'SECRET_KEY = "test"\nALLOWED_HOSTS = ["testserver"]\nROOT_URLCONF = "urls"\n'
     (tmp_path / "settings.py").write_text(project + settings)
     (tmp_path / "urls.py").write_text(urls)
