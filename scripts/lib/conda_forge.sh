@@ -1,6 +1,14 @@
 # Installs test tools from conda-forge that Debian lacks or ships only in an older version.
 # Set `root` to the top directory of the checkout before sourcing this file.
 
+# Installs all programs that the second tier uses.
+ensure_test_programs() {
+    ensure_redis_88
+    ensure_postgres
+    ensure_helm
+    ensure_compose
+}
+
 # For tests that compare with Redis 8.8. Set PYCLUSTER_REDIS_88 to use an existing installation.
 ensure_redis_88() {
     [[ -n "${PYCLUSTER_REDIS_88:-}" ]] || ensure_from_conda_forge redis-8.8 redis-server redis-server=8.8
