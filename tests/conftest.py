@@ -12,6 +12,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from support.accelerator import implementation  # noqa: F401
 from support.ports import use_worker_port_range
+from support.sampling import unsampled
 from support.tiers import RUN_ALL, tier_of, tiers_in
 
 # Hypothesis generates the same examples in every run. Deadlines are off because timing depends on the machine
@@ -56,6 +57,9 @@ def pytest_configure(config: pytest.Config) -> None:
         "extended(reason): runs only in `scripts/test --all`; the reason names the quicker test of the same "
         "behaviour",
     )
+    config.addinivalue_line(
+        "markers", "sample(cases=N or share=P): only a seeded sample runs without `scripts/test --all`"
+    )
 
 
 def pytest_report_header(config: pytest.Config) -> str:
@@ -85,11 +89,13 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the other tier, and the tests marked `extended` unless `scripts/test --all` is running."""
+    """Deselect the other tier, and the extended and unsampled tests unless `scripts/test --all` runs."""
     tier = config.getoption("tier")
+    extended = {item for item in items if item.get_closest_marker("extended")}
+    extended.update(unsampled(item for item in items if item not in extended))
 
     def is_selected(item: pytest.Item) -> bool:
-        if item.get_closest_marker("extended") and not RUN_ALL:
+        if item in extended and not RUN_ALL:
             return False
         return tier == "both" or tier_of(item.nodeid.removeprefix("tests/").partition("[")[0]) == str(tier)
 

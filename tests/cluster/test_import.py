@@ -105,6 +105,7 @@ def target(cluster: LocalCluster) -> Iterator[Any]:
         client.flushall()
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("binary", SERVERS)
 def test_import_under_write_load_copies_all_data(
     binary: Callable[[], str], tmp_path: Path, cluster: LocalCluster, target: Any

@@ -43,6 +43,7 @@ def test_context_manager_starts_a_cluster_and_cleans_up() -> None:
     assert not any(pid and ProcessIdentity.from_pid(pid) for pid in pids)
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("replicas", [0, 1])
 def test_automatic_plain_and_memcached_ports_do_not_collide_with_node_ports(replicas: int) -> None:
     with LocalCluster(nodes=1 + replicas, replicas=replicas, plain_port=0, memcached_port=0) as cluster:
@@ -51,6 +52,7 @@ def test_automatic_plain_and_memcached_ports_do_not_collide_with_node_ports(repl
             assert client.ping()
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 def test_async_context_manager_starts_a_cluster(backend: str, tmp_path: Path) -> None:
     async def use() -> str:

@@ -1,6 +1,5 @@
 """The cluster on which the procedures of the guides run, and the checks that end each procedure."""
 
-import os
 import random
 import re
 import shutil
@@ -37,17 +36,13 @@ JOBS_COUNT = 100
 EVICTED_SHARE_MAX = 0.05
 """A full node evicts a few keys whenever its buffers grow. A lost shard is a far larger share."""
 
-SAMPLE_SEED = os.environ.get("PYCLUSTER_RUNBOOK_SEED", "273")
-"""The default spreads the sample over the guides. `all` selects every runbook."""
-SAMPLE_SHARE = 1 / 4
+SAMPLE_SHARE = 1 / 10
 
 
 def sampled(test: Test) -> Test:
-    """Mark a runbook as `extended`, unless it is in the seeded sample."""
+    """Give a runbook a long timeout, and run it in CI only if it is in the seeded sample."""
     test = pytest.mark.timeout(900)(test)
-    if SAMPLE_SEED != "all" and random.Random(f"{SAMPLE_SEED} {test.__name__}").random() >= SAMPLE_SHARE:
-        test = pytest.mark.extended("the runbooks of the seeded sample")(test)
-    return test
+    return pytest.mark.sample(share=SAMPLE_SHARE)(test)
 
 
 class Runbook:

@@ -6,6 +6,7 @@ import subprocess
 import attrs
 import pytest
 from support.command_line import pycluster
+from support.tiers import RUN_ALL
 
 from pycluster.chaos.matrix.cells import Result, Status
 from pycluster.chaos.matrix.database import postgres_problem
@@ -44,7 +45,8 @@ def _run_cell(cell: str) -> Result:
 def test_seeded_sample_of_events_violates_no_invariant() -> None:
     events = [name for name, event in EVENTS.items() if not event.profile.is_full_cache]
     sampled = ",".join(name for name in events if name not in CLIENT_LIMIT_EVENTS)
-    assert _run_matrix("--events", sampled, "--sample", "3", "--seed", "66") >= len(WORKLOADS)
+    count = "3" if RUN_ALL else "1"
+    assert _run_matrix("--events", sampled, "--sample", count, "--seed", "66") >= len(WORKLOADS)
 
 
 @pytest.mark.extended
@@ -58,11 +60,13 @@ def test_single_host_survives_a_crash_and_a_full_cache() -> None:
     assert _run_matrix("--single-host", "--events", "crash-primary+supervisor,full-cache") > 100
 
 
+@pytest.mark.extended("resident_memory_stays_near_the_limit_while_contents_change in the engine's tests")
 @pytest.mark.timeout(600)
 def test_resident_memory_stays_near_maxmemory_when_value_sizes_shift() -> None:
     assert _run_matrix("--single-host", "--workloads", "counters", "--events", "shift-sizes") >= 6
 
 
+@pytest.mark.extended("test_promotion_after_a_full_sync_keeps_every_key")
 @pytest.mark.timeout(600)
 def test_cache_that_fits_only_when_compressed_keeps_every_key() -> None:
     events = "compressed-crash-primary+replica,compressed-backup"
@@ -88,6 +92,7 @@ def test_full_sync_adds_little_memory_to_a_full_cache() -> None:
     assert _run_matrix("--cell", "memory/cache/memory-resync") == 1
 
 
+@pytest.mark.extended("test_follower_faults.py, test_follower_migrations.py and test_freshness_protocol.py")
 @needs_postgres
 @pytest.mark.timeout(600)
 def test_followed_rows_stay_fresh_through_faults_of_the_follower_and_the_database() -> None:
@@ -95,6 +100,7 @@ def test_followed_rows_stay_fresh_through_faults_of_the_follower_and_the_databas
     assert _run_matrix("--single-host", "--workloads", "postgres", "--ports", "node", "--events", events) == 4
 
 
+@pytest.mark.extended("test_calls_run_their_loader_once_the_lease_is_older_than_max_lag")
 @needs_postgres
 def test_followed_rows_are_stale_if_leases_do_not_expire(monkeypatch: pytest.MonkeyPatch) -> None:
     """The control: readers accept a lease of any age, so a suspended follower must cause a violation."""

@@ -54,6 +54,7 @@ def release(lan: Lan, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rele
         yield empty
 
 
+@pytest.mark.extended("test_newest_host_is_unready_until_the_replicas_and_voters_are_restored")
 def test_pod_with_an_empty_volume_is_ready_only_once_it_has_replaced_its_host(release: Release) -> None:
     install(release, AUTO, "rbac.readNodeZone=true")
     assert {host.zone for host in release.cluster_map().hosts} == {"zone-0", "zone-1", "zone-2"}

@@ -58,7 +58,7 @@ def _killed(_lan: Lan, host: Host) -> Iterator[None]:
     [
         _cut_off,
         pytest.param(_outbound_dropped, marks=pytest.mark.extended("the same test with _cut_off")),
-        _killed,
+        pytest.param(_killed, marks=pytest.mark.extended("the same test with _cut_off")),
     ],
 )
 def test_writes_resume_on_other_hosts_when_a_host_is_lost(

@@ -91,6 +91,7 @@ def start_shards_on_two_hosts(hosts: tuple[Host, ...], *up_args: str) -> tuple[t
     return source, target
 
 
+@pytest.mark.extended("test_migration_loses_nothing_when_source_or_target_is_killed")
 def test_cross_host_migration_keeps_all_keys_when_the_target_host_is_lost(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:

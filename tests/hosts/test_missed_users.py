@@ -2,6 +2,7 @@
 
 import socket
 
+import pytest
 from hosts.machines import PORT, Host, wait_for_replicas
 from support.advice import wait_for_report, wait_until_resolved
 from support.waiting import WAIT_TIMEOUT_S, wait_until
@@ -76,6 +77,7 @@ def _has_caught_up(unchanged: Session, revoked: list[Session]) -> bool:
     return has_data
 
 
+@pytest.mark.extended("test_pending_change_yields_to_a_missed_change")
 def test_start_commits_a_changed_password_unless_it_conflicts_with_a_missed_change(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:

@@ -101,6 +101,7 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
         assert int(plain_client(host).get("plain")) >= writer.acknowledged["plain"]
 
 
+@pytest.mark.extended("test_redis_py_discovers_the_primary_before_and_after_failover")
 @pytest.mark.usefixtures("outside")
 def test_every_host_answers_sentinel_queries(cluster_hosts: tuple[Host, ...]) -> None:
     addresses = {host.machine.address for host in cluster_hosts}

@@ -4,6 +4,7 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
+import pytest
 import redis
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
@@ -19,6 +20,7 @@ VALUE_BYTES, VALUES = 1_000_000, 40
 """More data than the socket buffers hold for a replica that is not reading."""
 
 
+@pytest.mark.extended("the simulated scenarios host_is_restored and coordinator_restarts_while_a_node_loads")
 def test_cluster_survives_a_stale_host_rejoining_and_a_full_power_loss(
     hosts: tuple[Host, ...],
 ) -> None:

@@ -77,6 +77,7 @@ def test_recovery_resumes_after_the_hosts_were_removed(runbook: Runbook, *, is_r
     assert "nothing to recover" in runbook.run(second, recover, status=2)
 
 
+@pytest.mark.extended("test_loss_depends_on_the_remaining_replica")
 def test_slots_of_a_replica_that_restarted_empty_are_restored(runbook: Runbook) -> None:
     first, second, *_ = runbook.hosts
     first.up("--nodes", "1", "--replicas", "0")
@@ -220,6 +221,7 @@ def test_host_without_sharded_nodes_recreates_shards_that_acknowledge_writes(run
             assert connect(second.machine.address, port).get("key") == str(port)
 
 
+@pytest.mark.extended("test_replica_with_only_its_files_is_not_promoted_without_its_primary")
 @pytest.mark.parametrize("is_lost", [False, pytest.param(True, marks=pytest.mark.extended)])
 def test_replica_with_only_its_files_waits_for_the_host_of_its_primary(
     runbook: Runbook, *, is_lost: bool

@@ -17,6 +17,7 @@ from pycluster.chaos.namespaces import Lan
 WITNESS_MIB_MAX = 40
 
 
+@pytest.mark.extended("test_status_and_top_report_a_host_with_an_outage_as_down")
 def test_loss_of_the_only_voter_leaves_the_cluster_read_only(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up("--nodes", "2", "--replicas", "0")

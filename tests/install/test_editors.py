@@ -36,6 +36,7 @@ def test_modules_are_imported_from_the_tracked_files(tmp_path: Path) -> None:
         assert _run_python("-c", program, f"pycluster.{module}", cwd=tmp_path) == f"{CHECKOUT / file}\n"
 
 
+@pytest.mark.extended("test_script_outside_the_checkout_gets_types")
 def test_pyright_resolves_imports_in_the_checkout() -> None:
     _run_python("-m", "pyright", "client/cluster.py", "node/server.py", "tests/conftest.py", cwd=CHECKOUT)
 

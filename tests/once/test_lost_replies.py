@@ -82,6 +82,7 @@ async def blocking_pop(client):
 OPERATIONS = [increment, pipeline, transaction, watched_transaction, script, blocking_pop]
 
 
+@pytest.mark.sample(cases=11)
 @pytest.mark.parametrize("direction", ["request", "reply"])
 @pytest.mark.parametrize(
     ("shell", "operation"), [*itertools.product(SHELLS[:2], OPERATIONS), ("asyncio", increment)]

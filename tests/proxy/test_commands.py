@@ -90,6 +90,7 @@ GENERATED = frozenset(name for group in GROUPS.values() for name in group) - NOT
 KEYSPACE_GROUPS = [name for name in GROUPS if name not in ("acl", "server", "sort", "transaction", "pubsub")]
 
 
+@pytest.mark.sample(cases=7)
 @pytest.mark.parametrize("group", KEYSPACE_GROUPS)
 def test_generated_sequences_match_valkey(pair: Pair, group: str) -> None:
     shrinking = ShrinkingLimit()

@@ -99,6 +99,7 @@ def test_restart_from_rdb_keeps_every_key(full: FullNode, tmp_path: Path, start:
     full.assert_fits(start(**OPTIONS, dir=str(tmp_path)))
 
 
+@pytest.mark.sample(cases=1)
 def test_restart_from_aof_keeps_every_key(full: FullNode, tmp_path: Path, start: StartPeer) -> None:
     shutil.copytree(full.primary.folder / "appendonlydir", tmp_path / "appendonlydir")
     full.assert_fits(start(**OPTIONS, **AOF_OPTIONS, dir=str(tmp_path)))

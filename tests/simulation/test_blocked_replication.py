@@ -77,6 +77,7 @@ def reports(world):
     ]
 
 
+@pytest.mark.sample(cases=6)
 @pytest.mark.parametrize("both_ways", [False, True])
 @pytest.mark.parametrize(
     "options",

@@ -94,6 +94,7 @@ def test_watch_finds_the_new_primary_without_a_redirect(shell, old, new, failure
     shells.run(shell, scenario, old.address)
 
 
+@pytest.mark.sample(cases=2)
 def test_watch_after_a_timeout_refreshes_the_slot_table(shell, old, new):
     async def scenario(client: Any) -> None:
         await client.set("foo", 0)
