@@ -111,8 +111,27 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
         with connect_endpoint("server" if url else "cluster", endpoint, protocol=2) as client:
             session = Session(client, None if node is None else Address(*node), broadcasts=port is None)
             _run_commands(session, command, is_raw=is_raw)
-    except (TransferError, ClusterError) as exc:
+    except TransferError as exc:
+        is_closed = any(each in str(exc) for each in ("closed by the server", "reset by peer", "Broken pipe"))
+        raise SupervisorError((is_closed and _client_limit_error(*endpoint[0][0])) or str(exc)) from exc
+    except ClusterError as exc:
         raise SupervisorError(str(exc)) from exc
+
+
+def _client_limit_error(host: str, port: int) -> str:
+    """Return the refusal of a full server, which the client's pipelined handshake loses; or empty."""
+    from pycluster.supervisor.connections.probe import Target, execute
+
+    try:
+        [reply] = execute(Target(host, port), [("PING",)])
+    except OSError:
+        return ""  # the caller reports the original error
+    is_full = "max number of clients" in str(reply)
+    return (
+        f"{host}:{port}: max number of clients reached; close connections or raise maxclients"
+        if is_full
+        else ""
+    )
 
 
 def _run_commands(session: "Session", command: tuple[str, ...], *, is_raw: bool) -> None:

@@ -55,6 +55,7 @@ from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.settings.settings import trial_engine
 from pycluster.supervisor.state.collector import query_nodes
 from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.state.queries import STATUS_QUERY
 from pycluster.supervisor.state.sample import locate_node
 from pycluster.supervisor.wording import join_truncated
 
@@ -79,7 +80,8 @@ def run_checks(
     files = read_cluster_files(host)
     findings, view = [*check_files(files, format_cmd)], files.newest_view
     if files.is_up and view:
-        return rank([*findings, *_check_running_cluster(host, query_cluster(host, view, format_cmd))])
+        cluster = inspect_cluster(query_cluster(host, view, format_cmd, STATUS_QUERY))
+        return rank([*findings, *_check_running_cluster(host, cluster)])
     if not files.is_up:
         findings.append(_unchecked_processes_finding(directory, config, format_cmd))
     if view:
@@ -109,7 +111,6 @@ def _unchecked_processes_finding(
 
 
 def _check_running_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
-    cluster = inspect_cluster(cluster)
     yield from check_cluster(host, cluster)
     yield from check_headroom(host.directory, cluster)
     yield from check_compression(cluster)

@@ -12,6 +12,7 @@ import attrs
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.view import ClusterView, NodeRecord
 from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.supervisor.connections.exchange import Query
 from pycluster.supervisor.diagnostics.cluster_checks import check_indexes, check_shards
 from pycluster.supervisor.diagnostics.context import CheckContext
 from pycluster.supervisor.diagnostics.duty_checks import check_backups, check_duties, check_followers
@@ -29,7 +30,8 @@ from pycluster.supervisor.report.report import ClusterReport
 from pycluster.supervisor.settings.cgroups import usable_cores_count
 from pycluster.supervisor.state.collector import query_nodes
 from pycluster.supervisor.state.host import HostState
-from pycluster.supervisor.state.queries import STATUS_QUERY
+from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.state.queries import HEALTH_QUERY
 from pycluster.supervisor.state.sample import locate_node
 
 _CAUSES_FIRST = (
@@ -47,7 +49,7 @@ def diagnose(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
         return [conclusive]
     if (view := host.view) is None:
         return [*check_files(read_cluster_files(host), format_cmd)]
-    return rank(check_cluster(host, query_cluster(host, view, format_cmd)))
+    return rank(check_cluster(host, query_cluster(host, view, format_cmd, HEALTH_QUERY)))
 
 
 def own_findings(host: HostState, report: ClusterReport) -> list[Finding]:
@@ -55,17 +57,19 @@ def own_findings(host: HostState, report: ClusterReport) -> list[Finding]:
     if host.view is None:
         raise SupervisorError("its bus.state cannot be read")
     local = [node for plan in host.config.nodes if (node := host.view.get(plan.node_id))]
-    cluster = _query(host, host.view, local, host.format_cmd)
+    cluster = _query(host, host.view, local, host.format_cmd, HEALTH_QUERY)
     findings = (each for each in _check_own_host(host, cluster, None) if not each.is_note)
     return [*check_exits(cluster, report), *findings]
 
 
-def query_cluster(host: HostState, view: ClusterView, format_cmd: CommandFormatter) -> CheckContext:
+def query_cluster(
+    host: HostState, view: ClusterView, format_cmd: CommandFormatter, query: Query[NodeInfo]
+) -> CheckContext:
     """Query the supervisor, the other hosts and all nodes concurrently, because each may hang. Blocks."""
     with ThreadPoolExecutor() as pool:
         pool.submit(lambda: host.report)
         status = pool.submit(lambda: host.cluster_status)
-        return attrs.evolve(_query(host, view, view.nodes, format_cmd), bus=status.result())
+        return attrs.evolve(_query(host, view, view.nodes, format_cmd, query), bus=status.result())
 
 
 def check_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
@@ -111,9 +115,13 @@ def outage_warnings(host: HostState) -> list[str]:
 
 
 def _query(
-    host: HostState, view: ClusterView, nodes: Iterable[NodeRecord], format_cmd: CommandFormatter
+    host: HostState,
+    view: ClusterView,
+    nodes: Iterable[NodeRecord],
+    format_cmd: CommandFormatter,
+    query: Query[NodeInfo],
 ) -> CheckContext:
-    answers = query_nodes((locate_node(host.config, each, each.plain_port) for each in nodes), STATUS_QUERY)
+    answers = query_nodes((locate_node(host.config, each, each.plain_port) for each in nodes), query)
     return CheckContext(
         config=host.config,
         view=view,

@@ -9,6 +9,7 @@ from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.state.node_info import ClusterNodesEntry, Histogram, LatencySpike, NodeInfo
 
 CLUSTER_INFO, CLUSTER_NODES = ("CLUSTER", "INFO"), ("CLUSTER", "NODES")
+_MY_ID = ("CLUSTER", "MYID")
 FULL_INFO = ("INFO", "all")
 STATUS_INFO = (
     *("INFO", "server", "clients", "memory", "replication", "persistence"),
@@ -51,7 +52,7 @@ def _parse_status(replies: Replies) -> NodeInfo:
         roles = [*map(_parse_cluster_nodes_line, split_lines(str(replies[CLUSTER_NODES])))]
     else:
         # A node behind a plain port knows only itself and its primary's port.
-        node_id, port = node.info["node_id"], node.number("master_port")
+        node_id, port = str(replies.get(_MY_ID) or node.info["node_id"]), node.number("master_port")
         roles = [
             ClusterNodesEntry(node_id=node_id, role=node.role, flags=frozenset({"myself"}), primary_port=port)
         ]
@@ -64,6 +65,8 @@ def _parse_status(replies: Replies) -> NodeInfo:
 
 STATUS_QUERY = Query((CLUSTER_INFO, CLUSTER_NODES, STATUS_INFO), _parse_status)
 """A node's health and its view of the cluster, for the supervisor, `status` and `doctor`."""
+HEALTH_QUERY = Query((_MY_ID, STATUS_INFO), _parse_status)
+"""Like `STATUS_QUERY`, but without the view, whose size grows with the cluster."""
 ACTIVITY_QUERY = Query((FULL_INFO, _HISTOGRAMS, CLUSTER_INFO), _parse_stats)
 """A node's counters, for `top` and the console."""
 METRICS_QUERY = Query(

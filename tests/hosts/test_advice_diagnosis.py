@@ -5,7 +5,6 @@ The tests share one cluster, which is healthy again after each of them.
 
 import json
 import os
-import random
 import signal
 import socket
 import subprocess
@@ -21,7 +20,7 @@ import pytest
 import redis
 from hosts.diagnosis import METRICS_PORT, DiagnosedCluster
 from hosts.machines import BUS_PORT, PORT, Host, blocked_replication, connect
-from hosts.runbook import CACHE_PORT, REDIS_PORT, SAMPLE_SEED, Test
+from hosts.runbook import CACHE_PORT, REDIS_PORT
 from support.advice import follow_advice
 from support.command_line import CommandLine
 from support.machine_memory import RESERVE_MIB, MachineMemory
@@ -32,17 +31,10 @@ from pycluster.chaos.disks import fill_disk
 from pycluster.chaos.namespaces import Lan, run_ip_commands
 from pycluster.supervisor.processes.process import kill_all
 
-SAMPLE_SHARE = 1 / 5
 SILENT, FIREWALL, RECOVER = "not responding", "firewall", "recover --lost"
 
 pytestmark = pytest.mark.timeout(600)
-
-
-def row(test: Test) -> Test:
-    """Mark a test as `extended`, unless it is in the seeded sample."""
-    if SAMPLE_SEED != "all" and random.Random(f"{SAMPLE_SEED} {test.__name__}").random() >= SAMPLE_SHARE:
-        test = pytest.mark.extended("the causes of the seeded sample")(test)
-    return test
+row = pytest.mark.sample(share=1 / 10)
 
 
 @pytest.fixture(scope="module")
@@ -113,6 +105,10 @@ def fetch(host: Host, path: str) -> str:
 def test_maxclients_is_reached(cluster: DiagnosedCluster, port: int) -> None:
     cluster.faulty.cli.succeed("config", "set", "maxclients", "20")
     with leaked_connections(cluster.faulty, port):
+        url = f"redis://{cluster.faulty.machine.address}:{port}"
+        assert "max number of clients" in cluster.faulty.cli.shell(
+            f"pycluster cli --url {url} PING", status=1
+        )
         cluster.apply(cluster.expect(rf"client-limit .*maxclients \(20\); new clients of port {port}"))
         cluster.expect_healthy()
     cluster.faulty.cli.succeed("config", "set", "maxclients", "10000")
@@ -282,7 +278,7 @@ def test_certificate_has_expired(cluster: DiagnosedCluster) -> None:
 
 
 @row
-def test_secret_is_wrong(cluster: DiagnosedCluster) -> None:
+def test_host_has_a_wrong_secret(cluster: DiagnosedCluster) -> None:
     cli = cluster.faulty.cli
 
     def restart_with(secret: str) -> None:
