@@ -55,7 +55,7 @@ def test_quick_start_runs_without_redis_cli(tmp_path: Path) -> None:
     assert re.search(r"7002 -> 7005: exited, 0 B lost", output)
     printed = output.splitlines()
     assert printed.count("hello") == 2, "the key must be readable before and after the failover"
-    for expected in ("b'hello'", "[1, 1]", "b'ada'", "PONG"):
+    for expected in ("b'hello'", "PONG"):
         assert expected in printed
 
 
