@@ -121,12 +121,13 @@ class Channel:
             ProtocolError: the data is not valid RESP.
             ConnectionLostError: the push message queue is full.
         """
+        parser = self._parser
         try:
-            reply = self._parser.next_reply(binary)
+            reply = parser.gets(parser.decodes and not binary)
             while type(reply) is _PUSH_TYPE:
                 if self._pushes is not None:
                     self._queue_push(self._pushes, reply)
-                reply = self._parser.next_reply(binary)
+                reply = parser.next_reply(binary)
         except _PARSER_ERRORS as exc:
             raise self._protocol_error(exc) from exc
         return reply
@@ -148,7 +149,7 @@ class Channel:
             True once all replies have been read. Raises the same errors as :meth:`next_reply`, leaving
             earlier replies in the list.
         """
-        if 1 in binary:
+        if self._parser.decodes and 1 in binary:
             for position in range(len(replies), len(binary)):
                 if (reply := self.next_reply(bool(binary[position]))) is INCOMPLETE:
                     return False

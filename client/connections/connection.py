@@ -24,7 +24,8 @@ from pycluster.client.errors import (
 )
 from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions
-from pycluster.client.protocol.accelerator.pure.sockets import BlockingRecv, load_blocking_recv
+from pycluster.client.protocol import accelerator
+from pycluster.client.protocol.accelerator.pure.sockets import BlockingRecv
 from pycluster.client.protocol.blocking_commands import FOREVER_MS
 from pycluster.client.protocol.resp import INCOMPLETE, Argument, pack
 from pycluster.client.unix_sockets import own_address
@@ -47,15 +48,22 @@ class Connection(Channel):
     On Linux, the socket is in blocking mode, and the kernel enforces the receive timeout (``SO_RCVTIMEO``).
     Python's socket timeouts would add a `poll` before every send and receive, which costs a fifth of a
     command's latency.
+
+    Attributes:
+        direct_descriptor: The socket's descriptor if the accelerator may use it directly, or else -1.
     """
 
-    __slots__ = ("_blocking_recv", "_recv_timeout_ms")
+    __slots__ = ("_blocking_recv", "_recv_timeout_ms", "direct_descriptor")
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         super().__init__(sock, address, options)
         # gevent sockets ignore SO_RCVTIMEO and would block forever.
-        recv = load_blocking_recv() if CAN_MIX_BLOCKING_CALLS and not is_gevent_patched() else None
+        recv = (
+            accelerator.load_blocking_recv() if CAN_MIX_BLOCKING_CALLS and not is_gevent_patched() else None
+        )
         self._blocking_recv = recv if recv is None or sock is self.raw_socket else partial(_recv_tls, recv)
+        is_direct = recv is not None and sock is self.raw_socket and options.timeout_ms >= RECV_TIMEOUT_MS
+        self.direct_descriptor = sock.fileno() if is_direct else -1
         if recv is None:
             self._recv_timeout_ms = FOREVER_MS
             sock.settimeout(0.0)
@@ -116,6 +124,10 @@ class Connection(Channel):
             sock.close()
             raise
         return connection
+
+    def close(self) -> None:
+        self.direct_descriptor = -1  # another file may get the same number
+        super().close()
 
     def _handshake(self, options: ClientOptions, deadline_ms: int) -> None:
         steps = handshake_steps(options, self.address, own_address(self._socket))

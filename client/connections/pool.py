@@ -32,6 +32,8 @@ class ConnectionPool:
         self._entries: PoolEntries[Connection] = PoolEntries(options.pool_size_max, self._freed.set)
         self._closed = False
         self._broken = False  # a connection has failed since the last connect
+        # With these and `_closed`, `accelerator.send_direct` borrows entries without running Python code.
+        self.free_entries, self.needs_wakeup = self._entries._free, self._freed._gate.locked
 
     def acquire(self, borrowed: Borrowed, *, now_ms: int, deadline_ms: int) -> Connection:
         """Check out a connection for exclusive use.

@@ -37,10 +37,11 @@ from pycluster.client.executors.async_connections import AsyncConnections, timeo
 from pycluster.client.executors.async_exchange import AsyncRoundTrip, run_round_trips
 from pycluster.client.forks import after_fork
 from pycluster.client.options import ClientOptions
+from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import PackedRead, Part, Request
-from pycluster.client.protocol.resp import UNANSWERED, Argument, pack
+from pycluster.client.protocol.resp import UNANSWERED, Argument
 from pycluster.client.protocol.tokens import TokenSession
 from pycluster.client.routing.batch import Batch
 from pycluster.client.routing.batch_items import Attempt
@@ -112,7 +113,7 @@ class AsyncExecutor:
             timeout_ms: The total time allowed for the command.
             retries_max: The maximum number of retries, or None for the client's default.
         """
-        payload = pack(request.args)
+        payload = accelerator.pack_command(request.args)
         tokens, session = self.options.tokens, None
         if ((request.access is WRITE or request.use_token) and request.needs_token()) or (
             tokens.covers_overwrites and self.router.slots.loaded and request.is_overwrite()
@@ -286,7 +287,7 @@ class AsyncExecutor:
             if type(request) is PackedRead:
                 payload, address = request.payload, router.slots.primary(request.slot)
             elif request.is_repeatable_without_token(self.options.tokens.covers_overwrites):
-                payload, address = pack(request.args), router.address_for_request(request)
+                payload, address = accelerator.pack_command(request.args), router.address_for_request(request)
             else:
                 return None
             if (

@@ -23,10 +23,11 @@ from pycluster.client.executors.exchange import RoundTrip, run_round_trips
 from pycluster.client.executors.scatter import scatter_gather
 from pycluster.client.forks import after_fork
 from pycluster.client.options import ClientOptions
+from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import WRITE, Access
 from pycluster.client.protocol.request import Part, Request
-from pycluster.client.protocol.resp import Argument, pack
+from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
 from pycluster.client.routing.batch_items import Attempt
 from pycluster.client.routing.redirects import attempt_deadline_ms
@@ -89,7 +90,7 @@ class Executor:
             timeout_ms: The total time allowed for the command.
             retries_max: The maximum number of retries, or None for the client's default.
         """
-        payload = pack(request.args)
+        payload = accelerator.pack_command(request.args)
         now_ms = clock.monotonic_ms()
         deadline_ms = attempt_end_ms = now_ms + timeout_ms
         router, tokens, session = self.router, self.options.tokens, None

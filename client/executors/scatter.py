@@ -12,8 +12,9 @@ from pycluster.client.address import Address
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError, ResponseError
+from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.request import PackedRead, Request
-from pycluster.client.protocol.resp import UNANSWERED, pack
+from pycluster.client.protocol.resp import UNANSWERED
 from pycluster.client.routing.router import Router
 
 
@@ -38,7 +39,7 @@ def scatter_gather(
         if type(request) is PackedRead:
             payload, address = request.payload, router.slots.primary(request.slot)
         else:
-            payload, address = pack(request.args), router.address_for_request(request)
+            payload, address = accelerator.pack_command(request.args), router.address_for_request(request)
             if not request.is_repeatable_without_token(router.options.tokens.covers_overwrites):
                 address = None
         if address is None or address in unresponsive or (pool := pools.get(address)) is None:

@@ -15,7 +15,7 @@ import attrs
 from pycluster.client.errors import ResponseError
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import WRITE, Access
-from pycluster.client.protocol.request import Request, SplitParts
+from pycluster.client.protocol.request import KeyReads, Request, SplitParts
 
 
 @attrs.define(eq=False)
@@ -53,6 +53,14 @@ class FanOut:
         )
         token_count = len(commands) if operation.access is WRITE else 0
         return cls(commands, lambda index: parts[index].request, token_count, operation.access)
+
+    @classmethod
+    def from_key_reads(cls, reads: KeyReads, *, decodes: bool, reads_from_replicas: bool) -> FanOut:
+        """Encode the reads for a client with these settings. Raises the same errors as ``resp.pack``."""
+        # With READ, a batch need not inspect each request for a token, but it could choose a replica.
+        access = Access.IDEMPOTENT if reads_from_replicas else Access.READ
+        commands = accelerator.pack_each("GET", reads.keys)
+        return cls(commands, reads.__getitem__, 0, access, range(len(commands)) if decodes else ())
 
     def access_at(self, position: int) -> Access:
         """Return whether a command writes and is safe to retry."""

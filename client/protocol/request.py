@@ -19,7 +19,7 @@ from pycluster.client.address import Address
 from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import OVERWRITING_COMMANDS, WRITE, Access, command_name
-from pycluster.client.protocol.resp import Argument, encode, pack
+from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.slots import key_slot
 
 R = TypeVar("R")
@@ -158,8 +158,27 @@ class PackedRead(Request[Any]):
 def packed_read(*args: Argument) -> PackedRead:
     """Build a :class:`PackedRead` whose reply keeps its strings as bytes. Raises the errors of ``pack``."""
     read = PackedRead(args, args[1], Access.IDEMPOTENT, None, True)
-    read.payload, read.slot = pack(args), key_slot(encode(args[1]))
+    read.payload, read.slot = accelerator.pack_command(args), key_slot(encode(args[1]))
     return read
+
+
+@attrs.define(eq=False)
+class KeyReads(Sequence[Request[Any]]):
+    """One GET for each key, from its primary and with a binary reply. The requests are built lazily."""
+
+    keys: list[str]
+
+    @overload
+    def __getitem__(self, index: int) -> Request[Any]: ...
+    @overload
+    def __getitem__(self, index: slice) -> KeyReads: ...
+    def __getitem__(self, index: int | slice) -> Request[Any] | KeyReads:
+        if isinstance(index, slice):
+            return KeyReads(self.keys[index])
+        return Request(("GET", self.keys[index]), self.keys[index], Access.IDEMPOTENT, None, True)
+
+    def __len__(self) -> int:
+        return len(self.keys)
 
 
 @attrs.define(eq=False)

@@ -102,7 +102,7 @@ class Batch:
     _order: RetryOrder = attrs.field(factory=RetryOrder, init=False)
 
     def add_attempted(self, attempt: Attempt, *, timeout_ms: int, now_ms: int) -> BatchItem:
-        """Add the batch's only command, whose first attempt took place outside a batch."""
+        """Add a command that was first sent outside a batch. With a token, it must be the only command."""
         (item,) = self.add([Part(attempt.request)])
         self._has_started = True
         if attempt.session is not None:

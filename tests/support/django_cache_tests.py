@@ -12,6 +12,9 @@ from pathlib import Path
 from packages.memcached_server import MemcachedCluster, memcached
 from proxy.clusters import ProxiedCluster, proxied_cluster
 
+from pycluster.supervisor.testing.local_cluster import LocalCluster
+
+CLUSTER_URL_VARIABLE = "CLUSTER_URL_UNDER_TEST"
 LOCATION_VARIABLE = "MEMCACHED_PLACE"
 REDIS_URL_VARIABLE = "REDIS_URL_UNDER_TEST"
 KILL_INTERVAL_S = 2.0
@@ -43,6 +46,9 @@ def _server(name: str) -> Iterator[dict[str, str]]:
     if name == "memcached":
         with memcached() as port:
             yield {LOCATION_VARIABLE: f"127.0.0.1:{port}"}
+    elif name == "backend":
+        with LocalCluster(nodes=3, replicas=0) as local:
+            yield {CLUSTER_URL_VARIABLE: local.url}
     elif name == "proxy":
         settings = {"consistency": "acknowledged"}
         with proxied_cluster(nodes=6, replicas=1, settings=settings) as proxied, _killing_primaries(proxied):
@@ -81,7 +87,10 @@ def main(suite: str, name: str = "pycluster") -> int:
     """Run the tests of a Django source distribution and return the exit status."""
     backends = [*BACKENDS, "RedisCache"] if name == "proxy" else BACKENDS
     command = [sys.executable, str(Path(suite) / "tests/runtests.py"), "--settings", __spec__.name]
-    command += ["--parallel", "1", *(f"cache.tests.{backend}Tests" for backend in backends)]
+    labels = [f"cache.tests.{backend}Tests" for backend in backends]
+    if name == "backend":  # the first label installs the app with the models
+        labels = ["cache.tests.DummyCacheTests.test_simple", "support.django_backend_suite"]
+    command += ["--parallel", "1", *labels]
     with _server(name) as addresses:
         return subprocess.run(command, env={**os.environ, **addresses}, check=False).returncode
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
 from pycluster.client.cluster import Cluster
-from pycluster.client.errors import UsageError
+from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.events import StaleHit
 from pycluster.client.patterns.cache.batch_load import BatchLoad
 from pycluster.client.patterns.cache.cached_function import (
@@ -38,6 +38,7 @@ from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps
+from pycluster.client.patterns.values.envelope import parse_if_tagged
 from pycluster.client.patterns.values.serializers import (
     JSON,
     NATIVE_TYPES_BY_SERIALIZER,
@@ -75,9 +76,13 @@ class Cached(DecoratedFunction, Generic[P, R]):
                 if process_loads:
                     check_plain_read(key)
                 return local_value  # type: ignore[no-any-return]
-        loader = functools.partial(self._cached.function, *call_args, **kwargs)
-        request = self._cached.request_for(call_args, kwargs)
-        result: R = self._cache.fetch(request, loader)
+        cache, site = self._cache, self._cached
+        request = site.request_for(call_args, kwargs)
+        result: R
+        if cache.enabled and cache.near is None and cache._verifier is None:
+            result = cache._fetch_remote(request, site.function, call_args, kwargs)
+        else:
+            result = cache.fetch(request, functools.partial(site.function, *call_args, **kwargs))
         return result
 
     def refresh(self, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -309,13 +314,13 @@ class Cache:
             return self._driver.run(steps, loader, self._read_through.budget)
         near = self.near
         if near is None or wanted.databases:
-            return self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
+            return self._fetch_remote(wanted, loader)
         if (local_value := near.lookup(wanted.key, wanted.tags.variant)) is not MISSING:
             self.counts.hits += 1
             if process_loads:
                 check_plain_read(wanted.key)
             return local_value
-        value = self._driver.run(self._read_through.fetch(wanted), loader, self._read_through.budget)
+        value = self._fetch_remote(wanted, loader)
         if near.is_hot(wanted.key) and not self._driver.client.breaker.is_open:
             near.remember(
                 [wanted.key, *wanted.tags.keys],
@@ -323,6 +328,44 @@ class Cache:
                 variant=wanted.tags.variant,
             )
         return value
+
+    def _fetch_remote(
+        self,
+        request: CacheRequest,
+        loader: Callable[..., Any],
+        args: tuple[Any, ...] = (),
+        kwargs: Mapping[str, Any] | None = None,
+    ) -> Any:
+        """Read through the cluster. The first read is sent directly, so that a plain hit needs no steps."""
+        read_through = self._read_through
+        first = read_through.plan_first_read(request)
+        if first is not None:
+            driver, reads = self._driver, read_through.shared_reads.uncounted
+            tags = first.request.tags
+            reads.append(None)
+            try:
+                if driver.direct is not None and (
+                    replies := driver.direct.send([first.args, *tags.read_args], read_through.may_bypass)
+                ):
+                    first.raw, first.versions = replies.pop(0), replies
+                elif tags.read_commands:
+                    first.raw, *first.versions = driver.client.run_each(
+                        [first.command(), *tags.read_commands], read_through.budget
+                    )
+                else:
+                    first.raw = driver.client.run(first.command(), read_through.budget)
+            except ClusterError as exc:
+                first.raw = exc
+            except BaseException:
+                read_through.grants.withdraw_lock(first.lock or b"")
+                raise
+            finally:
+                reads.pop()
+            if (value := read_through.decode_plain_hit(first)) is not MISSING:
+                return value
+        if args or kwargs:
+            loader = functools.partial(loader, *args, **(kwargs or {}))
+        return self._driver.run(read_through.fetch(request, first=first), loader, read_through.budget)
 
     def run(self, steps: Steps[R], loader: Callable[[], Any] | None = None) -> R:
         """Run the steps of a pattern that is built on this cache."""
@@ -348,8 +391,15 @@ class Cache:
         """
         if not self.enabled:
             return default
-        steps = self.store.get(key, default)
-        return self._driver.run(self._outage.run_with_fallback(self.prefix + key, steps, lambda _: default))
+        full_key, driver = self.prefix + key, self._driver
+        check_plain_read(full_key)
+        raw = driver.send(("GET", full_key), self._outage.mode == "allow")
+        if raw is None:
+            return default
+        if (entry := parse_if_tagged(raw, b"")) is not None and not entry.flags:
+            return self.store.values.decode(entry)
+        steps = self.store.resolve(key, raw, default)
+        return driver.run(self._outage.run_with_fallback(full_key, steps, lambda _: default))
 
     def set(self, key: str, value: Any, ttl: Duration, *, tags: Iterable[str] = ()) -> None:
         """Store ``value`` under ``key``. Raises SerializationError if it cannot be serialized."""

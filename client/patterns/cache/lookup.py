@@ -35,7 +35,14 @@ from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.near.state import Decode
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.outages import is_available, record_failure
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request
+from pycluster.client.patterns.steps.steps import (
+    UNPIPELINED_COMMANDS_MAX,
+    Send,
+    SendAll,
+    Steps,
+    idempotent_request,
+    read_request,
+)
 from pycluster.client.patterns.values.envelope import (
     FLAG_ERROR,
     FLAG_MULTIPART,
@@ -52,7 +59,7 @@ from pycluster.client.patterns.values.envelope import (
 from pycluster.client.patterns.values.serializers import BYTES_SERIALIZER_CODE
 from pycluster.client.patterns.values.shapes import Shape, no_shape
 from pycluster.client.patterns.values.values import ValueCodec
-from pycluster.client.protocol.request import PackedRead, Request, packed_read
+from pycluster.client.protocol.request import KeyReads, PackedRead, Request, packed_read
 from pycluster.client.protocol.resp import encode
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, is_outage
 
@@ -130,6 +137,35 @@ def name_of_loader(loader: object) -> str:
 
 
 @attrs.define(eq=False)
+class KeyRead:
+    """One read of a key and its tags.
+
+    Attributes:
+        request: The request, with the checks of its dependencies.
+        lock: The load lock that the read offers, if any.
+        args: The command that reads the key.
+        started_at: For a call's first read, the logical time at which the call began.
+        raw: The reply to that command, or its error.
+        versions: The replies to the ``read_commands`` of the tags.
+    """
+
+    request: CacheRequest
+    lock: bytes | None
+    args: tuple[Any, ...]
+    started_at: int
+    raw: Any = None
+    versions: Sequence[Any] = ()
+
+    def command(self) -> Request[Any]:
+        """Return ``args`` as a request."""
+        if self.lock is not None:
+            return idempotent_request(self.args)
+        if self.request.command is None:
+            self.request.command = packed_read(*self.args)
+        return self.request.command
+
+
+@attrs.define(eq=False)
 class ReadResult:
     """The result of reading a key: a usable value, a load lock, unusable data to be replaced, or nothing.
 
@@ -181,7 +217,7 @@ class Lookup:
     ) -> None:
         if outage not in get_args(CacheOutage):
             raise UsageError(f"invalid outage {outage!r}; expected one of {', '.join(get_args(CacheOutage))}")
-        self.values, self._breaker, self._may_bypass = values, breaker, outage == "allow"
+        self.values, self._breaker, self.may_bypass = values, breaker, outage == "allow"
         self._now_ms, self.monotonic_ms = now_ms, monotonic_ms
         self.grants = LockGrants(monotonic_ms)
         self._listings: dict[str, bytes] = {}
@@ -189,7 +225,7 @@ class Lookup:
     @property
     def budget(self) -> RetryBudget | None:
         """The fail-fast limits for commands, or None if the loader is no substitute for a failed read."""
-        return self._breaker.budget if self._may_bypass else None
+        return self._breaker.budget if self.may_bypass else None
 
     def near_cache_decoder(self, request: CacheRequest) -> Decode:
         """Return the function with which a near cache decodes the value from its key and its tag keys."""
@@ -291,19 +327,22 @@ class Lookup:
         checks = () if is_unknown else plan_checks(list(schemas.resolve(request.dependencies, resolution)))
         return attrs.evolve(request, tags=attrs.evolve(tags, checks=checks), resolution=resolution)
 
-    def try_read(self, request: CacheRequest, locking: bool = False) -> Steps[ReadResult | None]:
+    def try_read(
+        self, request: CacheRequest, locking: bool = False, first: KeyRead | None = None
+    ) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cluster is unavailable, or the dependencies cannot be checked.
 
         With ``locking``, a server that supports GETORLOCK stores a load lock if the key is missing.
+        With ``first``, the commands have already been sent.
         """
         if request.databases:
             if not request.tags.checks and not request.tags.listing:
                 return None
             locking = False  # the same round trip may show that the cache must be bypassed
-        if self._breaker.is_open and not (yield from self.is_available(request.key)):
+        if first is None and self._breaker.is_open and not (yield from self.is_available(request.key)):
             return None
         try:
-            return (yield from self._read(request, locking and self.grants.is_supported))
+            return (yield from self._read(request, locking, first=first))
         except ClusterError as exc:
             self.handle_read_error(exc, request.key)
             return None
@@ -312,25 +351,30 @@ class Lookup:
         """Return whether to read ``key``, or to bypass the cache because the circuit breaker is open."""
         if not self._breaker.is_open:
             return True
-        return (yield from is_available(self._breaker, key)) or not self._may_bypass
+        return (yield from is_available(self._breaker, key)) or not self.may_bypass
 
-    def _read(self, request: CacheRequest, locking: bool, may_wait: bool = True) -> Steps[ReadResult | None]:
-        """Read the key. Return None if the cache must not write to it."""
-        tags, lock = request.tags, None
-        command: Request[Any] | None = request.command
-        if locking:
+    def _plan_read(self, request: CacheRequest, locking: bool, started_at: int = 0) -> KeyRead:
+        if locking and self.grants.is_supported:
             lock = self.grants.offer_lock()
-            command = read_request("GETORLOCK", request.key, lock, GRANTED_LOCK_TTL_MS)
-        elif command is None:
-            command = request.command = packed_read("GET", request.key)
+            return KeyRead(request, lock, ("GETORLOCK", request.key, lock, GRANTED_LOCK_TTL_MS), started_at)
+        return KeyRead(request, None, ("GET", request.key), started_at)
+
+    def _read(
+        self, request: CacheRequest, locking: bool, may_wait: bool = True, first: KeyRead | None = None
+    ) -> Steps[ReadResult | None]:
+        """Read the key. Return None if the cache must not write to it."""
+        read = first or self._plan_read(request, locking)
+        tags, lock = request.tags, read.lock
         try:
-            if tags.read_commands or tags.listing:
-                raw, *versions = yield SendAll([command, *tags.read_commands], any_order=True)
-                if isinstance(raw, Exception):
-                    raise raw
-                tag_versions = tags.encode_versions(versions)
+            if first is not None:
+                raw, versions = first.raw, first.versions
+            elif tags.read_commands or tags.listing:
+                raw, *versions = yield SendAll([read.command(), *tags.read_commands], any_order=True)
             else:
-                raw, tag_versions = (yield Send(command)), tags.variant
+                raw, versions = (yield Send(read.command())), ()
+            if isinstance(raw, Exception):
+                raise raw
+            tag_versions = tags.encode_versions(versions)
         except BaseException as exc:
             if lock is None:
                 raise
@@ -365,9 +409,14 @@ class Lookup:
         return (yield from self._parse_stored_value(request, raw, tag_versions))
 
     def read_many(self, request: Sequence[CacheRequest]) -> Steps[list[ReadResult | None]]:
-        """Read several keys that share the same tags in one round trip, like :meth:`_read`."""
+        """Read several keys that have the same tags and no dependencies in one round trip."""
         tags = request[0].tags.read_commands
-        replies = yield SendAll([*tags, *(read_request("GET", one.key) for one in request)], any_order=True)
+        reads: Sequence[Request[Any]]
+        if len(tags) + len(request) > UNPIPELINED_COMMANDS_MAX:
+            reads = KeyReads(request[0].tags.keys + [one.key for one in request])
+        else:
+            reads = [*tags, *(read_request("GET", one.key) for one in request)]
+        replies = yield SendAll(reads, any_order=True)
         tag_versions = request[0].tags.encode_versions(replies[: len(tags)])
         seen: list[ReadResult | None] = []
         for one, raw in zip(request, replies[len(tags) :], strict=True):
@@ -377,7 +426,11 @@ class Lookup:
                 continue
             if isinstance(raw, Exception):
                 raise raw
-            seen.append((yield from self._parse_stored_value(one, raw, tag_versions)))
+            entry = None if raw is None else parse_if_tagged(raw, tag_versions)
+            if entry is not None and not entry.flags & _FLAGS_WITH_MORE_READS:
+                seen.append(ReadResult(raw, entry))
+            else:
+                seen.append((yield from self._parse_stored_value(one, raw, tag_versions)))
         return seen
 
     def _parse_stored_value(
@@ -450,7 +503,7 @@ class Lookup:
 
     def handle_read_error(self, error: ClusterError, key: str) -> None:
         """Like :meth:`handle_cluster_error`, for a read that may have missed an unwritten value."""
-        if not self._may_bypass and not isinstance(error, WrongTypeError):
+        if not self.may_bypass and not isinstance(error, WrongTypeError):
             raise error
         self.handle_cluster_error(error, key)
 

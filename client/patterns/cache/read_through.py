@@ -29,7 +29,7 @@ from pycluster.client.patterns.cache.load_locks import (
     holder_count,
     wakeup_key,
 )
-from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, ReadResult, Result
+from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, KeyRead, ReadResult, Result
 from pycluster.client.patterns.cache.passed_connections import are_unfollowed
 from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.policy import Policy
@@ -46,13 +46,28 @@ from pycluster.client.patterns.freshness.checks import are_current, is_in_transa
 from pycluster.client.patterns.freshness.loads import (
     Load,
     process_loads,
+    running_loads,
     warn_about_unfollowed_input,
 )
 from pycluster.client.patterns.freshness.recording import check_inner_call, discard_recordings
 from pycluster.client.patterns.freshness.rows import DependencySource
 from pycluster.client.patterns.freshness.tracker import TransactionState
-from pycluster.client.patterns.steps.steps import CallLoader, RunInBackground, Steps, WaitForEvent
-from pycluster.client.patterns.values.envelope import Entry, LoadLock
+from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.steps.steps import (
+    UNPIPELINED_COMMANDS_MAX,
+    CallLoader,
+    RunInBackground,
+    Steps,
+    WaitForEvent,
+)
+from pycluster.client.patterns.values.envelope import (
+    FLAG_COMPRESSED,
+    FLAG_TYPE_CONVERTED,
+    HEADER_BYTES,
+    Entry,
+    LoadLock,
+    parse_if_tagged,
+)
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.runtime import clock
@@ -61,6 +76,8 @@ log = logging.getLogger(__name__)
 
 BLOCKED_CONNECTIONS_MAX: Final = 8
 """Maximum number of connections that may block waiting for other processes."""
+_FLAGS_WITH_STEPS: Final = ~(FLAG_COMPRESSED | FLAG_TYPE_CONVERTED)
+_RANDOM_FRACTION_MAX: Final = 1 - 2**-53
 _SNAPSHOT: Final = TransactionState.SNAPSHOT  # an enum's attributes are slow to look up
 
 
@@ -114,7 +131,7 @@ class ReadThrough(LoadAndStore):
     ) -> None:
         super().__init__(values, breaker, now_ms, monotonic_ms, outage)
         self.flights, self.counts = InFlightLoads(event), CacheCounters()
-        self._shared_reads = SharedReads(event)
+        self.shared_reads = SharedReads(event)
         self._random_fraction, self._may_hold_connection = random_share, may_hold_connection
         self.load_locks = LoadLocks(wait_slice_s, blocked_max, random_share, now_ms)
         _caches.add(self)
@@ -122,18 +139,72 @@ class ReadThrough(LoadAndStore):
     def reset_after_fork(self) -> None:
         """Discard the parent's in-progress loads in a forked child."""
         self.flights.forget()
-        self._shared_reads.reset()
+        self.shared_reads.reset()
         self.grants.reset()
         self.load_locks.reset_after_fork()
+
+    def plan_first_read(self, request: CacheRequest) -> KeyRead | None:
+        """Return the read with which :meth:`fetch` would start, or None if other work must precede it."""
+        if (
+            process_loads
+            or self._breaker.is_open
+            or len((request.checked or request).tags.read_commands) >= UNPIPELINED_COMMANDS_MAX
+            or len(self.shared_reads.uncounted) >= shared_reads.UNSHARED_READS_MAX
+        ):
+            return None
+        started_at = self.flights.tick()
+        if not request.databases:
+            locking = request.guard is None and request.key not in self.flights
+            return self._plan_read(request, locking, started_at)
+        checked, passed = request.checked, request.passed_databases
+        if (
+            checked is None
+            or checked.is_superseded
+            or is_in_transaction(request.databases, _SNAPSHOT)
+            or not are_current(checked.tags.checks)
+            or (passed and are_unfollowed(passed, request.databases))
+            or (request.source is not None and request.source._tracker.may_use_other_database())
+        ):
+            return None
+        return self._plan_read(checked, False, started_at)
+
+    def decode_plain_hit(self, first: KeyRead) -> Any:
+        """Return a valid value that needs no further work, or ``MISSING``. Then pass ``first`` to `fetch`."""
+        request, raw = first.request, first.raw
+        if type(raw) is not bytes or process_loads or running_loads.get():
+            return MISSING
+        try:
+            versions = (
+                request.tags.encode_versions(first.versions) if first.versions else request.tags.variant
+            )
+            entry = parse_if_tagged(raw, versions)
+            if (
+                entry is None
+                or entry.flags & _FLAGS_WITH_STEPS
+                or request.policy.wants_refresh(entry, self._now_ms(), _RANDOM_FRACTION_MAX)
+            ):
+                return MISSING
+            if first.lock is not None:
+                self.grants.withdraw_lock(first.lock)
+            if entry.flags:
+                value = self.decode_value(entry, request)
+            else:
+                value = self.values.codec.loads(entry.code, raw[HEADER_BYTES + len(entry.tags) :])
+        except ClusterError:  # `fetch` encounters the same error, and handles it
+            return MISSING
+        self.counts.hits += 1
+        return value
 
     def fetch(
         self,
         request: CacheRequest,
         verify: Callable[[CacheRequest, ReadResult], Steps[Result | None]] | None = None,
+        first: KeyRead | None = None,
     ) -> Steps[Any]:
         """Return the value from the cache, or from the loader on a miss.
 
-        ``verify`` receives a hit, and may return another result for the caller.
+        ``verify`` receives a hit, and may return another result for the caller. ``first`` is the result of
+        :meth:`plan_first_read`, with its replies.
 
         Raises:
             LoadTimeoutError: timed out waiting for another caller to load the value.
@@ -143,7 +214,9 @@ class ReadThrough(LoadAndStore):
         started_at, guard = self.flights.tick(), request.guard
         if process_loads:
             check_inner_call(request.databases)
-        if request.databases:
+        if first is not None:
+            request, started_at = first.request, first.started_at
+        elif request.databases:
             if is_in_transaction(request.databases, _SNAPSHOT):
                 self.counts.without += 1
                 return (yield from self._load_alone(request))
@@ -159,8 +232,10 @@ class ReadThrough(LoadAndStore):
                 self.counts.without += 1
                 return (yield from self._load_and_confirm(request, request.source))
         # Request a lock only if there is no in-progress load to join, and no guard may rule out the load.
-        locking, reads = guard is None and request.key not in self.flights, self._shared_reads.uncounted
-        if len(reads) < shared_reads.UNSHARED_READS_MAX:
+        locking, reads = guard is None and request.key not in self.flights, self.shared_reads.uncounted
+        if first is not None:
+            seen = yield from self.try_read(request, first=first)
+        elif len(reads) < shared_reads.UNSHARED_READS_MAX:
             reads.append(None)
             try:
                 seen = yield from self.try_read(request, locking)
@@ -200,7 +275,7 @@ class ReadThrough(LoadAndStore):
         def read() -> Steps[ReadResult | None]:
             return self.try_read(request, request.guard is None and request.key not in self.flights)
 
-        return self._shared_reads.read((request.key, request.tags, request.databases), read)
+        return self.shared_reads.read((request.key, request.tags, request.databases), read)
 
     # Loading a missing value.
 

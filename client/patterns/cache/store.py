@@ -10,9 +10,8 @@ import attrs
 from pycluster.client.patterns.cache import unwritten
 from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.cache.tags import Tags, tags_of
-from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
-from pycluster.client.patterns.steps.steps import Send, Steps, read_request
+from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry, parse_envelope
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.runtime import clock
@@ -32,12 +31,8 @@ class Store:
     values: ValueCodec
     flights: InFlightLoads
 
-    def get(self, key: str, default: Any) -> Steps[Any]:
-        """Return the cached value or ``default``. Raises UnreadableValueError."""
-        check_plain_read(self.prefix + key)
-        raw = yield Send(read_request("GET", self.prefix + key))
-        if raw is None:
-            return default
+    def resolve(self, key: str, raw: bytes, default: Any) -> Steps[Any]:
+        """Return the value that is stored as ``raw``, or ``default``. Raises UnreadableValueError."""
         found = parse_envelope(raw)
         if not isinstance(found, Entry) or found.flags & FLAG_ERROR:
             return default

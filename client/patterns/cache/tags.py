@@ -20,7 +20,7 @@ from pycluster.client.patterns.freshness.tracker import raise_errors
 from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
 from pycluster.client.patterns.steps.versions import INVALID_VERSION, VERSION_LENGTH, create_versions
 from pycluster.client.patterns.values.envelope import Entry
-from pycluster.client.protocol.request import PackedRead, packed_read
+from pycluster.client.protocol.request import KeyReads, PackedRead, packed_read
 
 TAG_LIST_BYTES_MAX: Final = 65_535
 
@@ -42,6 +42,7 @@ class Tags:
         listing: With automatic dependencies, the stored form of the checks' tags. Without checks, no value
             is valid.
         read_commands: The commands that read the tag versions. Pass their replies to :meth:`encode_versions`.
+        read_args: The args of those commands.
     """
 
     prefix: str
@@ -50,6 +51,7 @@ class Tags:
     checks: tuple[PartitionCheck, ...] = ()
     listing: bytes = b""
     read_commands: list[PackedRead] = attrs.field(init=False, eq=False, repr=False)
+    read_args: list[tuple[Any, ...]] = attrs.field(init=False, eq=False, repr=False)
     _line_ends: list[bytes] = attrs.field(init=False, eq=False, repr=False)
 
     def __attrs_post_init__(self) -> None:
@@ -59,6 +61,7 @@ class Tags:
             self._line_ends.append(name.encode("utf-8", "surrogateescape") + b"\n")
         for check in self.checks:
             self.read_commands.append(check.command)
+        self.read_args = [command.args for command in self.read_commands]
 
     @classmethod
     def of(cls, prefix: str, names: Iterable[str], variant: bytes = b"") -> Tags:
@@ -120,7 +123,8 @@ class Tags:
 
     def has_versions(self, encoded: bytes) -> Steps[bool]:
         """Return whether the tags still have the ``encoded`` versions."""
-        versions = (yield SendAll(self.read_commands)) if self.read_commands else []
+        reads = self.read_commands if self.checks else KeyReads(self.keys)
+        versions = (yield SendAll(reads)) if reads else []
         return self.encode_versions(versions) == encoded
 
     def ensure_versions(self, ttl_ms: int) -> Steps[bytes]:

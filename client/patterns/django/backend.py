@@ -8,7 +8,12 @@ from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
 from django.conf import settings as site
-from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.cache.backends.base import (
+    DEFAULT_TIMEOUT,
+    MEMCACHE_MAX_KEY_LENGTH,
+    BaseCache,
+    default_key_func,
+)
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
@@ -24,7 +29,9 @@ from pycluster.client.patterns.django.key_pattern import (
     infer_hashed_key_pattern,
     infer_key_pattern,
 )
+from pycluster.client.patterns.django.near import near_cache_for
 from pycluster.client.patterns.django.plain_values import PlainValues
+from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.serializers import (
@@ -59,6 +66,8 @@ _OPTION_ALIASES: Final = {
     "IGNORE_EXCEPTIONS": "ignore_exceptions",
 }
 """Maps django-redis option names to this backend's option names."""
+_MAKE_KEY: Final = BaseCache.make_key
+_MAKE_AND_VALIDATE_KEY: Final = BaseCache.make_and_validate_key
 _IGNORED_OPTIONS: Final = ("MAX_ENTRIES", "CULL_FREQUENCY")
 """Options for other backends. They are ignored, because the server applies its own eviction policy."""
 
@@ -68,6 +77,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     enabled = True
     """If False, cached functions always run, reads miss and writes are dropped. Locks still work."""
+    _driver: BlockingDriver | None = None
 
     def __init__(self, location: str | list[str], params: dict[str, Any]) -> None:
         super().__init__(params)
@@ -87,9 +97,13 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             if ignore_exceptions is None
             else ignore_exceptions
         )
-        # Tags apply to all versions of the keys.
-        self._values = PlainValues(ValueCodec(Codec(serializer), compress_above), f"{self.key_prefix}:")
+        near_option = settings.pop("near_cache", None)
         self._config = ClientConfig(urls, settings)
+        tag_prefix = f"{self.key_prefix}:"  # tags apply to all versions of the keys
+        self.near_cache = (
+            None if near_option in (None, False) else near_cache_for(self._client, tag_prefix, near_option)
+        )
+        self._values = PlainValues(ValueCodec(Codec(serializer), compress_above), tag_prefix, self.near_cache)
         self._cache_options: dict[str, Any] = {
             "serializer": serializer,
             "compress_above": compress_above,
@@ -116,6 +130,11 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         driver = CLIENTS.async_driver(self._config)
         return await driver.run(self._with_fallback(driver.client, key, steps, fallback))
 
+    def _find_driver(self) -> BlockingDriver:
+        """Look up the blocking driver, and keep it in ``_driver`` for the hot paths."""
+        self._driver = CLIENTS.blocking_driver(self._config)
+        return self._driver
+
     def _with_fallback(self, client: AnyCluster, key: str, steps: Steps[R], fallback: R) -> Steps[R]:
         if not self._ignore_exceptions:
             return steps
@@ -139,12 +158,30 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         """
         if timeout is DEFAULT_TIMEOUT:
             timeout = self.default_timeout
+        if type(timeout) is int and timeout > 0:
+            return timeout * 1_000
         if isinstance(timeout, datetime.timedelta):
             timeout = timeout.total_seconds()
         return None if timeout is None else max(0, round(timeout * 1_000))
 
+    def validate_key(self, key: Any) -> None:
+        """Warn about a key that memcached would reject. Django's slower check sees only suspect keys."""
+        if type(key) is not str or len(key) > MEMCACHE_MAX_KEY_LENGTH or " " in key or not key.isprintable():
+            super().validate_key(key)
+
     def _make_full_keys(self, keys: Iterable[Any], version: int | None) -> dict[str, Any]:
-        return {self.make_and_validate_key(key, version=version): key for key in keys}
+        """Map the full name of each key to the key."""
+        if (
+            self.key_func is not default_key_func
+            or getattr(self.make_key, "__func__", None) is not _MAKE_KEY
+            or getattr(self.make_and_validate_key, "__func__", None) is not _MAKE_AND_VALIDATE_KEY
+        ):
+            return {self.make_and_validate_key(key, version=version): key for key in keys}
+        prefix = self.make_key("", version)
+        names = {f"{prefix}{key!s}": key for key in keys}
+        for name in names:
+            self.validate_key(name)
+        return names
 
     def close(self, **_: Any) -> None:
         """Close the connections of closed event loops. Django calls this after each request."""

@@ -5,20 +5,24 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
-from typing import Any, Final
+from typing import Any
 
 from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
-from pycluster.client.errors import UsageError
+from pycluster.client.errors import UsageError, WrongTypeError
 from pycluster.client.patterns.django.cached import CLEAR_TAG, CachingBackend
+from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.key_pattern import infer_key_pattern
 from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock, lock_settings
+from pycluster.client.patterns.django.near import drop_copies
+from pycluster.client.patterns.django.plain_values import overwrite_args
+from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_plain_read
+from pycluster.client.patterns.locks.shared_names import LOCK_TOKEN_PREFIX
+from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.runtime import clock
-
-_MISSING: Final = object()
 
 
 class ClusterCache(CachingBackend):
@@ -26,8 +30,8 @@ class ClusterCache(CachingBackend):
 
     ``LOCATION`` is a URL, a list of URLs, or a comma-separated string of URLs. ``OPTIONS`` accepts
     ``serializer`` ("json", "msgpack" or "pickle"), ``compress_above``, ``ignore_exceptions``, ``enabled``,
-    ``verify_hits``, and any client setting. With ``ignore_exceptions``, the cache behaves as if it were empty
-    while the cluster is unavailable.
+    ``verify_hits``, ``near_cache``, and any client setting. With ``ignore_exceptions``, the cache behaves as
+    if it were empty while the cluster is unavailable.
     """
 
     # Django's cache API, sync and async.
@@ -47,11 +51,45 @@ class ClusterCache(CachingBackend):
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         name = self.make_and_validate_key(key, version=version)
-        return self._run(name, self._values.get(name, default), default)
+        if not self.enabled:
+            return default
+        if process_loads:
+            check_plain_read(name)
+        near = self.near_cache
+        if near is None or (raw := near.lookup(name)) is MISSING:
+            driver = self._driver or self._find_driver()
+            try:
+                raw = driver.send(("GET", name), self._ignore_exceptions)
+            except WrongTypeError as exc:
+                raw = exc
+            if raw is None:
+                return default
+            if near is not None:
+                near.record_read(name, raw)
+        if (value := self._values.decode_plain(raw)) is not MISSING:
+            return value
+        return self._run(name, self._values.resolve(name, raw, default), default)
 
     async def aget(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(name, self._values.get(name, default), default)
+        if not self.enabled:
+            return default
+        if process_loads:
+            check_plain_read(name)
+        near = self.near_cache
+        if near is None or (raw := near.lookup(name)) is MISSING:
+            driver = CLIENTS.async_driver(self._config)
+            try:
+                raw = await driver.send(("GET", name), self._ignore_exceptions)
+            except WrongTypeError as exc:
+                raw = exc
+            if raw is None:
+                return default
+            if near is not None:
+                near.record_read(name, raw)
+        if (value := self._values.decode_plain(raw)) is not MISSING:
+            return value
+        return await self._arun(name, self._values.resolve(name, raw, default), default)
 
     def set(
         self,
@@ -70,10 +108,22 @@ class ClusterCache(CachingBackend):
         :meth:`invalidate` for ``tags``.
         """
         name = self.make_and_validate_key(key, version=version)
-        return self._run(
-            name,
-            self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx), tags=tags),
-            False,
+        values, ttl_ms = self._values, self._ttl_ms(timeout)
+        if nx or xx or tags or ttl_ms == 0 or not self.enabled:
+            steps = values.set(name, value, ttl_ms, condition=_nx_xx_flag(nx, xx), tags=tags)
+            return self._run(name, steps, False)
+        raw = values.encode(value)
+        args, driver = overwrite_args(name, raw, ttl_ms), self._driver or self._find_driver()
+        try:
+            replaced = MISSING if args is None else driver.send(args, self._ignore_exceptions, False)
+        except WrongTypeError as exc:
+            replaced = exc
+        finally:
+            drop_copies((name,))
+        if replaced is None or (type(replaced) is bytes and not replaced.startswith(LOCK_TOKEN_PREFIX)):
+            return True
+        return replaced is not False and self._run(
+            name, values.finish_set(name, raw, ttl_ms, replaced), False
         )
 
     async def aset(
@@ -89,10 +139,22 @@ class ClusterCache(CachingBackend):
     ) -> bool:
         """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(
-            name,
-            self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx), tags=tags),
-            False,
+        values, ttl_ms = self._values, self._ttl_ms(timeout)
+        if nx or xx or tags or ttl_ms == 0 or not self.enabled:
+            steps = values.set(name, value, ttl_ms, condition=_nx_xx_flag(nx, xx), tags=tags)
+            return await self._arun(name, steps, False)
+        raw = values.encode(value)
+        args, driver = overwrite_args(name, raw, ttl_ms), CLIENTS.async_driver(self._config)
+        try:
+            replaced = MISSING if args is None else await driver.send(args, self._ignore_exceptions, False)
+        except WrongTypeError as exc:
+            replaced = exc
+        finally:
+            drop_copies((name,))
+        if replaced is None or (type(replaced) is bytes and not replaced.startswith(LOCK_TOKEN_PREFIX)):
+            return True
+        return replaced is not False and await self._arun(
+            name, values.finish_set(name, raw, ttl_ms, replaced), False
         )
 
     def get_or_set(
@@ -110,7 +172,7 @@ class ClusterCache(CachingBackend):
         """
         if not tags:
             return super().get_or_set(key, default, timeout, version)
-        if (value := self.get(key, _MISSING, version)) is not _MISSING:
+        if (value := self.get(key, MISSING, version)) is not MISSING:
             return value
         name, ttl_ms = self.make_and_validate_key(key, version=version), self._ttl_ms(timeout)
         versions = self._run(name, self._values.tag_versions(tags, ttl_ms), b"")
@@ -131,7 +193,7 @@ class ClusterCache(CachingBackend):
         """Async version of :meth:`get_or_set`."""
         if not tags:
             return await super().aget_or_set(key, default, timeout, version)
-        if (value := await self.aget(key, _MISSING, version)) is not _MISSING:
+        if (value := await self.aget(key, MISSING, version)) is not MISSING:
             return value
         name, ttl_ms = self.make_and_validate_key(key, version=version), self._ttl_ms(timeout)
         versions = await self._arun(name, self._values.tag_versions(tags, ttl_ms), b"")

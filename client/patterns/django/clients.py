@@ -72,6 +72,8 @@ class Clients:
     def async_driver(self, config: ClientConfig) -> AsyncDriver:
         """Return the driver of the async client for the running event loop."""
         loop = asyncio.get_running_loop()
+        if (drivers := self._async.get(config.name)) and (driver := drivers.get(loop)):
+            return driver
         with self._lock:
             drivers = self._async.setdefault(config.name, {})
             driver = drivers.get(loop)

@@ -3,32 +3,37 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
 from pycluster.client.errors import WrongTypeError
 from pycluster.client.patterns.cache.tags import Tags, tags_of
+from pycluster.client.patterns.django.near import SharedNearCache, changing
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.recording import check_plain_read
-from pycluster.client.patterns.locks.shared_names import overwrite, overwrite_all
+from pycluster.client.patterns.locks.shared_names import finish_overwrite, overwrite, overwrite_all
+from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import (
     FLAG_ERROR,
+    FOREVER_MS,
     HEADER_BYTES,
     MAGIC,
     Entry,
     fresh_until_of,
     is_multipart,
+    pack_envelope,
     parse_envelope,
+    plain_header,
 )
-from pycluster.client.patterns.values.parts import part_keys
+from pycluster.client.patterns.values.parts import PART_BYTES, part_keys
 from pycluster.client.patterns.values.values import ValueCodec
-from pycluster.client.protocol.request import Request
+from pycluster.client.protocol.request import KeyReads, Request
 
 log = logging.getLogger(__name__)
 
@@ -38,13 +43,13 @@ if redis.call('EXISTS', KEYS[1]) == 0 then return false end
 return redis.pcall('INCRBY', KEYS[1], ARGV[1])
 """
 )
-_FOREVER_MS: Final = 2**63
 _PERSISTENT_TAG_TTL_MS: Final = 50 * 365 * 86_400_000
 """The TTL of the tags of a value that never expires."""
+_PLAIN_HEADERS: Final = frozenset(plain_header(code) for code in range(256) if code != ord("l"))
+"""The code ``l`` marks a load lock."""
 _INTEGER_BYTES_MAX: Final = len(str(-(2**63)))
 _START_BYTES: Final = 33
 """Longer than an integer, the header of an envelope, and a lock's token."""
-_MISSING: Final = object()
 
 
 @attrs.frozen(eq=False)
@@ -55,42 +60,63 @@ class PlainValues:
         values: Encodes and decodes stored values. Integers bypass it and are stored as native Redis integers,
             unless they have tags.
         tag_prefix: Prepended to the keys of tags.
+        near: The near cache, if any.
     """
 
     values: ValueCodec
     tag_prefix: str = ""
+    near: SharedNearCache | None = None
     _cas: CompareAndSet = attrs.field(factory=CompareAndSet, init=False)
 
-    def get(self, key: str, default: Any) -> Steps[Any]:
-        """Return the value of ``key``, or ``default``. See :meth:`get_many`."""
-        check_plain_read(key)
+    def decode_plain(self, raw: object) -> Any:
+        """Decode a reply to GET that needs no steps. Otherwise return ``MISSING``: see :meth:`resolve`."""
+        if type(raw) is not bytes:
+            return MISSING
+        if raw[:HEADER_BYTES] not in _PLAIN_HEADERS:
+            return int(raw) if is_integer(raw) else MISSING
         try:
-            raw = yield Send(read_request("GET", key))
-            return default if raw is None else (yield from self._decode_value(key, raw, default))
+            return self.values.codec.loads(raw[3], raw[HEADER_BYTES:])
+        except UnreadableValueError:  # `resolve` logs it
+            return MISSING
+
+    def resolve(self, key: str, raw: bytes | Exception, default: Any) -> Steps[Any]:
+        """Return the value for any reply to GET, or ``default``.
+
+        Values written by another program or serializer are logged and treated as missing.
+        """
+        try:
+            if isinstance(raw, Exception):
+                raise raw
+            return (yield from self._decode_value(key, raw, default))
         except (UnreadableValueError, WrongTypeError) as exc:
             log.warning("treating %s as a cache miss: %s", key, exc)
             return default
 
     def get_many(self, keys: Mapping[str, Any]) -> Steps[dict[Any, Any]]:
-        """Return the values that exist. ``keys`` maps each full key to its name in the result.
-
-        Values written by another program or serializer are logged and treated as missing.
-        """
+        """Return the values that exist. ``keys`` maps each full key to its name in the result."""
         check_plain_read(next(iter(keys), ""))
-        found = {}
-        for (full_key, name), raw in zip(
-            keys.items(), (yield SendAll([read_request("GET", key) for key in keys])), strict=True
-        ):
-            try:
-                if isinstance(raw, Exception):
-                    raise raw
-                value = _MISSING if raw is None else (yield from self._decode_value(full_key, raw, _MISSING))
-            except (UnreadableValueError, WrongTypeError) as exc:
-                log.warning("treating %s as a cache miss: %s", full_key, exc)
-                continue
-            if value is not _MISSING:
-                found[name] = value
+        if self.near is not None:
+            replies = yield from _read_through_copies(self.near, keys)
+        else:
+            replies = yield SendAll(KeyReads(list(keys)))
+        found, decode_plain = {}, self.decode_plain
+        for (key, name), raw in zip(keys.items(), replies, strict=True):
+            if raw is not None:
+                if (value := decode_plain(raw)) is MISSING:
+                    value = yield from self.resolve(key, raw, MISSING)
+                if value is not MISSING:
+                    found[name] = value
         return found
+
+    def encode(self, value: Any, tags: bytes = b"") -> bytes:
+        """Return the digits of an integer, or else an envelope. Raises SerializationError."""
+        if type(value) is int and -(2**63) <= value < 2**63 and not tags:
+            return b"%d" % value
+        code, payload = self.values.codec.dumps(value)
+        limit = self.values.compress_above
+        if not tags and (limit is None or len(payload) <= limit):
+            return plain_header(code) + payload
+        return pack_envelope(payload, code=code, fresh_until_ms=FOREVER_MS, tags=tags, compress_above=limit)
 
     def _decode_value(self, key: str, raw: bytes, default: Any) -> Steps[Any]:
         """Decode the bytes stored under a key. Return ``default`` if a part is missing or the value is
@@ -116,7 +142,8 @@ class PlainValues:
 
     def invalidate(self, tags: Iterable[str]) -> Steps[None]:
         """Invalidate all values that have any of these tags. Raises UsageError for an invalid name."""
-        return Tags.of(self.tag_prefix, tags).invalidate()
+        invalid = Tags.of(self.tag_prefix, tags)
+        return changing(invalid.keys, invalid.invalidate())
 
     def set(
         self,
@@ -138,6 +165,11 @@ class PlainValues:
             tags: The value's tags.
             versions: Instead of ``tags``, their versions from before the value was computed.
         """
+        return changing([key], self._set(key, value, ttl_ms, condition, tags, versions))
+
+    def _set(
+        self, key: str, value: Any, ttl_ms: int | None, condition: str, tags: Iterable[str], versions: bytes
+    ) -> Steps[bool]:
         if condition == "NX":
             check_plain_read(key)
         if condition == "XX" and not (yield from self.exists(key)):
@@ -150,11 +182,17 @@ class PlainValues:
         if tags:
             versions = yield from self.tag_versions(tags, ttl_ms)
         set_request = yield from self._prepare_set(
-            key, value, ttl_ms, (condition,) if condition else (), versions
+            key, self.encode(value, versions), ttl_ms, (condition,) if condition else ()
         )
         if condition != "NX":
             return (yield from overwrite(set_request))
         return bool((yield Send(set_request))) or (yield from self._replace_unreadable(key, set_request))
+
+    def finish_set(self, key: str, raw: bytes, ttl_ms: int | None, replaced: Any) -> Steps[bool]:
+        """Complete a write, given the reply to its :func:`overwrite_args`, or ``MISSING`` without one."""
+        request = yield from self._prepare_set(key, raw, ttl_ms, ())
+        steps = overwrite(request) if replaced is MISSING else finish_overwrite(request, replaced)
+        return (yield from changing([key], steps))
 
     def _replace_unreadable(self, key: str, set_request: Request[Any]) -> Steps[bool]:
         """Delete a value that :meth:`get` treats as missing, and retry the ``SET NX`` command."""
@@ -162,7 +200,7 @@ class PlainValues:
             raw = yield Send(read_request("GET", key))
             if raw is None or raw.startswith(LOCK_OWNER_PREFIX.encode()) or is_redis_py_lock_token(raw):
                 return False
-            if (yield from self._decode_value(key, raw, _MISSING)) is not _MISSING:
+            if (yield from self._decode_value(key, raw, MISSING)) is not MISSING:
                 return False
         except UnreadableValueError as exc:
             log.debug("replacing %s: %s", key, exc)
@@ -177,10 +215,10 @@ class PlainValues:
         """Move a value together with its tags, and return whether it exists."""
         try:
             raw = yield Send(read_request("GET", key))
-            value = _MISSING if raw is None else (yield from self._decode_value(key, raw, _MISSING))
+            value = MISSING if raw is None else (yield from self._decode_value(key, raw, MISSING))
         except (UnreadableValueError, WrongTypeError):
             return False
-        if value is _MISSING:
+        if value is MISSING:
             return False
         entry = parse_envelope(raw) if raw[0] == MAGIC else None
         versions = entry.tags if isinstance(entry, Entry) else b""
@@ -197,21 +235,19 @@ class PlainValues:
             return
         requests = []
         for key, value in values.items():
-            requests.append((yield from self._prepare_set(key, value, ttl_ms, ())))
-        yield from overwrite_all(requests)
+            requests.append((yield from self._prepare_set(key, self.encode(value), ttl_ms, ())))
+        yield from changing(values, overwrite_all(requests))
 
     def _prepare_set(
-        self, key: str, value: Any, ttl_ms: int | None, options: tuple[str, ...], tags: bytes = b""
+        self, key: str, raw: bytes, ttl_ms: int | None, options: tuple[str, ...]
     ) -> Steps[Request[Any]]:
         """Store the value's parts, if any, and return the command that sets its key."""
         expiry = () if ttl_ms is None else ("PX", ttl_ms)
-        if type(value) is int and -(2**63) <= value < 2**63 and not tags:
-            return write_request("SET", key, value, *expiry, *options, repeatable=not options)
-        encoded = self.values.encode(
-            key, value, fresh_until_ms=_FOREVER_MS, tags=tags, never_split=ttl_ms is None
-        )
-        yield from self.values.store_parts(encoded, ttl_ms)
-        return write_request("SET", key, encoded.head, *expiry, *options, repeatable=not options)
+        if len(raw) > PART_BYTES:
+            encoded = self.values.split(key, raw, never_split=ttl_ms is None)
+            yield from self.values.store_parts(encoded, ttl_ms)
+            raw = encoded.head
+        return write_request("SET", key, raw, *expiry, *options, repeatable=not options)
 
     def touch(self, key: str, ttl_ms: int | None) -> Steps[bool]:
         """Set a key's TTL and return whether the key exists."""
@@ -222,9 +258,8 @@ class PlainValues:
             )
 
         # PERSIST also returns 0 for an existing key without an expiry, so check EXISTS separately.
-        existed, start, _ = yield from _execute_all(
-            [read_request("EXISTS", key), _read_header(key), command(key)]
-        )
+        requests = [read_request("EXISTS", key), _read_header(key), command(key)]
+        existed, start, _ = yield from changing([key], _execute_all(requests))
         if ttl_ms != 0 and _may_be_invalid(start):
             if (tagged := (yield from self._read_valid_entry(key))) is None:
                 return False
@@ -268,9 +303,9 @@ class PlainValues:
         except UnreadableValueError:
             return None
 
-    def delete(self, keys: Iterable[str]) -> Steps[int]:
+    def delete(self, keys: Collection[str]) -> Steps[int]:
         """Delete keys and return how many existed."""
-        return sum((yield from _execute_all([write_request("UNLINK", key) for key in keys])))
+        return sum((yield from changing(keys, _execute_all([write_request("UNLINK", key) for key in keys]))))
 
     def read_starts(self, keys: Sequence[Any]) -> Steps[list[bytes | None]]:
         """Return each key's first bytes, which are empty for a missing key and None for another data type."""
@@ -283,20 +318,37 @@ class PlainValues:
     def increment(self, key: str, delta: int) -> Steps[int]:
         """Increment an integer. Raises ValueError if the key does not exist."""
         check_plain_read(key)
-        total = yield from _INCREMENT_SCRIPT.call([key], delta)
+        total = yield from changing([key], _INCREMENT_SCRIPT.call([key], delta))
         if total is None:
             raise ValueError(f"Key {key!r} not found")
         return int(total)
 
 
+def overwrite_args(key: str, raw: bytes, ttl_ms: int | None) -> tuple[Any, ...] | None:
+    """Build the SET that stores ``raw`` and returns the old value, or None if ``raw`` needs parts."""
+    if ttl_ms is None:
+        return "SET", key, raw, "GET"
+    return None if len(raw) > PART_BYTES else ("SET", key, raw, "PX", ttl_ms, "GET")
+
+
 def is_encoded_value(start: bytes) -> bool:
     """Return whether a string's first bytes are those of a Django cache's value other than an integer."""
-    return fresh_until_of(start) == _FOREVER_MS
+    return fresh_until_of(start) == FOREVER_MS
 
 
 def is_integer(start: bytes) -> bool:
     """Return whether a string's first bytes are a complete integer."""
     return len(start) <= _INTEGER_BYTES_MAX and start.removeprefix(b"-").isdigit()
+
+
+def _read_through_copies(near: SharedNearCache, keys: Iterable[str]) -> Steps[Iterable[Any]]:
+    """Return each key's local copy, or else the reply to its GET."""
+    replies = {key: near.lookup(key) for key in keys}
+    if remote := [key for key, raw in replies.items() if raw is MISSING]:
+        for key, raw in zip(remote, (yield SendAll(KeyReads(remote))), strict=True):
+            replies[key] = raw
+            near.record_read(key, raw)
+    return replies.values()
 
 
 def _tag_ttl_ms(ttl_ms: int | None) -> int:

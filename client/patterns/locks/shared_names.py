@@ -16,7 +16,7 @@ from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps
 from pycluster.client.protocol.request import Request
 
-_TOKEN_PREFIX: Final = LOCK_OWNER_PREFIX.encode()
+LOCK_TOKEN_PREFIX: Final = LOCK_OWNER_PREFIX.encode()
 _PRESERVE_SCRIPT: Final = Script(
     "if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('APPEND', KEYS[1], '*') end", repeatable=True
 )
@@ -24,7 +24,7 @@ _PRESERVE_SCRIPT: Final = Script(
 
 def preserve_lock(key: str, replaced: bytes | None) -> Steps[None]:
     """If ``replaced`` is the owner token of a lock named ``key``, make the lock independent of that key."""
-    if replaced is not None and replaced.startswith(_TOKEN_PREFIX):
+    if replaced is not None and replaced.startswith(LOCK_TOKEN_PREFIX):
         yield from _PRESERVE_SCRIPT.call([same_slot_key(key, ":held")], replaced)
 
 
@@ -34,17 +34,18 @@ def overwrite(request: Request[Any]) -> Steps[bool]:
         replaced = yield Send(request.replace(args=(*request.args, "GET")))
     except WrongTypeError as exc:
         replaced = exc
-    return (yield from _finish(request, replaced))
+    return (yield from finish_overwrite(request, replaced))
 
 
 def overwrite_all(requests: Sequence[Request[Any]]) -> Steps[None]:
     """Like :func:`overwrite`, for several keys in one batch."""
     replies = (yield SendAll([one.replace(args=(*one.args, "GET")) for one in requests])) if requests else []
     for request, replaced in zip(requests, replies, strict=True):
-        yield from _finish(request, replaced)
+        yield from finish_overwrite(request, replaced)
 
 
-def _finish(request: Request[Any], replaced: bytes | Exception | None) -> Steps[bool]:
+def finish_overwrite(request: Request[Any], replaced: bytes | Exception | None) -> Steps[bool]:
+    """Complete :func:`overwrite`, given the reply to ``request`` with the GET option."""
     if isinstance(replaced, WrongTypeError):  # only a SET without GET replaces another data type
         return bool((yield Send(request)))
     if isinstance(replaced, Exception):

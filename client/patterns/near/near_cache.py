@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import socket
 import threading
@@ -61,6 +62,8 @@ class NearCache(NearState):
         settings: See :class:`~pycluster.client.patterns.near.state.NearState`.
     """
 
+    _THREAD_NAME = "pycluster-near-cache"
+
     def __init__(self, cluster: Cluster[Any], **settings: Unpack[NearSettings]) -> None:
         super().__init__(**settings)
         self._cluster = cluster
@@ -72,6 +75,7 @@ class NearCache(NearState):
         self._links: dict[Address, TrackingConnection] = {}
         self._lock = threading.Lock()
         self._wakeup_sender, self._wakeup_receiver = socket.socketpair()
+        self._wakeup_sender.setblocking(False)
 
     def reset_after_fork(self) -> None:
         """Drop the connections in a forked child. The parent still uses them, and their thread is gone."""
@@ -98,7 +102,7 @@ class NearCache(NearState):
         entry, stored = self._store.reserve(keys, variant), False
         try:
             now_ms = clock.monotonic_ms()
-            values = self._read(keys)
+            values = self._read([("GET", key) for key in keys])
             decoded = decode(values)
             if decoded is not None:
                 self._store.put(entry, decoded[0], self._valid_until_ns(decoded[1], now_ms))
@@ -109,14 +113,15 @@ class NearCache(NearState):
             if not stored:
                 self._store.cancel_reservation(entry)
 
-    def _read(self, keys: Sequence[str]) -> list[Any]:
+    def _read(self, commands: Sequence[tuple[str, str]]) -> list[Any]:
+        keys = [key for _, key in commands]
         values: list[Any] = [None] * len(keys)
         for node, positions in group_by_node(self._cluster.primary_of, keys).items():
             link = self._get_or_connect(node)
             try:
                 with link.lock:
                     link.check_open()
-                    replies = link.connection.execute_many([("GET", keys[at]) for at in positions])
+                    replies = link.connection.execute_many([commands[at] for at in positions])
                     self._drain_pushes(link)
             except ResponseError:
                 raise
@@ -145,7 +150,7 @@ class NearCache(NearState):
                 link = TrackingConnection(connection, TrackingHealth())
                 self._handle_heartbeat(link.health, heartbeat_replies, now_ms)
                 self._links[node] = link
-                self._wakeup_sender.send(b"w")
+                self._wake_listener()
             return link
 
     def _disconnect(self, node: Address, link: TrackingConnection) -> None:
@@ -164,9 +169,19 @@ class NearCache(NearState):
         while (message := link.connection.next_push(0)) is not None:
             self._handle_push(message)
 
+    def _wake_listener(self) -> None:
+        with contextlib.suppress(BlockingIOError):  # earlier wakeups are pending
+            self._wakeup_sender.send(b"w")
+
+    def _run_pending(self) -> bool:
+        """Do a subclass's work in the listener thread, and return whether more is pending."""
+        return False
+
     def _listen(self) -> None:
         next_heartbeat_ms = clock.monotonic_ms() + self._heartbeat_interval_ms
-        while self._thread is not None:
+        thread = self._thread
+        while thread is not None and self._thread is thread:  # a greenlet survives a fork
+            is_busy = self._run_pending()
             links = dict(self._links)
             by_descriptor = {}
             for node, link in links.items():
@@ -174,7 +189,10 @@ class NearCache(NearState):
                 if descriptor >= 0:
                     by_descriptor[descriptor] = node, link
             interests = dict.fromkeys([self._wakeup_receiver.fileno(), *by_descriptor], READABLE)
-            for descriptor, _ in wait_ready(interests, next_heartbeat_ms - clock.monotonic_ms()):
+            ready = wait_ready(interests, 0 if is_busy else next_heartbeat_ms - clock.monotonic_ms())
+            if self._thread is not thread:
+                return
+            for descriptor, _ in ready:
                 if descriptor in by_descriptor:
                     self._poll_connection(*by_descriptor[descriptor], heartbeat=False)
                 else:
@@ -213,12 +231,12 @@ class NearCache(NearState):
         return self
 
     def _start_listener(self) -> None:
-        self._thread = threading.Thread(target=self._listen, name="pycluster-near-cache", daemon=True)
+        self._thread = threading.Thread(target=self._listen, name=self._THREAD_NAME, daemon=True)
         self._thread.start()
 
     def __exit__(self, *exc_info: object) -> None:
         thread, self._thread = self._thread, None
-        self._wakeup_sender.send(b"w")
+        self._wake_listener()
         if thread is not None:
             thread.join()
         for node, link in list(self._links.items()):

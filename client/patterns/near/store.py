@@ -56,7 +56,8 @@ class NearStore:
         """Reset to empty, disregarding work started by other threads or before a fork."""
         self._entries: dict[str, NearEntry] = {}
         self._by_key: dict[str, set[NearEntry]] = {}
-        self._lock = threading.Lock()
+        # Reentrant, because a finalizer or a signal handler may write to the cache, which calls `drop`.
+        self._lock = threading.RLock()
 
     def get(
         self, key: str, variant: bytes | None = None, read_clock: Callable[[], int] = clock.monotonic_ns
@@ -102,7 +103,8 @@ class NearStore:
                 self._unregister(previous)
             while len(self._entries) >= self._size_max:
                 self._evict_one()
-            self._entries[key] = entry
+            if entry.valid:
+                self._entries[key] = entry
 
     def cancel_reservation(self, entry: NearEntry) -> None:
         """Remove a placeholder that will not be filled."""
@@ -121,8 +123,8 @@ class NearStore:
     def clear(self) -> None:
         """Invalidate all copies and placeholders."""
         with self._lock:
-            for entries in self._by_key.values():
-                for entry in entries:
+            for entries in list(self._by_key.values()):
+                for entry in list(entries):
                     entry.valid = False
             self._by_key.clear()
             self._entries.clear()

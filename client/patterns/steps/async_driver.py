@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import anyio
 from anyio.abc import TaskGroup
@@ -12,6 +12,7 @@ from anyio.abc import TaskGroup
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import LoadTimeoutError
+from pycluster.client.patterns.steps.outages import is_available, record_failure
 from pycluster.client.patterns.steps.runners import LoopRunner, Runner
 from pycluster.client.patterns.steps.steps import (
     UNPIPELINED_COMMANDS_MAX,
@@ -24,8 +25,13 @@ from pycluster.client.patterns.steps.steps import (
     Step,
     Steps,
     WaitForEvent,
+    idempotent_request,
 )
-from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget, pipeline_timeout_s
+from pycluster.client.protocol.request import KeyReads, Request
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget, is_outage, pipeline_timeout_s
+
+if TYPE_CHECKING:
+    from pycluster.client.executors.direct import DirectPath
 
 log = logging.getLogger(__name__)
 
@@ -46,6 +52,7 @@ class AsyncDriver:
         if not isinstance(client, AsyncCluster):
             raise UsageError(f"expected an AsyncCluster, got {type(client).__name__}")
         self.client = client
+        self.direct: DirectPath | None = None  # it would block the event loop
         self._tasks: TaskGroup | None = None
 
     async def run(
@@ -76,6 +83,23 @@ class AsyncDriver:
         except StopIteration as stop:
             result: R = stop.value
             return result
+
+    def send(self, args: tuple[Any, ...], fail_open: bool, fallback: Any = None) -> Awaitable[Any]:
+        """Send one command without the cost of steps. See :meth:`BlockingDriver.send`."""
+        request = idempotent_request(args)
+        return self._send_fail_open(args[1], request, fallback) if fail_open else self.client.run(request)
+
+    async def _send_fail_open(self, key: str, request: Request[Any], fallback: Any) -> Any:
+        breaker = self.client.breaker
+        if breaker.is_open and not await self.run(is_available(breaker, key)):
+            return fallback
+        try:
+            return await self.client.run(request, breaker.budget)
+        except ClusterError as exc:
+            record_failure(breaker, key, exc)
+            if not is_outage(exc):
+                raise
+            return fallback
 
     def runner(self, hurry: RetryBudget | None) -> Runner:
         """Return a runner for other threads and tasks. Call it in the event loop."""
@@ -141,10 +165,13 @@ class AsyncDriver:
                 log.info("failed to renew a load lock, will retry: %s", exc)
 
     async def _send_all(self, step: SendAll, hurry: RetryBudget | None) -> list[Any]:
+        timeout_s = pipeline_timeout_s(step.hurry or hurry, self.client.options)
+        if type(step.requests) is KeyReads:
+            return await self.client._read_keys(step.requests, timeout_s)
         pipeline = self.client.pipeline(raise_on_error=False)
         for request in step.requests:
             pipeline.run(request)
-        return await pipeline.execute(timeout_s=pipeline_timeout_s(step.hurry or hurry, self.client.options))
+        return await pipeline.execute(timeout_s=timeout_s)
 
     # Background work runs only between `open` and `close`, so no task outlives its owner.
 

@@ -10,7 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, TypeVar
 
 from pycluster.client.cluster import Cluster
-from pycluster.client.errors import UsageError
+from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.executors.direct import DirectPath
+from pycluster.client.patterns.steps.outages import is_available, record_failure
 from pycluster.client.patterns.steps.renewer import RENEWER
 from pycluster.client.patterns.steps.runners import BlockingRunner, Runner
 from pycluster.client.patterns.steps.steps import (
@@ -23,11 +25,16 @@ from pycluster.client.patterns.steps.steps import (
     Step,
     Steps,
     WaitForEvent,
+    idempotent_request,
 )
-from pycluster.client.routing.circuit_breaker import RetryBudget, pipeline_timeout_s
+from pycluster.client.protocol import accelerator
+from pycluster.client.protocol.request import KeyReads
+from pycluster.client.routing.circuit_breaker import RetryBudget, is_outage, pipeline_timeout_s
 
 R = TypeVar("R")
 
+DIRECT_KEYS_MAX: Final = 256
+"""Above this number of keys, the fixed cost of a batch is negligible."""
 BACKGROUND_THREADS: Final = 4
 BACKGROUND_JOBS_MAX: Final = 64
 """Maximum number of pending background jobs. Beyond that, callers do the work themselves."""
@@ -44,6 +51,10 @@ class BlockingDriver:
         if not isinstance(client, Cluster):
             raise UsageError(f"expected a Cluster, got {type(client).__name__}")
         self.client = client
+        # A subclass that overrides `run` must see every command.
+        is_direct = accelerator.IS_NATIVE and type(client).run is Cluster.run
+        self.direct = DirectPath(client._executor, client.breaker) if is_direct else None
+        self._tokens = client._executor.options.tokens
         self._threads: ThreadPoolExecutor | None = None
         self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
         self._pid = 0
@@ -80,6 +91,32 @@ class BlockingDriver:
             result: R = stop.value
             return result
 
+    def send(self, args: tuple[Any, ...], fail_open: bool, fallback: Any = None) -> Any:
+        """Send a GET or an idempotent write without the cost of steps, and return its binary reply.
+
+        With ``fail_open``, return ``fallback`` during an outage, like ``OutagePolicy.run_with_fallback``.
+        """
+        try:
+            if (
+                self.direct is not None
+                and (args[0] == "GET" or not self._tokens.covers_overwrites)
+                and (replies := self.direct.send([args], fail_open))
+            ):
+                if type(reply := replies[0]) is not bytes and isinstance(reply, Exception):
+                    raise reply
+                return reply
+            if not fail_open:
+                return self.client.run(idempotent_request(args))
+            breaker = self.client.breaker
+            if breaker.is_open and not self.run(is_available(breaker, args[1])):
+                return fallback
+            return self.client.run(idempotent_request(args), breaker.budget)
+        except ClusterError as exc:
+            if not (fail_open and is_outage(exc)):
+                raise
+            record_failure(self.client.breaker, args[1], exc)
+            return fallback
+
     def runner(self, hurry: RetryBudget | None) -> Runner:
         """Return a runner for other threads and tasks."""
         return BlockingRunner(lambda steps: self.run(steps, hurry=hurry))
@@ -104,10 +141,16 @@ class BlockingDriver:
         return self._submit(step, loader, hurry)
 
     def _send_all(self, step: SendAll, hurry: RetryBudget | None) -> list[Any]:
+        timeout_s = pipeline_timeout_s(step.hurry or hurry, self.client.options)
+        if type(step.requests) is KeyReads:
+            keys, replies = step.requests.keys, None
+            if self.direct is not None and len(keys) <= DIRECT_KEYS_MAX:
+                replies = self.direct.send([("GET", key) for key in keys], timeout_s is not None)
+            return replies or self.client._read_keys(step.requests, timeout_s)
         pipeline = self.client.pipeline(raise_on_error=False)
         for request in step.requests:
             pipeline.run(request)
-        return pipeline.execute(timeout_s=pipeline_timeout_s(step.hurry or hurry, self.client.options))
+        return pipeline.execute(timeout_s=timeout_s)
 
     # Background work runs only between `open` and `close`, so no thread outlives its owner.
 

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import attrs
 
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.command_table import WRITE, Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.circuit_breaker import RetryBudget
@@ -125,6 +125,11 @@ def read_request(*args: Argument) -> Request[Any]:
     return Request(args, args[1], _IDEMPOTENT, None, True)
 
 
+def idempotent_request(args: tuple[Argument, ...]) -> Request[Any]:
+    """Like :func:`read_request`, for a tuple that may also be an idempotent write."""
+    return Request(args, args[1], _IDEMPOTENT, None, True)
+
+
 def blocking_request(*args: Argument, key: str, block_ms: int) -> Request[Any]:
     """Build a request that may block on the server for ``block_ms``. It does not use a multiplexed
     connection.
@@ -141,4 +146,4 @@ def write_request(*args: Argument, repeatable: bool = False) -> Request[Any]:
         args: The command and its arguments.
         repeatable: Whether the command is safe to retry after a lost reply.
     """
-    return Request(args, args[1], Access.IDEMPOTENT if repeatable else Access.WRITE, binary=True)
+    return Request(args, args[1], _IDEMPOTENT if repeatable else WRITE, None, True)

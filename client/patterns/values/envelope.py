@@ -19,6 +19,7 @@ freshness, but the value never outlives its TTL.
 
 from __future__ import annotations
 
+import functools
 import struct
 from typing import Final
 
@@ -52,6 +53,8 @@ _LOAD_LOCK_PREFIX: Final = bytes((MAGIC, VERSION, 0, _LOAD_LOCK_CODE))
 _LOAD_TIME_US_MAX: Final = 2**32 - 1
 
 HEADER_BYTES: Final = _HEADER.size
+FOREVER_MS: Final = 2**63
+"""The ``fresh_until_ms`` of a value that has no loader, and is therefore never refreshed."""
 
 
 @attrs.define(eq=False)
@@ -145,6 +148,12 @@ def pack_envelope(
         MAGIC, VERSION, flags, code, fresh_until_ms, min(cost_us, _LOAD_TIME_US_MAX), len(tags)
     )
     return b"".join((header, tags, entry_id_bytes, payload))
+
+
+@functools.cache
+def plain_header(code: int) -> bytes:
+    """Return the header of a value that has no flags and no tags, and is fresh forever."""
+    return pack_envelope(b"", code=code, fresh_until_ms=FOREVER_MS)
 
 
 def parse_envelope(raw: bytes) -> Entry | LoadLock:

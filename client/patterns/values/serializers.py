@@ -53,11 +53,11 @@ class JsonSerializer:
 
     def dumps(self, value: Any) -> bytes:
         try:
-            text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
+            text = _encode_json(value)
             data = text.encode("utf-8")
             # A miss returns the loader's value and a hit returns the decoded value, so the two values must
             # not differ.
-            round_trips = _preserves_types(value) if self._exact else json.loads(text) == value
+            round_trips = _preserves_types(value) if self._exact else _scan_json(text, 0)[0] == value
         except (TypeError, ValueError, RecursionError) as exc:
             raise SerializationError(value, f"{_describe_unsupported(value) or exc}; {self._advice}") from exc
         if not round_trips:
@@ -74,6 +74,7 @@ class JsonSerializer:
         return value if end == len(text) else json.loads(text)
 
 
+_encode_json: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 _scan_json: Final = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
 _JSON_SCALAR_TYPES: Final = frozenset({str, int, float, bool, type(None)})
 
@@ -234,7 +235,7 @@ class Codec:
             BYTES_SERIALIZER_CODE[0]: bytes,
             JSON.code[0]: JSON.loads,
             MSGPACK.code[0]: MSGPACK.loads,
-            serializer.code[0]: serializer.loads,
+            serializer.code[0]: pickle.loads if serializer is PICKLE else serializer.loads,
         }
 
     def dumps(self, value: Any) -> tuple[int, bytes]:

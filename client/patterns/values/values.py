@@ -81,13 +81,14 @@ class ValueCodec:
             entry_id=entry_id,
             compress_above=self.compress_above,
         )
-        return self._split(key, envelope, never_split)
+        return self.split(key, envelope, never_split)
 
     def with_tags(self, key: str, encoded: EncodedValue, tags: bytes) -> EncodedValue:
         """Return an encoded value with another tag list."""
-        return self._split(key, replace_tags(encoded.entry, tags), False)
+        return self.split(key, replace_tags(encoded.entry, tags), False)
 
-    def _split(self, key: str, envelope: bytes, never_split: bool) -> EncodedValue:
+    def split(self, key: str, envelope: bytes, never_split: bool) -> EncodedValue:
+        """Prepare an envelope for storage. See :meth:`encode`."""
         entry = parse_envelope(envelope)
         assert isinstance(entry, Entry)
         parts = (

@@ -1,4 +1,4 @@
-"""The operations whose cost grows with the size of a pipeline or a multi-key command.
+"""The operations that every command needs, and those whose cost grows with the size of a batch.
 
 Each has two implementations with the same behaviour: the package `pure`, and the extension module `_native`,
 which is built from `src/` and ships only in the `pycluster` package. This module selects one on import.
@@ -41,7 +41,11 @@ Queued = _implementation.Queued
 RequestFields = _implementation.RequestFields
 find_instances = _implementation.find_instances
 group_by_slot = _implementation.group_by_slot
+load_blocking_recv = _implementation.load_blocking_recv
 merge_in_order = _implementation.merge_in_order
+pack_command = _implementation.pack_command
+pack_each = _implementation.pack_each
 pack_parts = _implementation.pack_parts
 read_replies = _implementation.read_replies
 scatter = _implementation.scatter
+send_direct = _implementation.send_direct

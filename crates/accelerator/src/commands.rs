@@ -6,13 +6,34 @@ use std::ops::Range;
 use pyo3::exceptions::PyIndexError;
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyDict, PyList};
+use pyo3::types::{PyBytes, PyDict, PyList, PyTuple};
 
-use crate::Object;
-use crate::encoding::{push_header, reserve};
+use crate::encoding::{push_argument, push_header, reserve};
+use crate::{Object, or_pure};
 
 /// Number of arguments that an idempotency token adds to a command.
 const TOKEN_ARGS: usize = 4;
+
+/// Enough capacity for most commands, and small enough for the allocator's per-thread cache.
+const COMMAND_BYTES: usize = 1_000;
+
+#[pyfunction]
+pub(crate) fn pack_command<'py>(args: &Object<'py>) -> PyResult<Object<'py>> {
+    let fast = || {
+        let args = args.cast_exact::<PyTuple>()?;
+        let mut buffer = Vec::with_capacity(COMMAND_BYTES);
+        push_header(&mut buffer, b'*', args.len())?;
+        for argument in args.iter_borrowed() {
+            push_argument(&mut buffer, &argument)?;
+        }
+        // Unlike `PyBytes::new`, this raises `MemoryError` instead of panicking.
+        Ok(PyBytes::new_with(args.py(), buffer.len(), |target| {
+            target.copy_from_slice(&buffer);
+            Ok(())
+        })?)
+    };
+    or_pure(args.py(), fast(), "pack_command", (args,))
+}
 
 /// Encoded commands and their hash slots.
 #[pyclass(module = "pycluster.client.protocol.accelerator._native")]

@@ -1,7 +1,8 @@
 //! The extension module `pycluster.client.protocol.accelerator._native`.
 //!
 //! The Python package `pure` documents each item. Those that receive arguments or replies have a fast path for common,
-//! valid input, and pass any other input to their pure-Python twin, which raises the errors. All hold the GIL.
+//! valid input, and pass any other input to their pure-Python twin, which raises the errors. Only socket calls release
+//! the GIL.
 //!
 //! The module avoids a Python object per command, because allocation and garbage collection cost more than
 //! the encoding. It loads once per process, because its statics hold Python objects; further subinterpreters
@@ -9,15 +10,17 @@
 //! the whole pipeline in memory.
 
 #![cfg(feature = "python")]
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod commands;
+mod direct;
 mod encoding;
 mod multi_key;
 mod queue;
 mod replies;
 mod requests;
 mod slots;
+mod sockets;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -40,6 +43,10 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<queue::CommandList>()?;
     module.add_class::<queue::Queued>()?;
     module.add_class::<requests::RequestFields>()?;
+    module.add_function(wrap_pyfunction!(direct::send_direct, module)?)?;
+    module.add_function(wrap_pyfunction!(commands::pack_command, module)?)?;
+    module.add_function(wrap_pyfunction!(sockets::load_blocking_recv, module)?)?;
+    module.add_function(wrap_pyfunction!(multi_key::pack_each, module)?)?;
     module.add_function(wrap_pyfunction!(multi_key::group_by_slot, module)?)?;
     module.add_function(wrap_pyfunction!(multi_key::merge_in_order, module)?)?;
     module.add_function(wrap_pyfunction!(multi_key::pack_parts, module)?)?;

@@ -75,6 +75,22 @@ pub(crate) fn pack_parts<'py>(
 }
 
 #[pyfunction]
+pub(crate) fn pack_each<'py>(name: &Object<'py>, keys: &Object<'py>) -> PyResult<Object<'py>> {
+    let fast = || {
+        let keys = keys.cast_exact::<PyList>()?;
+        let mut commands = PackedCommands::with_capacity(keys.len());
+        for key in keys {
+            commands.push(Some(key_slot(&key)?), 2, |buffer| {
+                push_argument(buffer, name)?;
+                push_argument(buffer, &key)
+            })?;
+        }
+        Ok(commands)
+    };
+    or_pure(name.py(), fast(), "pack_each", (name, keys))
+}
+
+#[pyfunction]
 pub(crate) fn merge_in_order<'py>(
     part_indexes: &Object<'py>,
     replies: &Object<'py>,

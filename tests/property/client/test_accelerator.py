@@ -118,6 +118,15 @@ def request_storage(module: Any, rng: random.Random) -> Any:
     return [getattr(fields, name) for name in pure.RequestFields.__slots__]
 
 
+def single_command(module: Any, rng: random.Random) -> Any:
+    args = ("CMD", *arguments(rng, rng.randrange(12)))
+    return [module.pack_command(args), module.pack_command(list(args))]
+
+
+def key_reads(module: Any, rng: random.Random) -> Any:
+    return exercise_commands(module.pack_each("GET", list(arguments(rng, rng.randrange(12)))), rng)
+
+
 def pipeline(module: Any, rng: random.Random) -> Any:
     commands = module.CommandList(6, None, Request)
     observed = []
@@ -199,7 +208,17 @@ def native() -> ModuleType:
 
 
 @pytest.mark.parametrize(
-    "scenario", [request_storage, pipeline, handles, multi_key_command, merging, reply_handling]
+    "scenario",
+    [
+        request_storage,
+        single_command,
+        key_reads,
+        pipeline,
+        handles,
+        multi_key_command,
+        merging,
+        reply_handling,
+    ],
 )
 def test_both_implementations_return_and_raise_the_same(native, scenario):
     completed = 0

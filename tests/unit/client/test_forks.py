@@ -15,6 +15,7 @@ RESET_LOCKS = {
     "connections/wakeup.py",  # belongs to one waiting thread
     "patterns/database/installation.py",  # held only while forks are deferred
     "patterns/django/clients.py",
+    "patterns/django/near.py",
     "patterns/freshness/commits.py",
     "patterns/near/near_cache.py",
     "patterns/near/store.py",

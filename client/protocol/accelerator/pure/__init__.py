@@ -5,10 +5,18 @@ For any other input it calls the function in this package, so both implementatio
 """
 
 from pycluster.client.protocol.accelerator.pure.commands import PackedCommands
-from pycluster.client.protocol.accelerator.pure.multi_key import group_by_slot, merge_in_order, pack_parts
+from pycluster.client.protocol.accelerator.pure.direct import send_direct
+from pycluster.client.protocol.accelerator.pure.multi_key import (
+    group_by_slot,
+    merge_in_order,
+    pack_each,
+    pack_parts,
+)
 from pycluster.client.protocol.accelerator.pure.queue import CommandList, Queued
 from pycluster.client.protocol.accelerator.pure.replies import find_instances, read_replies, scatter
 from pycluster.client.protocol.accelerator.pure.requests import RequestFields
+from pycluster.client.protocol.accelerator.pure.sockets import load_blocking_recv
+from pycluster.client.protocol.resp import pack as pack_command
 
 __all__ = [
     "CommandList",
@@ -17,8 +25,12 @@ __all__ = [
     "RequestFields",
     "find_instances",
     "group_by_slot",
+    "load_blocking_recv",
     "merge_in_order",
+    "pack_command",
+    "pack_each",
     "pack_parts",
     "read_replies",
     "scatter",
+    "send_direct",
 ]

@@ -51,6 +51,12 @@ def pack_parts(
     return PackedCommands(pack_all(commands), slots)
 
 
+def pack_each(name: str, keys: Sequence[Argument]) -> PackedCommands:
+    """Encode the command ``name`` once for each key. Raises the same errors as ``resp.pack``."""
+    payloads = pack_all([(name, key) for key in keys])
+    return PackedCommands(payloads, plain_key_slots(keys) or list(map(key_slot, encode_all(keys))))
+
+
 def merge_in_order(part_indexes: list[int], replies: Sequence[Any]) -> list[Any]:
     """Merge the list replies to the parts of a multi-key command into one list, in the order of its keys.
 

@@ -5,12 +5,15 @@ import socket
 import threading
 
 import pytest
+from support.accelerator import both_implementations
 
-from pycluster.client.protocol.accelerator.pure.sockets import load_blocking_recv
+from pycluster.client.protocol import accelerator
+
+pytestmark = both_implementations
 
 
 def test_data_end_of_stream_and_errors_are_reported_as_by_the_socket() -> None:
-    recv = load_blocking_recv()
+    recv = accelerator.load_blocking_recv()
     assert recv is not None
     near, far = socket.socketpair()
     with near, far:
@@ -19,13 +22,13 @@ def test_data_end_of_stream_and_errors_are_reported_as_by_the_socket() -> None:
             assert recv(near) == data
         near.sendall(b"unread")
         far.close()
-        with pytest.raises(ConnectionResetError):
+        with pytest.raises(ConnectionResetError, match=r"Connection reset by peer$"):
             recv(near)
         assert recv(near) == b""
 
 
 def test_signal_ends_a_receive_that_has_no_timeout() -> None:
-    recv, has_returned, receiver = load_blocking_recv(), threading.Event(), threading.get_ident()
+    recv, has_returned, receiver = accelerator.load_blocking_recv(), threading.Event(), threading.get_ident()
     assert recv is not None
 
     def interrupt() -> None:
