@@ -41,8 +41,8 @@ SAMPLE_SHARE = 1 / 10
 
 def sampled(test: Test) -> Test:
     """Give a runbook a long timeout, and run it in CI only if it is in the seeded sample."""
-    test = pytest.mark.timeout(900)(test)
-    return pytest.mark.sample(share=SAMPLE_SHARE)(test)
+    marked: Test = pytest.mark.sample(share=SAMPLE_SHARE)(pytest.mark.timeout(900)(test))
+    return marked
 
 
 class Runbook:
