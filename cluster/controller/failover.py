@@ -277,7 +277,7 @@ def _may_have_newest_files(
         )
         # Only the incarnations that replicated from the old primary are fenced.
         and not any(data.fence_version == shard.entry_version for data in states)
-        and any(data.written_unix_ms is not None for data in states)
+        and any(data.written_unix_ms is not None and not data.is_memory_only for data in states)
     )
 
 

@@ -106,6 +106,7 @@ class ReplicationState:
         save: The outcome of its last `SaveRequest`. None in releases before 0.6.0, which ignore the request.
         settings_version: The latest `ClusterSettings.version` that it has applied completely. None in
             releases before 0.6.0.
+        is_memory_only: It has no persistence, and its data came from a primary instead of a file.
     """
 
     upstream_run_id: RunId | None = None
@@ -128,6 +129,7 @@ class ReplicationState:
     backfill: Backfill | None = attrs.field(default=None, metadata={LATER: True})
     save: SaveReport | None = attrs.field(default=None, metadata={LATER: True})
     settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
+    is_memory_only: bool = attrs.field(default=False, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:

@@ -29,6 +29,7 @@ from pycluster.node.member.cluster_users import ClusterUsers
 from pycluster.node.member.engine_setup import create_member_engine
 from pycluster.node.member.member import Member
 from pycluster.node.member.peer_links import PeerLinks, link_path
+from pycluster.node.member.persistence_tracker import track_persistence
 from pycluster.node.member.plain_port import PlainPort
 from pycluster.node.member.pubsub_link import NoPubSubLink, PubSubLink
 from pycluster.node.member.settings_socket import serve_assignment
@@ -231,6 +232,7 @@ async def serve_member(
             partial(shard_state.reachability.run, member.shard_peers, shard_state.report_state_change),
             partial(shard_state.saver.run, member.address_in_shard, shard_state.report_state_change),
             restart_file.run,
+            partial(track_persistence, spec.directory, engine, shard_state, turns),
             *(() if export is None else (export.run,)),
         ),
         on_pubsub_change=pubsub.handle_engine_changes if pubsub else lambda: None,

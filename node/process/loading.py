@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pycluster.node._engine import Engine, rdb_position
 from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.node.leftover_files import DISABLED_MARKER_NAME, is_leftover
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
@@ -85,6 +86,8 @@ def find_stored_data(
     if not is_aof_enabled and aof is not None and aof.position is None:
         log.info("not loading %s: appendonly is no", AOF_DISPLAY_NAME)
         aof = None
+    if is_member and not is_aof_enabled and not settings["save"]:
+        dump, aof = _unless_leftover(directory, dump), _unless_leftover(directory, aof)
     candidates = [restart_file, aof, dump] if is_aof_enabled else [restart_file, dump, aof]
     found = [each for each in candidates if each is not None]
     best = newest_stored_data([each for each in found if each.shard_id not in former_shards] or found)
@@ -123,6 +126,18 @@ def begin_loading(engine: Engine, stored: StoredData | None) -> None:
     elif stored is not None or is_aof_enabled:
         log.info("loading %s", AOF_DISPLAY_NAME)
         engine.load_aof()
+
+
+def _unless_leftover(directory: Path, stored: StoredData | None) -> StoredData | None:
+    if stored is None or not is_leftover(directory, stored.path):
+        return stored
+    log.warning(
+        "not loading %s: it is from before persistence was turned off. To load it at the next start, "
+        "remove %s",
+        stored.name,
+        directory / DISABLED_MARKER_NAME,
+    )
+    return None
 
 
 def _inspect_rdb(path: Path) -> StoredData | None:

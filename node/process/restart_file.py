@@ -21,7 +21,7 @@ class ShardState(Protocol):
     """The node's local copy of its shard's data."""
 
     changed: trio.Event
-    """Set, and then replaced, when the node's role may have changed."""
+    """Set, and then replaced, when the node's role or settings may have changed."""
 
 
 class RestartFile:
@@ -47,9 +47,7 @@ class RestartFile:
         if not self._path.exists():
             return
         # Until then, the next start needs the file, even after a crash.
-        while not self._is_primary_or_synced():
-            changed = self._shard_state.changed
-            await changed.wait()
+        await wait_until_primary_or_synced(self._engine, self._shard_state)
         settings = self._engine.config_get("*")
         try:
             if settings["appendonly"] == "yes":
@@ -63,6 +61,9 @@ class RestartFile:
         except OSError as exc:
             log.error("cannot remove %s: %s", self._path, exc)
 
-    def _is_primary_or_synced(self) -> bool:
-        state = self._engine.replication()
-        return state["role"] == "primary" or state.get("link") == "up"
+
+async def wait_until_primary_or_synced(engine: Engine, shard_state: ShardState) -> None:
+    """Wait until the node has rejoined its shard."""
+    while (state := engine.replication())["role"] != "primary" and state.get("link") != "up":
+        changed = shard_state.changed
+        await changed.wait()

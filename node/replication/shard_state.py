@@ -25,7 +25,7 @@ from pycluster.node.replication.backfill_monitor import BackfillMonitor
 from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.misconf import write_rejection_reason
 from pycluster.node.replication.reachability import ReachabilityProber
-from pycluster.node.replication.shard_persistence import ShardSaver
+from pycluster.node.replication.shard_persistence import ShardSaver, has_persistence
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.runtime import clock
 
@@ -81,7 +81,7 @@ class ShardState:
         self._link = link
         self._turns = turns
         self._written_ms = written_ms
-        self._is_linked = False
+        self._is_linked = self._has_synced = False
         self._is_loaded = self._is_primary = False
         self._primary_run_id: RunId | None = None
         self._entry_version = 0
@@ -149,6 +149,7 @@ class ShardState:
             probe=probe,
             backfill=self.backfills.read(),
             save=self.saver.report,
+            is_memory_only=self._has_synced and not has_persistence(self._engine),
             settings_version=self.settings_version,
         )
 
@@ -167,6 +168,7 @@ class ShardState:
         if self._is_loaded and (self._is_primary or is_linked_to_primary):
             self._engine.set_data_version(self._entry_version, self._shard_id)
         if is_linked and not self._is_linked:
+            self._has_synced = True
             self._origin.record_complete_copy()
         if self._is_linked and not is_linked:
             # The data in memory is now newer than the files that it was loaded from.

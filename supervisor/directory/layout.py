@@ -11,7 +11,7 @@ processes can find it.
 - `backups.json`: the backup schedule and the failed backups.
 - `restart.json`: the progress of a restart that another host has requested.
 - `nodes/PORT/node.conf`: the settings saved by CONFIG REWRITE.
-- `nodes/PORT/moved.json`: the shards that the node has left.
+- `nodes/PORT/moved.json`, `persistence.on`, `persistence.off`: records of which data files are obsolete.
 - `proxy.sock`, `relay.sock`: the control sockets of the proxy and the relay.
 - `conf-PORT.sock`: the socket at which the supervisor assigns settings to a node.
 - `node-PORT.sock`, `hosts.sock`: pub/sub links to a node, and to the bus for other hosts.

@@ -111,6 +111,7 @@ def _replace(entry: Path) -> None:
         with open(entry, "rb", opener=_open_private) as source, open(new, "xb", opener=_open_private) as copy:
             shutil.copyfileobj(source, copy)
             copy.flush()
+            os.utime(copy.fileno(), ns=(entry.lstat().st_mtime_ns,) * 2)
             os.fsync(copy.fileno())
         new.rename(entry)
     elif stat.S_ISSOCK(mode):

@@ -1,4 +1,4 @@
-"""Enabling snapshots or the AOF on running nodes: all data is on disk when `up` returns."""
+"""Turning persistence on, which writes all data before `up` returns, and turning it off."""
 
 import shutil
 import signal
@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import redis
 from support.command_line import CommandLine
+from support.waiting import wait_until
 
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import wait_for_exit
@@ -114,3 +115,27 @@ def test_adopted_nodes_save_their_data_when_up_enables_saving(
     _kill_all_processes(command_line)
     command_line.succeed("up", "--detach")
     assert _node(full_port).dbsize() == KEYS
+
+
+@pytest.mark.parametrize("is_running", [True, False], ids=["during-a-save", "at-startup"])
+def test_leftover_snapshot_is_not_served_after_persistence_is_turned_off(
+    up: Callable[..., int], command_line: CommandLine, *, is_running: bool
+) -> None:
+    port = up(nodes=1)
+    _node(port).eval(FILL, 0, KEYS)
+    if is_running:
+        _node(port).config_set("rdb-key-save-delay", KEY_DELAY_US)
+        _node(port).bgsave()
+    else:
+        command_line.succeed("down")
+    command_line.succeed("up", "--detach", "--save", "")
+    wait_until(lambda: not _node(port).info()["rdb_bgsave_in_progress"], "the end of the save")
+    assert _node(port).delete("{a}1")
+    if is_running:
+        assert "the data is not saved" in command_line.run("down").stderr
+    else:
+        command_line.succeed("restart", str(port))
+        assert _node(port).dbsize() == KEYS - 1
+        _kill_all_processes(command_line)
+    command_line.succeed("up", "--detach")
+    assert _node(port).dbsize() == 0

@@ -93,6 +93,11 @@ def test_replica_with_only_its_files_is_not_promoted_without_its_primary(*, has_
     assert bool(promotions) is not has_restarted
 
 
+def test_replica_without_persistence_does_not_wait_for_the_files_of_its_primary() -> None:
+    *_, promotions = lose_primary(has_restarted=True, keys_count=5, written_unix_ms=1, is_memory_only=True)
+    assert promotions
+
+
 def test_recover_omits_a_primary_that_restarted_from_its_own_files() -> None:
     record, cluster_map = fail_over(has_restarted=True, keys_count=5)
     record = attrs.evolve(record, before_id=record.after_id)

@@ -1,5 +1,6 @@
 """Which of the files in its directory a node loads."""
 
+import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -8,6 +9,7 @@ import pytest
 from unit.node.fake_engine import EngineStandIn
 
 from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.node.leftover_files import mark_disabled, mark_enabled
 from pycluster.node.process import loading
 
 if TYPE_CHECKING:
@@ -24,9 +26,15 @@ class FakeEngine(EngineStandIn):
 
     appendonly: str = "no"
     stored: "StoredAof | None" = None
+    save: str = ""
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        return {"appendonly": self.appendonly, "dbfilename": DUMP, "appenddirname": "appendonlydir"}
+        return {
+            "appendonly": self.appendonly,
+            "dbfilename": DUMP,
+            "appenddirname": "appendonlydir",
+            "save": self.save,
+        }
 
     def stored_aof(self) -> "StoredAof | None":
         return self.stored
@@ -95,3 +103,20 @@ def test_data_from_a_former_shard_is_loaded_as_a_last_resort(tmp_path: Path) -> 
     found = loading.find_stored_data(FakeEngine(), tmp_path, is_member=True, former_shards={FORMER_SHARD})
     assert found is not None
     assert found.shard_id == FORMER_SHARD
+
+
+def test_leftover_files_are_loaded_only_with_persistence(tmp_path: Path) -> None:
+    def loaded(appendonly: str = "no", save: str = "") -> str | None:
+        engine = FakeEngine(appendonly, {"files": [], "place": (3, FIRST, 9, SHARD)}, save)
+        found = loading.find_stored_data(engine, tmp_path, is_member=True)
+        return found.name if found else None
+
+    write_snapshot(tmp_path / DUMP, (3, FIRST, 9, SHARD))
+    os.utime(tmp_path / DUMP, (1, 1))
+    mark_enabled(tmp_path)
+    assert loaded() == DUMP
+    mark_disabled(tmp_path / DUMP)
+    assert (loaded(), loaded(save="60 1"), loaded("yes")) == (None, DUMP, loading.AOF_DISPLAY_NAME)
+    for offset, name in enumerate((RESTART_FILE_NAME, DUMP), 10):
+        write_snapshot(tmp_path / name, (3, FIRST, offset, SHARD))
+        assert loaded() == name

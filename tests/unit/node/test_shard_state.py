@@ -265,3 +265,14 @@ async def test_switchover_fences_a_replica_only_at_the_target_offset(tmp_path):
         await wait_all_tasks_blocked()
         assert (node.report().fence_version, node.report().offset) == (1, 9)
         tasks.cancel_scope.cancel()
+
+
+def test_data_is_memory_only_after_a_sync_without_persistence(tmp_path: Path) -> None:
+    node = NodeHarness(tmp_path, 1)
+    node.engine.settings |= {"save": "", "appendonly": "no"}
+    node.assign(SHARD)
+    assert not node.report().is_memory_only
+    node.sync()
+    assert node.report().is_memory_only
+    node.engine.settings["appendonly"] = "yes"
+    assert not node.report().is_memory_only
