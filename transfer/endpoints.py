@@ -127,6 +127,15 @@ def all_endpoints(path: Path) -> dict[int, Endpoint]:
     return dict(sorted(endpoints.items()))
 
 
+def current_primaries(path: Path, plain_port: int) -> list[tuple[str, int]]:
+    """Return the node addresses of a keyspace's primaries in the latest map of a cluster directory."""
+    from pycluster.supervisor.connections.probe import Target
+
+    directory, _config = open_cluster(path)
+    targets = [Target.from_bind(*each) for each in _primary_addresses(directory, plain_port)]
+    return [(target.host, target.port) for target in targets]
+
+
 def _wait_for_lease(directory: "ClusterDirectory") -> None:
     from pycluster.supervisor.diagnostics.hosts import lease_problem
     from pycluster.transfer.freshness import RETRY_DELAY_S, WAIT_TIMEOUT_MS
@@ -139,16 +148,21 @@ def _wait_for_lease(directory: "ClusterDirectory") -> None:
 
 def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
     """Return the host and node port of the primary of the shard behind `plain_port`."""
+    if (address := next(_primary_addresses(directory, plain_port), None)) is None:
+        raise _no_shard_error(directory, plain_port)
+    return address
+
+
+def _primary_addresses(directory: "ClusterDirectory", plain_port: int) -> Iterator[tuple[str, int]]:
     from pycluster.cluster.view import WILDCARD_HOSTS
     from pycluster.supervisor.directory.bus_state import load_cluster_map
 
     cluster_map = load_cluster_map(directory)
-    shard = next((shard for shard in cluster_map.shards if shard.plain_port == plain_port), None)
-    if shard is None:
-        raise _no_shard_error(directory, plain_port)
-    member = cluster_map.members_by_id[shard.primary_id]
-    host = cluster_map.hosts_by_id[member.host_id].bus_host if member.host in WILDCARD_HOSTS else member.host
-    return host, member.port
+    for shard in cluster_map.shards:
+        if shard.plain_port == plain_port:
+            member = cluster_map.members_by_id[shard.primary_id]
+            bus_host = cluster_map.hosts_by_id[member.host_id].bus_host
+            yield bus_host if member.host in WILDCARD_HOSTS else member.host, member.port
 
 
 def _no_shard_error(directory: "ClusterDirectory", plain_port: int) -> SupervisorError:

@@ -5,6 +5,7 @@ import signal
 import sys
 from collections.abc import Mapping
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -24,18 +25,17 @@ from pycluster.transfer.endpoints import (
     TLS_URL_EXAMPLE,
     Endpoint,
     all_endpoints,
-    connect_endpoint,
+    current_primaries,
     endpoint_from_url,
     endpoint_name,
 )
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.manifest import Manifest
+    from pycluster.transfer.backup.source_client import SourceClient
     from pycluster.transfer.backup.writer import BackupWriter
 
 STDOUT_ARG = "-"
-TIMEOUT_S = 10.0
-"""A server may be slow to reply while it starts a snapshot."""
 
 
 @click.command(cls=SingleEndpointCommand)
@@ -72,6 +72,7 @@ def backup(
     """
     from pycluster.client import ClusterError
     from pycluster.client.errors import UsageError
+    from pycluster.transfer.backup.source_client import SourceClient
     from pycluster.transfer.backup.writer import DirectoryWriter, StreamWriter
     from pycluster.transfer.errors import TransferError
 
@@ -91,7 +92,10 @@ def backup(
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         with StreamWriter(1) if place == STDOUT_ARG else DirectoryWriter(Path(place)) as writer:
             manifest = _write_backup(
-                endpoints,
+                {
+                    port: SourceClient(endpoint, tuple if source else partial(current_primaries, path, port))
+                    for port, endpoint in endpoints.items()
+                },
                 cluster_fields,
                 port_fields,
                 writer,
@@ -145,7 +149,7 @@ def _cluster_sources(
 
 
 def _write_backup(
-    endpoints: Mapping[int, Endpoint],
+    clients: Mapping[int, "SourceClient"],
     cluster_fields: Mapping[str, Any],
     port_fields: Mapping[int, Mapping[str, Any]],
     writer: "BackupWriter",
@@ -159,14 +163,12 @@ def _write_backup(
 
     started_ms = clock.unix_ms()
     with ExitStack() as stack, create_progress("copying") as progress:
-        clients = {
-            port: stack.enter_context(connect_endpoint("source", endpoint, timeout_s=TIMEOUT_S))
-            for port, endpoint in endpoints.items()
-        }
+        for client in clients.values():
+            stack.enter_context(client)
         first = next(iter(clients.values()))
         manifest_fields = {
             "source": source,
-            "settings": cluster_fields.get("settings") or fetch_settings(first),
+            "settings": cluster_fields.get("settings") or first.query(fetch_settings),
             **cluster_fields,
         }
 
@@ -179,9 +181,8 @@ def _write_backup(
             attrs.evolve(snapshotter.take_snapshots(client, port), **port_fields.get(port, {}))
             for port, client in clients.items()
         )
-        manifest = Manifest(
-            release=VERSION, unix_ms=started_ms, data=data, users=fetch_users(first), **manifest_fields
-        )
+        users = first.query(fetch_users)
+        manifest = Manifest(release=VERSION, unix_ms=started_ms, data=data, users=users, **manifest_fields)
         writer.finish(manifest)
     for warning in snapshotter.warnings:
         click.echo(f"warning: {warning}", err=True)

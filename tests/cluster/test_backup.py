@@ -6,7 +6,7 @@ import random
 import signal
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any, cast
@@ -32,7 +32,11 @@ from pycluster.transfer.backup.reader import Backup, open_backup
 from pycluster.transfer.backup.restore_plan import RestorePlan
 from pycluster.transfer.backup.restore_run import RestoreRun
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
-from pycluster.transfer.endpoints import cluster_endpoint
+from pycluster.transfer.backup.snapshotter import Snapshotter
+from pycluster.transfer.backup.source_client import SourceClient
+from pycluster.transfer.backup.writer import DirectoryWriter
+from pycluster.transfer.endpoints import Endpoint, cluster_endpoint, current_primaries
+from pycluster.transfer.errors import SourceError
 
 LIBRARY = "#!lua name=greetings\nredis.register_function('greet', function() return 'hello' end)"
 COUNTERS = 40
@@ -361,6 +365,32 @@ def test_backup_reconnects_after_a_disconnect_mid_transfer(tmp_path: Path) -> No
         succeed("backup", str(tmp_path / "backup"), "--from", f"127.0.0.1:{proxy.port}")
         assert proxy.bytes_to_client > 3_000_000
         assert check_rdb(tmp_path / "backup" / "server.rdb")["types"]["string"] == 1
+
+
+def test_backup_continues_from_the_new_primary_after_its_source_is_removed(
+    up: Callable[..., int], command_line: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = up(nodes=2, replicas=1)
+    redis.Redis(port=port).set("key", "value")
+    endpoint: Endpoint = [("127.0.0.1", port)], {}
+    copy_to = SnapshotLink.copy_to
+
+    def remove_primary(*_args: object) -> None:
+        monkeypatch.setattr(SnapshotLink, "copy_to", copy_to)
+        redis.Redis(port=port + 1).execute_command("CLUSTER FAILOVER")
+        wait_until(lambda: current_primaries(command_line.path, 0) != endpoint[0], "the switchover")
+        wait_until(lambda: command_line.status()["state"] == "ok", "the new roles")
+        command_line.succeed("remove-node", str(port), "--force")
+        raise SourceError("the server closed the connection")
+
+    monkeypatch.setattr(SnapshotLink, "copy_to", remove_primary)
+    with (
+        SourceClient(endpoint) as by_url,
+        SourceClient(endpoint, partial(current_primaries, command_line.path, 0)) as by_map,
+        DirectoryWriter(tmp_path / "backup") as writer,
+    ):
+        snapshotter = Snapshotter(writer, lambda _done, _total: None)
+        assert [snapshotter.take_snapshots(each).keys for each in (by_url, by_map)] == [1, 1]
 
 
 def test_keepalives_do_not_reset_a_snapshot_that_is_read_slowly() -> None:

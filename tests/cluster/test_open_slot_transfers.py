@@ -23,8 +23,9 @@ from pycluster.transfer.backup.key_restorer import KeyRestorer, RestoreOptions
 from pycluster.transfer.backup.manifest import Manifest
 from pycluster.transfer.backup.reader import open_backup
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
+from pycluster.transfer.backup.source_client import SourceClient
 from pycluster.transfer.backup.writer import DirectoryWriter
-from pycluster.transfer.endpoints import cluster_endpoint, connect_endpoint
+from pycluster.transfer.endpoints import cluster_endpoint
 from pycluster.transfer.errors import SourceError
 
 SLOT = 3300
@@ -109,7 +110,7 @@ def _no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def back_up(pair: Pair, folder: Path) -> None:
-    source = connect_endpoint("source", ([("127.0.0.1", port_of(pair.old))], {}))
+    source = SourceClient(([("127.0.0.1", port_of(pair.old))], {}))
     with source as client, DirectoryWriter(folder / "backup") as writer:
         data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take_snapshots(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))

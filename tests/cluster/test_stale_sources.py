@@ -24,13 +24,14 @@ from support.real_server import server
 from support.shell_blocks import CHECKOUT
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
-from pycluster.client import Address, AsyncCluster, Cluster
+from pycluster.client import Address, AsyncCluster
 from pycluster.client.options import ClientOptions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer import freshness, sentinels
 from pycluster.transfer.backup import snapshotter, sources
 from pycluster.transfer.backup.manifest import Manifest
+from pycluster.transfer.backup.source_client import SourceClient
 from pycluster.transfer.backup.writer import DirectoryWriter
 from pycluster.transfer.errors import SourceError, StaleDataError
 from pycluster.transfer.freshness import FreshnessVerifier, Position
@@ -103,7 +104,7 @@ def address_of(client: Any) -> Address:
 
 def back_up(source: Address, folder: Path, *, timeout_s: float = WAIT_TIMEOUT_S) -> bytes:
     """Take a backup, and return the contents of its dump files."""
-    with Cluster(*source, timeout_s=timeout_s) as client, DirectoryWriter(folder) as writer:
+    with SourceClient(([source], {}), timeout_s=timeout_s) as client, DirectoryWriter(folder) as writer:
         data = snapshotter.Snapshotter(writer, lambda _done, _total: None).take_snapshots(client)
         writer.finish(Manifest(release="", unix_ms=0, source="", data=(data,)))
     return b"".join(path.read_bytes() for path in folder.glob("*.rdb"))

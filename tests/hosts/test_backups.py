@@ -1,6 +1,8 @@
 """Backup, import and restore on three hosts: a tool reads current data, or fails."""
 
+import signal
 import socket
+import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -8,8 +10,8 @@ from pathlib import Path
 
 import pytest
 import redis
-from hosts.machines import PORT, Host, connect, wait_for_replicas, wait_for_voters
-from support.command_line import CommandLine
+from hosts.machines import PORT, Host, connect, wait_for_placement, wait_for_replicas, wait_for_voters
+from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -134,3 +136,36 @@ def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
     assert NEW_PORT not in lost.cli.config.plain_ports
     lost.cli.succeed("backup", str(folder / "healed"))
     assert dumps_with(folder / "healed", "after-the-cut") == sorted([*DUMPS, f"port-{NEW_PORT}.rdb"])
+
+
+@pytest.mark.extended("the drain is slow, and `cluster/test_backup.py` covers a removed node")
+def test_backup_continues_after_its_source_host_is_removed(hosts: tuple[Host, ...], tmp_path: Path) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "2", "--placement", "auto", "--replicas", "1", "--redis-port", str(PLAIN_PORT))
+    second.join(first)
+    wait_for_replicas(first, 1)
+    wait_for_placement(first, second)
+    wait_until(lambda: set_everywhere(first, "before-the-removal"), "the first writes")
+    [shard] = (each for each in first.cluster_map.shards if each.plain_port)
+    is_first = first.cluster_map.members_by_id[shard.primary_id].host_id == first.host_id
+    leaving, staying = (first, second) if is_first else (second, first)
+
+    def delay_snapshots(seconds: int) -> None:
+        for host in (first, second):
+            for plan in host.cli.config.sharded_nodes:
+                host.node(plan.port - PORT).config_set("rdb-key-save-delay", seconds * 1_000_000)
+
+    delay_snapshots(600)
+    args = ("backup", str(tmp_path / "backup"), "--dir", str(staying.cli.path))
+    with subprocess.Popen([*staying.cli.command_prefix, *pycluster(), *args]) as backup:
+        try:
+            wait_until(lambda: any(tmp_path.glob("backup.partial/*.rdb")), "the first snapshot")
+            backup.send_signal(signal.SIGSTOP)
+            delay_snapshots(0)
+            staying.cli.succeed("remove-host", leaving.machine.address, "--force")
+            leaving.machine.kill_all()
+        finally:
+            backup.send_signal(signal.SIGCONT)
+        assert backup.wait(COMMAND_TIMEOUT_S) == 0
+    dumps = dumps_with(tmp_path / "backup", "before-the-removal")
+    assert {name.partition("-")[0] for name in dumps} == {"port", "slots"}

@@ -17,6 +17,7 @@ from pycluster.transfer.backup.key_count import keys_min
 from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
 from pycluster.transfer.backup.open_slot_keys import OpenSlotKeys
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
+from pycluster.transfer.backup.source_client import SourceClient
 from pycluster.transfer.backup.sources import (
     ALL_SLOTS,
     BackupSource,
@@ -86,7 +87,7 @@ class Snapshotter:
         """The bytes received so far, across all snapshots."""
         return sum(link.received_bytes for link in self._links)
 
-    def take_snapshots(self, client: Cluster[bytes], plain_port: int = 0) -> DataSet:
+    def take_snapshots(self, source: SourceClient, plain_port: int = 0) -> DataSet:
         """Back up a cluster or a standalone server. Blocking.
 
         Raises:
@@ -95,6 +96,31 @@ class Snapshotter:
             OSError: the backup cannot be written.
             ClusterError: no node responds.
         """
+        has_slots = source.query(self._check_source)
+        missing, parts, no_progress_ms = ALL_SLOTS, list[Part](), 0
+        for attempt in range(ROUNDS_MAX):
+            started_ms, copied_bytes = clock.monotonic_ms(), self.copied_bytes
+            if attempt:
+                time.sleep(ROUND_PAUSE_S)
+                source.reconnect()
+            self._last_error, client = None, source.client
+            origin = BackupSource(client, FreshnessVerifier(client.options), plain_port, has_slots)
+            new_parts, slots = self._run_round(origin, missing)
+            parts += new_parts
+            missing &= ~slots
+            if not missing:
+                functions = source.query(fetch_functions)
+                return DataSet(plain_port=plain_port, parts=tuple(parts), functions=functions)
+            if self.copied_bytes == copied_bytes:
+                no_progress_ms += clock.monotonic_ms() - started_ms
+            if no_progress_ms > NO_PROGRESS_MS_MAX:
+                break
+        raise self._last_error or SourceError(
+            f"slots {format_slot_bitmap(missing)} have no owner, or keep migrating"
+        )
+
+    def _check_source(self, client: Cluster[bytes]) -> bool:
+        """Check that the source can be backed up, and return whether it has slots."""
         fields = info(client, client.primaries[0], "default")
         if not is_single_shard_proxy(fields):
             reject_proxy_source(fields)
@@ -103,25 +129,7 @@ class Snapshotter:
         self.is_pycluster_source = is_pycluster_node(fields)
         if self._requires_sentinel or not (has_slots or self.is_pycluster_source):
             self._check_sentinels(client)
-        missing, parts, no_progress_ms = ALL_SLOTS, list[Part](), 0
-        for attempt in range(ROUNDS_MAX):
-            started_ms, copied_bytes = clock.monotonic_ms(), self.copied_bytes
-            if attempt:
-                time.sleep(ROUND_PAUSE_S)
-            self._last_error = None
-            origin = BackupSource(client, FreshnessVerifier(client.options), plain_port, has_slots)
-            new_parts, slots = self._run_round(origin, missing)
-            parts += new_parts
-            missing &= ~slots
-            if not missing:
-                return DataSet(plain_port=plain_port, parts=tuple(parts), functions=fetch_functions(client))
-            if self.copied_bytes == copied_bytes:
-                no_progress_ms += clock.monotonic_ms() - started_ms
-            if no_progress_ms > NO_PROGRESS_MS_MAX:
-                break
-        raise self._last_error or SourceError(
-            f"slots {format_slot_bitmap(missing)} have no owner, or keep migrating"
-        )
+        return has_slots
 
     def _check_sentinels(self, client: Cluster[bytes]) -> None:
         primary = verify(client.options, lambda verifier: verifier.primary_of(client.primaries[0]))
