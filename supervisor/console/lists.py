@@ -6,13 +6,15 @@ from typing import Any
 import attrs
 
 from pycluster.supervisor.connections.exchange import ProbeError, Query, Replies
+from pycluster.supervisor.following.reports import REPORTS_KEY
 from pycluster.supervisor.report.key_names import format_key
 from pycluster.supervisor.state.sample import Sample
 from pycluster.supervisor.stats.hot_keys import HotKey, hot_keys_query, merge_hot_keys, parse_hot_keys
+from pycluster.supervisor.stats.rates import MONITORING_COMMANDS
 from pycluster.supervisor.web.credentials import is_auth_error
 
 ROWS_MAX = 10
-SLOWLOG_FETCH_COUNT = 20
+SLOWLOG_FETCH_COUNT = 128
 KEY_NAME_WIDTH = 100
 COMMAND_LINE_WIDTH = 200
 
@@ -28,9 +30,7 @@ class SlowLogEntry:
 
 @attrs.frozen(kw_only=True)
 class NodeTopLists:
-    """The slow log, hot keys and big keys of one node. A field is None if the user lacks permission for its
-    command.
-    """
+    """A node's slow log, hot keys and big keys. A field is None if the user may not run its command."""
 
     slow: tuple[SlowLogEntry, ...] | None = None
     hot: tuple[HotKey, ...] | None = None
@@ -67,20 +67,18 @@ def slowlog_entries(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]]
 
 def hot_keys(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]] | None:
     """Return the most frequently accessed keys, formatted for the page."""
-    return _key_rows(sample, lambda lists: lists.hot, by_size=False)
+    return _key_rows(sample, by_size=False)
 
 
 def big_keys(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]] | None:
     """Return the largest keys, formatted for the page."""
-    return _key_rows(sample, lambda lists: lists.big, by_size=True)
+    return _key_rows(sample, by_size=True)
 
 
-def _key_rows(
-    sample: Sample[NodeTopLists | None],
-    select: Callable[[NodeTopLists], tuple[HotKey, ...] | None],
-    *,
-    by_size: bool,
-) -> list[dict[str, Any]] | None:
+def _key_rows(sample: Sample[NodeTopLists | None], *, by_size: bool) -> list[dict[str, Any]] | None:
+    def select(lists: NodeTopLists) -> tuple[HotKey, ...] | None:
+        return lists.big if by_size else lists.hot
+
     if _is_denied(sample, select):
         return None
     by_node = {node_id: select(lists) or () for node_id, lists in sample.replies.items() if lists}
@@ -101,11 +99,12 @@ def _is_denied(sample: Sample[NodeTopLists | None], select: Callable[[NodeTopLis
 def _parse_slowlog(reply: object) -> tuple[SlowLogEntry, ...] | None:
     if is_auth_error(reply):
         return None
-    if not isinstance(reply, list):
-        return ()
+    entries = reply if isinstance(reply, list) else ()
     return tuple(
         SlowLogEntry(unix_s=unix_s, took_us=took_us, command_line=" ".join(map(str, command_line)))
-        for _, unix_s, took_us, command_line, *_ in reply
+        for _, unix_s, took_us, command_line, *_ in entries
+        if MONITORING_COMMANDS.isdisjoint("|".join(command_line[:count]).lower() for count in (1, 2))
+        and REPORTS_KEY not in command_line
     )
 
 
@@ -114,6 +113,5 @@ def _parse_keys(*replies: object) -> tuple[HotKey, ...] | None:
         return None
     try:
         return parse_hot_keys(replies)
-    except ProbeError:
-        # Older nodes do not support hot keys.
+    except ProbeError:  # Older nodes do not support hot keys.
         return ()

@@ -12,8 +12,9 @@ from pycluster.supervisor.state.node_info import Histogram, NodeInfo
 MONITORING_COMMANDS = frozenset({
     *("auth", "ping", "info", "cluster|info", "cluster|nodes", "latency|histogram", "latency|latest"),
     *("reset", "config|get", "slowlog|get", "commandlog|len", "hotkeys|top", "replconf", "psync"),
+    *("hotkeys|sample", "memory|compression-estimate", "cluster|myid", "cluster|slot-stats", "acl|list"),
 })  # fmt: skip
-"""Monitoring and replication commands, which are excluded from the rates."""
+"""Monitoring and replication commands, which are excluded from the rates and the console's slow log."""
 
 
 @attrs.frozen(kw_only=True)

@@ -351,7 +351,7 @@ def test_console_panel_shows_patterns_as_text_in_a_browser(deployment: Deploymen
         assert evaluate("document.querySelectorAll('img').length") == 0
         deployment.cluster.mset({f"session:{number}": "x" for number in range(30)})
         evaluate("document.getElementById('usage-refresh').click()")
-        wait_until(lambda: "session:*\t30" in panel(), "the new sample")
+        wait_until(lambda: "session:*\t30 (" in panel(), "the new sample")
 
 
 def test_silent_shard_is_named_and_the_total_is_labelled_partial(command_line: CommandLine) -> None:

@@ -22,6 +22,7 @@ from pycluster.supervisor.console.timeline import POINTS_MAX, Point, Timeline, p
 from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.following.reports import EXISTS_QUERY
 from pycluster.supervisor.provisioning.ports import parse_console_port
 from pycluster.supervisor.state.node_info import Histogram, NodeInfo
 from pycluster.supervisor.state.queries import METRICS_QUERY, STATUS_QUERY
@@ -106,7 +107,7 @@ def test_lists_escape_unprintable_keys_and_commands() -> None:
 
 def test_slow_log_omits_monitoring_commands() -> None:
     own = [*TOP_LISTS_QUERY.commands, *METRICS_QUERY.commands, *STATUS_QUERY.commands, ("HOTKEYS", "SAMPLE")]
-    calls = [*own, ("GET", "info"), ("CONFIG", "SET", "hz", "5"), ("FLUSHALL",)]
+    calls = [*own, *EXISTS_QUERY.commands, ("GET", "info"), ("CONFIG", "SET", "hz", "5"), ("FLUSHALL",)]
     lists = parse_top_lists([[[1, 50, 20_000, list(call)] for call in calls], [], [], []])
     assert [each.command_line for each in lists.slow or ()] == ["GET info", "CONFIG SET hz 5", "FLUSHALL"]
 
