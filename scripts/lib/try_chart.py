@@ -275,6 +275,24 @@ class ChartTest:
         )
         assert "ScaleDownReverted" in described, described
 
+    def upgrade_after_kubectl_scale(self) -> None:
+        """A scale-down that would conflict is rejected before its drain, and the printed command fixes it."""
+        name = "scaled-pycluster"
+        self._helm("install", "scaled", "--set", "cluster.enabled=true,cluster.placement=auto")
+        scale = ("kubectl", "scale", "statefulset", name, NAMESPACE_OPTION, "--replicas=5")
+        self._kubernetes.check_output(*scale)
+        lower = ("--reuse-values", "--set", "replicas=4")
+        refused = self._kubernetes.run("helm", "upgrade", "scaled", CHART, NAMESPACE_OPTION, *lower)
+        assert "scaled outside Helm" in refused.stderr, refused.stderr
+        self._kubernetes.check_output(*shlex.split(refused.stderr.splitlines()[1]))
+        # Without a kubelet, the hook would never finish.
+        self._helm("upgrade", "scaled", "--no-hooks", *lower)
+        assert self._kubernetes.get("statefulset", name, NAMESPACE_OPTION)["spec"]["replicas"] == 4
+        self._kubernetes.check_output(*scale)
+        self._helm(
+            "upgrade", "scaled", "--no-hooks", "--reuse-values", "--set=replicas=6", "--force-conflicts"
+        )
+
     def wait_with_late_binding(self) -> None:
         """`helm install --wait` returns although the backup volume binds only for its first consumer."""
         *_, volume = fake_nodes_and_volumes(1)

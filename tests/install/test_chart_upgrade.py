@@ -1,5 +1,6 @@
 """The checks that the Helm chart applies to the upgrade of a running release."""
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -19,14 +20,20 @@ def private_discovery_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setenv("KUBECACHEDIR", str(tmp_path))
 
 
-def upgrade_error(folder: Path, *args: str, pods: str = "ready ready ready", size: str = "8Gi") -> str:
+def upgrade_error(
+    folder: Path,
+    *args: str,
+    pods: str = "ready ready ready",
+    size: str = "8Gi",
+    managers: Sequence[object] = (),
+) -> str:
     """Return the error of an upgrade with these options, or "" if it is accepted."""
     spec = {
         "replicas": 3,
         "template": {"spec": {"volumes": []}},
         "volumeClaimTemplates": [{"spec": {"resources": {"requests": {"storage": size}}}}],
     }
-    metadata = {"name": "pycluster", "namespace": "default"}
+    metadata = {"name": "pycluster", "namespace": "default", "managedFields": managers}
     objects: list[dict[str, Any]] = [
         {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}
     ]
@@ -73,3 +80,25 @@ def test_changed_volume_size_is_refused(tmp_path: Path) -> None:
     assert "the volumes are 1536Mi" in upgrade_error(
         tmp_path, "--set", "persistence.size=1.5G", size="1536Mi"
     )
+
+
+@pytest.mark.parametrize(
+    ("operation", "section", "replicas", "is_refused"),
+    [
+        ("Apply", "f:spec", 2, True),
+        ("Apply", "f:spec", 4, False),
+        ("Apply", "f:status", 2, False),
+        ("Update", "f:spec", 2, False),
+    ],
+    ids=["conflict", "no-drain", "no-conflict", "helm-3"],
+)
+def test_drain_before_a_field_conflict_is_refused(
+    tmp_path: Path, operation: str, section: str, replicas: int, *, is_refused: bool
+) -> None:
+    managers = [
+        {"manager": "helm", "operation": operation, "fieldsV1": {"f:spec": {"f:replicas": {}}}},
+        {"manager": "other", "operation": "Update", "fieldsV1": {section: {"f:replicas": {}}}},
+    ]
+    values = f"cluster.enabled=true,cluster.placement=auto,replicas={replicas}"
+    error = upgrade_error(tmp_path, "--set", values, managers=managers)
+    assert "/managedFields/1/fieldsV1/f:spec/f:replicas" in error if is_refused else not error

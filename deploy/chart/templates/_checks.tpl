@@ -79,6 +79,9 @@
   {{- if and (not $wasAuto) (le (mul 2 $.Values.replicas) $before) -}}
     {{- fail (printf "replicas: more than half of the current %d pods must remain, or the cluster loses its quorum and rejects writes" $before) -}}
   {{- end -}}
+  {{- if and $isAuto (lt (int $.Values.replicas) $before) -}}
+    {{- include "pycluster.checkReplicasManager" .metadata -}}
+  {{- end -}}
   {{- if not $.Values.allowUpgradeWithUnreadyPods -}}
     {{- include "pycluster.checkPodsReady" . -}}
   {{- end -}}
@@ -96,6 +99,24 @@
   {{- if ne $present (include "pycluster.bytes" (list $.Values.persistence.size $ofKubernetes) | float64 | ceil) -}}
     {{- fail (printf "persistence.size: the volumes are %s, and Helm cannot resize them. Run these commands, which keep the pods running:\nfor n in $(seq 0 %d); do kubectl -n %s patch pvc data-%s-$n -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'; done\nkubectl -n %s delete statefulset %s --cascade=orphan\nThen repeat the upgrade." $size (sub $before 1) $.Release.Namespace $name (toString $.Values.persistence.size) $.Release.Namespace $name) -}}
   {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Fails if Helm's server-side apply would conflict on `replicas`. Takes the metadata of the StatefulSet.
+
+Helm detects the conflict only after the scale-down hook has drained the pods. A template cannot detect --force-conflicts. */}}
+{{- define "pycluster.checkReplicasManager" -}}
+{{- $isServerSide := false -}}
+{{- $patch := list -}}
+{{- range $index, $entry := .managedFields -}}
+  {{- if eq .manager "helm" -}}
+    {{- $isServerSide = or $isServerSide (eq .operation "Apply") -}}
+  {{- else if hasKey (dig "fieldsV1" "f:spec" dict $entry) "f:replicas" -}}
+    {{- $patch = append $patch (dict "op" "remove" "path" (printf "/metadata/managedFields/%d/fieldsV1/f:spec/f:replicas" $index)) -}}
+  {{- end -}}
+{{- end -}}
+{{- if and $isServerSide $patch -}}
+  {{- fail (printf "replicas: the StatefulSet was scaled outside Helm, so the upgrade would drain pods and then fail with a field conflict. Run this command, which returns the field to Helm and keeps the pods running:\nkubectl -n %s patch statefulset %s --type=json -p '%s'\nThen repeat the upgrade." .namespace .name (toJson $patch)) -}}
 {{- end -}}
 {{- end -}}
 
