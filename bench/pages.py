@@ -226,10 +226,10 @@ def _django_table(runs: Sequence[PublishedRun]) -> str:
     for backend, label in DJANGO_ROWS.items():
         keys = {f"{row}: {time_metric_name(backend)}": title for row, title in DJANGO_COLUMNS.items()}
         used = list(_select(runs, keys))
-        lines.append([label, *(_value_and_ratio(metric) for _, _, metric in used)])
+        lines.append([label, *(_median(metric.ratio_to(VALKEY)) for _, _, metric in used)])
     if not used:
         return "No results are published. Run `scripts/bench --only django` to measure them."
-    lines.append(["`RedisCache`, Valkey", *(_peer_value(metric) for _, _, metric in used)])
+    lines.insert(0, ["`RedisCache`, Valkey", *(_peer_value(metric) for _, _, metric in used)])
     table = markdown_table(["Backend", *(title for title, _, _ in used)], lines, text_columns=1)
     hits = list(_select(runs, CACHED_HIT))
     sentences = (

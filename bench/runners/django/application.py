@@ -18,8 +18,6 @@ from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.urls import path
 from django.views.decorators.cache import cache_page
 
-from pycluster.client.errors import UsageError
-
 TTL_S = 3_600
 KEYS = [f"user:{number}" for number in range(20)]
 VALUE = {"id": 7, "name": "Ada", "roles": ["author", "editor"], "is_active": True, "biography": "b" * 195}
@@ -45,7 +43,9 @@ def fill(request: HttpRequest) -> JsonResponse:
     for alias in settings.CACHES:
         try:
             caches[alias].set_many(VALUES, TTL_S)
-        except UsageError as exc:
+        except TypeError as exc:
+            if "unknown client argument" not in str(exc):
+                raise
             rejected[alias] = str(exc)
     return JsonResponse(rejected)
 

@@ -97,7 +97,7 @@ def test_summary_replaces_every_generated_table_and_prints_no_speed_goals(tmp_pa
     page = (tmp_path / PAGE).read_text()
     assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 2
     assert f"| CPU per GET, one client | 2.00 us |{' 1.00 us (0.50x) |' * 4}\n" in page
-    assert f"| pylibmc, memcached |{' 1.00 us (0.50x) |' * 5}\n" in page
+    assert f"| pylibmc, memcached |{' 0.50x |' * 5}\n" in page
     assert f"| `RedisCache`, Valkey |{' 2.00 us |' * 5}\n" in page
     assert "A `@cached` hit takes 1.00x" in page
     assert "| Floor |" not in result.output
