@@ -165,7 +165,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return None if timeout is None else max(0, round(timeout * 1_000))
 
     def validate_key(self, key: Any) -> None:
-        """Warn about a key that memcached would reject. Django's slower check sees only suspect keys."""
+        # Django's check is slow, so it sees only the keys that it may warn about.
         if type(key) is not str or len(key) > MEMCACHE_MAX_KEY_LENGTH or " " in key or not key.isprintable():
             super().validate_key(key)
 

@@ -49,7 +49,7 @@ def get(client, *keys, fail_fast=False):
     return direct_path(client).send([("GET", key) for key in keys], fail_fast)
 
 
-REPLIES = [
+REPLIES: list[tuple[bytes, object]] = [
     (b"$0\r\n\r\n", b""),
     (b"$3\r\n\xff\r\n\r\n", b"\xff\r\n"),
     (b"$-1\r\n", None),
