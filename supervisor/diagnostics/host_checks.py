@@ -45,12 +45,20 @@ def check_hosts(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
             findings += _check_peer(cluster, peer, ids, host.peers.get(peer), recover)
     if outage:
         problem = outage.with_recover_command(host, cluster.format_cmd).reason
-        if any(ISOLATION in each.explains for each in findings):
+        causes = [ISOLATION]
+        reached = {
+            state.host_id,
+            *(peer.host_id for peer, each in host.peers.items() if not each.is_unreachable),
+        }
+        if cluster.bus and cluster.bus.unlinked and state.committed_map.has_quorum(reached):
+            problem = "has no write lease until all its nodes have received the current cluster map"
+            causes += cluster.bus.unlinked
+        elif any(ISOLATION in each.explains for each in findings):
             # Drop the advice to recover, which would split a cluster whose hosts are up.
             problem = problem.partition(". ")[0]
         action = "start the missing hosts, or repair the network between their bus ports"
         remedy = Remedy(f"{action}; recovery loses the writes that only they have")
-        quorum = Finding("quorum", "this host", problem, remedy, "all writes here", symptom_of=(ISOLATION,))
+        quorum = Finding("quorum", "this host", problem, remedy, "all writes here", symptom_of=(*causes,))
         yield attrs.evolve(quorum, explains=tuple(cluster.errors.keys() - cluster.names))
     yield from findings
     replies = host.peers.values() if cluster.bus and not cluster.bus.is_coordinator else ()

@@ -78,7 +78,7 @@ def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Findi
         impact = partial(cluster.impact, plan.node_id)
         if _SYNC_DISK_ERROR.search(error := reply.info.get("master_link_problem", "")):
             problem = f"its disk cannot store a full sync: {error}"
-            remedy = Remedy(f"make {cluster_path} writable and free space there; do not restart the node")
+            remedy = Remedy(f"make {cluster_path} writable, free disk space or memory, but do not restart")
             yield Finding("disk", plan.name, problem, remedy, impact(), explains=(plan.node_id,))
         if problem := describe_disk_problem(cluster_path, config, plan, reply):
             remedy = _retry_write_remedy(config, plan, problem, cluster.format_cmd)

@@ -56,7 +56,7 @@ def check_settings_lag(host: HostState, cluster: CheckContext) -> Iterator[Findi
     if isinstance(host.report, ClusterReport):
         problems = {each.node_id: each.settings_problem for each in host.report.nodes} | problems
     for node in cluster.view.nodes:
-        if problem := problems.get(node.node_id):
+        if problem := problems.get(node.node_id, ""):
             restart = cluster.restart_remedy(node)
             remedy = attrs.evolve(restart, action=f"fix the cause and repeat the change, or {restart.action}")
             yield Finding("rejected-setting", cluster.node_name(node), problem, remedy)

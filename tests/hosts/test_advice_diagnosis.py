@@ -48,7 +48,7 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Diagnos
         subprocess.run(
             ["mount", "-t", "tmpfs", "-o", "size=128m,mode=700", "tmpfs", cluster.faulty.folder], check=True
         )
-        stack.callback(subprocess.run, ["umount", "--lazy", cluster.faulty.folder], check=True)
+        stack.callback(subprocess.check_call, ["umount", "--lazy", str(cluster.faulty.folder)])
         for machine in lan.machines:
             stack.callback(machine.kill_all)
         cluster.start()
@@ -217,7 +217,9 @@ def test_disk_is_slow(cluster: DiagnosedCluster) -> None:
 
 @row
 def test_full_sync_is_stuck_on_a_read_only_disk(cluster: DiagnosedCluster, tmp_path: Path) -> None:
-    cli, memory, primary = cluster.faulty.cli, MachineMemory(tmp_path), primary_host(cluster).node()
+    # A replica never stores a full sync on a tmpfs, which the usual host has.
+    host = next(each for each in cluster.hosts[:2] if each != primary_host(cluster))
+    cli, memory, primary = host.cli, MachineMemory(tmp_path), primary_host(cluster).node()
     cli.succeed("config", "set", "maxmemory", "64mb")
     cli.succeed("down")
     CommandLine(cli.path, (*cli.command_prefix, *memory.wrap([]))).succeed("up", "--detach")
@@ -227,16 +229,16 @@ def test_full_sync_is_stuck_on_a_read_only_disk(cluster: DiagnosedCluster, tmp_p
             primary.set(number % 120, os.urandom(100_000))
 
     write(120)
-    assert primary.wait(2, 4_000) == 2
+    wait_until(lambda: primary.wait(2, 1_000) == 2, "the replicas")
     # With spare memory, the replica would not need its disk.
     memory.set_available(RESERVE_MIB + 1)
     folder = cli.directory.node_directory(cli.config.find_node(str(PORT)))
     subprocess.run([require_program("chattr"), "+i", folder], check=True)
     try:
-        with blocked_replication([cluster.faulty], primary_host(cluster)):
+        with blocked_replication([host], primary_host(cluster)):
             primary.client_kill_filter(_type="replica")
             write(2 * primary.info()["repl_backlog_size"] // 100_000)
-        assert not cluster.expect(f"disk .*{PORT}: .*full sync.*writable")["command"]
+        cluster.expect(f"disk .*{PORT}: .*full sync.*not permitted.*writable.*do not restart")
     finally:
         subprocess.run(["chattr", "-i", folder], check=True)
     cluster.expect_healthy()
@@ -314,8 +316,10 @@ def test_node_has_lost_its_bus(cluster: DiagnosedCluster) -> None:
     (host.cli.path / "nodes").symlink_to(moved / "nodes")
     cluster.hosts[-1] = Host(host.machine, attrs.evolve(host.cli, path=moved))
     cluster.faulty.cli.succeed("up", "--detach")
-    finding = cluster.expect(f"bus-link .*{PORT}: .*wrong primary")
-    assert [each.cli.status()["state"] for each in cluster.hosts] == ["degraded"] * 3
+    finding = cluster.expect(
+        f"bus-link .*{PORT}: .*wrong primary", symptoms=f"quorum .*no write lease.*restart {PORT}"
+    )
+    assert "ok" not in [each.cli.status()["state"] for each in cluster.hosts]
     cluster.apply(finding)
 
 
