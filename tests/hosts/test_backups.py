@@ -96,6 +96,7 @@ def backup_commands(lost: Host, outside: Host, folder: Path) -> list[tuple[Host,
     ]
 
 
+@pytest.mark.extended("test_no_tool_reads_from_a_partitioned_host_in_eventual_mode")
 def test_partitioned_host_is_not_backed_up_in_acknowledged_mode(
     lan: Lan, hosts: tuple[Host, ...], outside: Host, tmp_path: Path
 ) -> None:

@@ -73,6 +73,7 @@ def test_cache_that_fits_only_when_compressed_keeps_every_key() -> None:
     assert _run_matrix("--single-host", "--ports", "node", "--events", events) == 2
 
 
+@pytest.mark.extended("the control of the preceding test, which is also extended")
 def test_same_cache_loses_keys_without_compression(monkeypatch: pytest.MonkeyPatch) -> None:
     """The control: the records must exceed `maxmemory` unless they are compressed."""
     name = "compressed-restart-primary"

@@ -11,6 +11,7 @@ from hosts.machines import PORT, Host, connect, running_witness, wait_for_replic
 from pycluster.chaos.namespaces import Lan
 
 
+@pytest.mark.extended("test_search_uses_tls_between_hosts_and_survives_a_lost_host")
 def test_joining_hosts_get_a_certificate_from_the_cluster_ca(
     lan: Lan, hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:

@@ -134,6 +134,7 @@ def directory(pod: Container) -> Path:
     return Path(pod.environment["DIRECTORY"])
 
 
+@pytest.mark.extended("test_clients_are_served_while_a_pod_restarts")
 def test_volume_from_the_legacy_manifest_is_reused_with_a_new_password(
     machines: Sequence[Machine], volumes_dir: Path
 ) -> None:

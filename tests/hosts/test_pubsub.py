@@ -5,6 +5,7 @@ import subprocess
 from functools import partial
 from typing import Any
 
+import pytest
 from hosts.machines import BUS_PORT, Host, wait_for_replicas
 from support.waiting import WAIT_TIMEOUT_S
 
@@ -13,6 +14,7 @@ from pycluster.chaos.namespaces import Machine
 MESSAGE_BYTES = 200_000
 
 
+@pytest.mark.extended("test_message_is_sent_only_once_per_host")
 def test_published_messages_reach_subscribers_on_all_hosts(hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up("--nodes", "1", "--replicas", "0")

@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+import pytest
 import redis
 from hosts.machines import BUS_PORT, PORT, Host
 from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
@@ -121,6 +122,7 @@ def test_server_that_sentinel_manages_is_verified_and_backed_up(runbook: Runbook
     _restore_remote_key(runbook, single_host)
 
 
+@pytest.mark.extended("test_host_with_the_only_backup_folder_or_follower_is_not_removed")
 def test_scheduled_backups_outlive_the_removal_of_their_host(runbook: Runbook) -> None:
     first, second = runbook.create(2)
     third, outsider = runbook.hosts[2:]

@@ -13,6 +13,7 @@ PAGES = ("eviction.md", "eviction-policies.md", "persistence.md", "failover.md",
 """These pages run in this order, against one cluster."""
 
 
+@pytest.mark.extended("test_quick_start_runs_without_redis_cli")
 @pytest.mark.timeout(600)
 def test_concept_examples_run_in_order(tmp_path: Path) -> None:
     text = (CONCEPTS / "exactly-once.md").read_text()

@@ -10,13 +10,14 @@ from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 
 START_CLUSTER = "pycluster up --detach"
 """Setup for the pages that assume a running cluster."""
+SLOW_PAGE = pytest.mark.extended("test_guide_commands_succeed[production-checklist] and [sizing]")
 
 
 @pytest.mark.parametrize(
     ("page", "setup", "expected"),
     [
-        ("guides/troubleshooting.md", [START_CLUSTER], "master_link_status:up"),
-        ("guides/upgrading.md", [START_CLUSTER], "this host runs pycluster"),
+        pytest.param("guides/troubleshooting.md", [START_CLUSTER], "master_link_status:up", marks=SLOW_PAGE),
+        pytest.param("guides/upgrading.md", [START_CLUSTER], "this host runs pycluster", marks=SLOW_PAGE),
         ("guides/production-checklist.md", [], "allkeys-s3fifo"),
         ("guides/sizing.md", [], "3.5 GiB per node"),
     ],

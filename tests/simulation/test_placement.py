@@ -41,6 +41,7 @@ def assignments(world: World) -> object:
     return cluster_map.members, [(shard.shard_id, shard.slots) for shard in cluster_map.shards]
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("ack_replicas", [0, 1])
 @pytest.mark.parametrize("seed", range(1, 9) if RUN_ALL else [1])
 def test_hosts_and_zones_come_and_go_under_random_faults(seed, ack_replicas):

@@ -32,6 +32,7 @@ def plan_id(plan: Plan) -> str:
     return f"{plan.hosts}-hosts-{plan.ack_replicas}-acks"
 
 
+@pytest.mark.sample(cases=4)
 @pytest.mark.parametrize("plan", PLANS, ids=plan_id)
 def test_invariants_hold_under_random_faults(plan):
     for seed in SEEDS:

@@ -52,6 +52,7 @@ def in_sync_zones(world: World) -> list[str]:
     return sorted(cluster_map.zone_of(each.node_id) for each in cluster_map.shards[0].in_sync_set)
 
 
+@pytest.mark.sample(cases=2)
 @pytest.mark.parametrize("fault", [kill_zone, partition_zone])
 @pytest.mark.parametrize("holds_coordinator", [True, False])
 @pytest.mark.parametrize("layout", LAYOUTS if RUN_ALL else ["a replica in the primary's zone"])
