@@ -156,7 +156,8 @@ def test_users_are_created_rotated_and_deleted(runbook: Runbook) -> None:
     assert not accepted(runbook, hosts, "bob", "new-secret")
 
 
-@sampled
+@pytest.mark.extended("test_users_are_loaded_at_startup_and_by_acl_load")
+@pytest.mark.timeout(900)
 def test_password_is_rotated_in_an_acl_file(runbook: Runbook) -> None:
     hosts = runbook.create()
     _define, write, load = guide_commands("users.md#define-users-with-options-or-an-acl-file")

@@ -55,7 +55,8 @@ def test_single_host_is_extended_with_a_host_and_a_witness(runbook: Runbook) -> 
     runbook.finish(first, second, witness)
 
 
-@sampled
+@pytest.mark.extended("test_administrative_commands_succeed_and_keep_the_data")
+@pytest.mark.timeout(900)
 def test_capacity_is_added_with_manual_placement(runbook: Runbook) -> None:
     first, second = runbook.create(2, "--nodes 1 --replicas 0")
     third = runbook.hosts[2]
