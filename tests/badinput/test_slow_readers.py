@@ -39,6 +39,7 @@ def _read_frames(client: socket.socket, count: int) -> Iterator[bytes]:
         yield frame.raw
 
 
+@pytest.mark.extended("test_large_pipeline_is_paused_until_its_replies_are_read")
 def test_large_unread_replies_use_bounded_memory(ours: Server, non_reader: socket.socket) -> None:
     value = b"v" * MEBIBYTE
     with ours.connect() as other:

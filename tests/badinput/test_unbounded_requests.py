@@ -35,6 +35,7 @@ def _received_bytes(wire: Wire) -> int:
     return _info_number(wire, b"stats", b"total_net_input_bytes")
 
 
+@pytest.mark.extended("test_memory_of_million_argument_request_is_freed")
 def test_million_argument_request_gets_same_reply_as_valkey(ours: Server, valkey: Server) -> None:
     names = [b"key:%d" % number for number in range(HUGE_REQUEST_ARGUMENTS - 1)]
     request = encode([b"EXISTS", *names])

@@ -77,7 +77,14 @@ def _hit_rates(pair: Pair, policy: bytes, trace: list[bytes]) -> list[float]:
     return [count / len(trace) for count in hits]
 
 
-@pytest.mark.parametrize("policy", [b"allkeys-lru", b"allkeys-lfu", b"allkeys-random"])
+@pytest.mark.parametrize(
+    "policy",
+    [
+        b"allkeys-lru",
+        b"allkeys-lfu",
+        pytest.param(b"allkeys-random", marks=pytest.mark.extended("the same test with LRU and LFU")),
+    ],
+)
 def test_hit_rate_is_close_to_that_of_valkey(limited: Pair, policy: bytes) -> None:
     trace = _trace(seed=1)
     ours, theirs = _hit_rates(limited, policy, trace)

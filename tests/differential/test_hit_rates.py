@@ -89,6 +89,7 @@ def test_s3fifo_keeps_sessions_that_exact_lru_keeps(
     assert ours == pytest.approx(exact_lru, abs=1)
 
 
+@pytest.mark.extended("test_s3fifo_hit_rate_matches_libcachesim")
 def test_promoted_replica_keeps_most_of_the_hit_rate(traces: list[Trace]) -> None:
     (trace,) = (trace for trace in traces if trace.name == "zipf-1.0")
     old, new = measure_failover(ServerCache("pycluster", "allkeys-s3fifo"), trace, ENTRIES).values()
@@ -97,6 +98,7 @@ def test_promoted_replica_keeps_most_of_the_hit_rate(traces: list[Trace]) -> Non
     assert new > old - 7
 
 
+@pytest.mark.sample(cases=3)
 @pytest.mark.parametrize("policy", ["allkeys-s3fifo", "allkeys-wtinylfu"])
 @pytest.mark.parametrize("command", ["SET {}", "HSET {} field", "RPUSH {}"])
 def test_large_unread_values_do_not_evict_small_hot_keys(

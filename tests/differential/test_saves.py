@@ -98,7 +98,9 @@ def node(tmp_path: Path) -> Iterator[Server]:
     server.stop()
 
 
-@pytest.mark.parametrize("compress", [b"yes", b"no"])
+@pytest.mark.parametrize(
+    "compress", [b"yes", pytest.param(b"no", marks=pytest.mark.extended("the same test with compression"))]
+)
 def test_redis_and_valkey_load_saved_rdb_file(node: Server, tmp_path: Path, compress: bytes) -> None:
     with node.connect() as wire:
         wire.call(b"CONFIG", b"SET", b"rdbcompression", compress)

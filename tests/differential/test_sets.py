@@ -28,6 +28,7 @@ def _on_few_keys(argv: Argv) -> Argv:
 changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(_on_few_keys)
 
 
+@pytest.mark.sample(cases=2)
 @pytest.mark.parametrize(
     "limits",
     [DEFAULTS, (b"4", b"3", b"64"), (b"0", b"0", b"0"), (b"1000", b"300", b"2"), (b"3", b"1000", b"9")],
@@ -80,12 +81,8 @@ SETS: dict[bytes, list[bytes]] = {
 FILL: list[Argv] = [(b"SADD", name, *members) for name, members in SETS.items()]
 
 
-SECOND_PROTOCOL = pytest.mark.extended(
-    "the RESP2 case of this test, and test_generated_sequences_match_valkey[set] for RESP3"
-)
-
-
-@pytest.mark.parametrize("resp", [2, pytest.param(3, marks=SECOND_PROTOCOL)])
+@pytest.mark.extended("test_generated_sequences_match_valkey in test_sequences.py")
+@pytest.mark.parametrize("resp", [2, 3])
 def test_set_operations_match_valkey_for_all_encodings(pair: Pair, resp: int) -> None:
     commands = list(FILL)
     names = [*SETS, b"none"]
@@ -109,6 +106,7 @@ def test_set_operations_match_valkey_for_all_encodings(pair: Pair, resp: int) ->
     pair.check(commands, resp=resp)
 
 
+@pytest.mark.sample(cases=2)
 @pytest.mark.parametrize("name", SETS)
 def test_set_size_and_encoding_after_spop_match_valkey(pair: Pair, name: bytes) -> None:
     size = len(SETS[name])

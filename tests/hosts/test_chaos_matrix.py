@@ -93,7 +93,7 @@ def test_full_sync_adds_little_memory_to_a_full_cache() -> None:
     assert _run_matrix("--cell", "memory/cache/memory-resync") == 1
 
 
-@pytest.mark.extended("test_follower_faults.py, test_follower_migrations.py and test_freshness_protocol.py")
+@pytest.mark.extended("the tests of a suspended follower, a switchover and a new partition in postgres/")
 @needs_postgres
 @pytest.mark.timeout(600)
 def test_followed_rows_stay_fresh_through_faults_of_the_follower_and_the_database() -> None:

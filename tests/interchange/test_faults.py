@@ -144,6 +144,7 @@ def fill(wire: Wire) -> None:
         wire.call(b"SETRANGE", b"key:%d" % number, b"65535", b"x")
 
 
+@pytest.mark.extended("test_full_disk_rejects_writes_until_save_succeeds")
 def test_save_on_full_disk_rejects_writes_until_automatic_retry_succeeds(
     tmp_path: Path, small_disk: Path
 ) -> None:

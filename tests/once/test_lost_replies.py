@@ -82,7 +82,7 @@ async def blocking_pop(client):
 OPERATIONS = [increment, pipeline, transaction, watched_transaction, script, blocking_pop]
 
 
-@pytest.mark.sample(cases=11)
+@pytest.mark.sample(cases=6)
 @pytest.mark.parametrize("direction", ["request", "reply"])
 @pytest.mark.parametrize(
     ("shell", "operation"), [*itertools.product(SHELLS[:2], OPERATIONS), ("asyncio", increment)]
@@ -102,6 +102,7 @@ def test_connection_cut_at_every_byte(proxy, admin, shell, operation, direction)
     run(shell, scenario, proxy.address, unix_sockets=False)
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("shell", SHELLS[:2])
 def test_silent_connection_is_replaced_within_the_timeout(proxy, admin, shell):
     async def scenario(client):
@@ -113,6 +114,7 @@ def test_silent_connection_is_replaced_within_the_timeout(proxy, admin, shell):
     assert admin.get("n") == b"1"
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize(("shell", "direction"), [("blocking", "request"), ("trio", "reply")])
 def test_watched_transaction_is_resolved_if_its_connection_goes_silent(proxy, admin, shell, direction):
     attempts = itertools.count()
@@ -196,6 +198,7 @@ def test_lost_reply_is_an_error_without_a_token_or_a_record(proxy, admin):
     assert admin.mget("n", "large") == [b"1", None]
 
 
+@pytest.mark.sample(cases=2)
 @pytest.mark.parametrize("shell", SHELLS[:2])
 @both_implementations
 def test_expired_session_is_replaced_without_reordering_a_pipeline(running_server, admin, shell):

@@ -4,7 +4,7 @@ import pytest
 from support.served_sites import SERVERS, check_site
 
 
-@pytest.mark.extended(reason="test_waiting_callers.py and test_automatic_*.py cover the parts")
+@pytest.mark.extended(reason="test_waiting_callers.py and test_automatic_loaders.py cover the parts")
 @pytest.mark.parametrize("server", SERVERS)
 def test_cache_adds_no_errors_and_no_stale_responses(database, tmp_path, server):
     check_site(database, tmp_path, server, rounds=3)

@@ -200,6 +200,7 @@ def test_asyncpg_is_tracked_only_through_the_orm(shop, cache_cluster, caplog):
     assert caplog.text.count("asyncpg without an ORM") == 4
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize(
     ("before", "inside"),
     [
@@ -213,6 +214,7 @@ def test_statement_is_noticed_whatever_the_order_of_imports(shop, cache_cluster,
     assert (output, "psycopg2 without an ORM" in log) == ("[1, 1, 1] 3", True)
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("driver", ["psycopg", "pg8000"])
 def test_process_with_another_database_neither_reads_nor_stores_values(shop, cache_cluster, database, driver):
     database.execute("CREATE TABLE counters (id int)")

@@ -7,6 +7,7 @@ import uuid
 from typing import Any
 
 import psycopg
+import pytest
 from support.cached_queries import ORDERS, CachedQuery
 from support.waiting import wait_until
 
@@ -47,6 +48,7 @@ def test_index_identity_and_unchanged_toast_values_identify_the_rows(database):
     assert [query.is_hit() for query in keyed] == [False, True, False]
 
 
+@pytest.mark.extended("test_values_that_postgresql_finds_equal_have_one_form")
 def test_values_match_however_python_and_postgresql_spell_them(database):
     database.execute(f"""
         CREATE EXTENSION citext; CREATE TYPE mood AS ENUM ('glad'); CREATE DOMAIN code AS char(5);
@@ -96,6 +98,7 @@ def test_huge_transaction_invalidates_the_table(database):
     assert (last.is_hit(), untouched.is_hit()) == (False, False)
 
 
+@pytest.mark.extended("test_insert_update_and_delete_invalidate_only_the_old_and_new_values")
 def test_changes_from_a_replication_origin_count_and_foreign_messages_do_not(database):
     database.execute(ORDERS)
     follower = database.follow("orders:user_id")
@@ -114,6 +117,7 @@ def test_changes_from_a_replication_origin_count_and_foreign_messages_do_not(dat
     assert "WARNING follow " + database.name not in follower.log
 
 
+@pytest.mark.extended("test_calls_run_their_loader_once_the_lease_is_older_than_max_lag")
 def test_calls_run_their_loader_once_the_dead_follower_lags_and_its_slot_is_gone(database):
     database.execute(ORDERS)
     follower = database.follow("orders:user_id")
@@ -130,6 +134,7 @@ def test_calls_run_their_loader_once_the_dead_follower_lags_and_its_slot_is_gone
     assert not CachedQuery(database, user_id=1).is_hit()
 
 
+@pytest.mark.extended("test_overlapping_follower_keeps_the_cache_warm")
 def test_restart_with_overlapping_followers_keeps_the_cache_warm(database):
     database.execute(ORDERS)
     old = database.follow("orders:user_id")
@@ -141,6 +146,7 @@ def test_restart_with_overlapping_followers_keeps_the_cache_warm(database):
     assert kept.is_hit(), new.log
 
 
+@pytest.mark.extended("test_newest_subscription_replaces_another_but_not_that_of_another_database")
 def test_follower_with_other_tables_takes_over_and_the_old_one_stands_by(database):
     database.execute(ORDERS + "CREATE TABLE other (id int PRIMARY KEY)")
     old = database.follow("orders:user_id")

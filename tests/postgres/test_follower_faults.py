@@ -63,6 +63,7 @@ def test_tags_are_deleted_only_after_the_commit_is_visible(database):
     assert not query.is_hit()
 
 
+@pytest.mark.extended("test_tags_are_deleted_only_after_the_commit_is_visible")
 def test_first_lease_waits_for_open_transactions_and_a_killed_follower_leaves_no_slot(database):
     database.follow("orders:user_id").stop()
     with invisible_commit(database, "UPDATE orders SET note = 'c'"):
@@ -76,6 +77,7 @@ def test_first_lease_waits_for_open_transactions_and_a_killed_follower_leaves_no
     follower.wait_for("following")
 
 
+@pytest.mark.extended("test_streamed_transaction_takes_effect_only_at_its_commit")
 def test_prepared_transaction_takes_effect_at_its_commit(database):
     database.follow("orders:user_id")
     query = CachedQuery(database, user_id=1).warm()
@@ -86,7 +88,18 @@ def test_prepared_transaction_takes_effect_at_its_commit(database):
         assert query.is_hit() == is_hit
 
 
-@pytest.mark.parametrize("is_watched", [True, False])
+@pytest.mark.parametrize(
+    "is_watched",
+    [
+        pytest.param(
+            True,
+            marks=pytest.mark.extended(
+                "test_only_listed_standbys_are_cached_by_a_follower_that_starts_after_a_switchover"
+            ),
+        ),
+        False,
+    ],
+)
 def test_value_from_a_standby_is_cached_only_if_the_follower_lists_a_replica(database, caplog, is_watched):
     with PostgresServer(SETTINGS, primary=database.server) as standby:
         dsn, query = standby.dsn(database.name), CachedQuery(database, user_id=1)
@@ -123,6 +136,7 @@ def test_changes_and_ddl_wait_for_a_lagging_replica_and_an_unreachable_one_drops
         wait_until(lambda: not database.execute(SLOTS), "the slot's removal")
 
 
+@pytest.mark.extended("test_caching_resumes_after_a_switchover_to_a_listed_replica")
 def test_follower_moves_to_a_promoted_standby_although_the_old_primary_still_runs(database):
     with PostgresServer(SETTINGS, primary=database.server) as standby:
         hosts = f"127.0.0.1:{standby.port},127.0.0.1:{database.server.port}"
@@ -143,7 +157,13 @@ def test_server_of_another_installation_is_refused_as_a_replica(database, postgr
     assert (result.returncode, "replica 1 is not a physical standby" in result.stderr) == (2, True)
 
 
-@pytest.mark.parametrize("dsn_has_standby", [True, False])
+@pytest.mark.parametrize(
+    "dsn_has_standby",
+    [
+        pytest.param(True, marks=pytest.mark.extended("the same test with only the old primary in the DSN")),
+        False,
+    ],
+)
 def test_caching_resumes_after_a_switchover_to_a_listed_replica(cache_cluster, tmp_path, dsn_has_standby):
     with contextlib.ExitStack() as stack:
         old = stack.enter_context(PostgresServer())
@@ -205,6 +225,7 @@ def test_value_from_a_pipeline_on_a_standby_is_not_cached(database, caplog, monk
         assert "has used a standby in a pipeline" in caplog.text
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("shutdown", [signal.SIGINT, signal.SIGTERM], ids=["fast", "smart"])
 def test_follower_does_not_block_a_shutdown_and_resumes_after_the_restart(database, shutdown):
     follower, server = database.follow("orders:user_id"), database.server
@@ -229,6 +250,7 @@ def test_suspended_follower_loses_its_slot_and_then_discards_the_values(database
     assert not query.is_hit()
 
 
+@pytest.mark.extended("test_follower_does_not_block_a_shutdown_and_resumes_after_the_restart")
 def test_silent_server_is_noticed(database):
     follower = database.follow("orders:user_id")
     database.server.send_signal(signal.SIGSTOP)

@@ -50,7 +50,14 @@ def run_case(shop, cache_cluster, *case, **environment):
     return done.stderr
 
 
-@pytest.mark.parametrize("case", ["patches_follow_features", "first_worker_thread", "old_driver"])
+@pytest.mark.parametrize(
+    "case",
+    [
+        "patches_follow_features",
+        "first_worker_thread",
+        pytest.param("old_driver", marks=pytest.mark.extended("test_old_orm_is_unwatched_with_one_warning")),
+    ],
+)
 def test_new_process(shop, cache_cluster, case):
     run_case(shop, cache_cluster, case)
 

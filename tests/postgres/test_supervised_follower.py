@@ -149,6 +149,7 @@ def test_working_follower_runs_until_its_successor_is_following(
     assert (changed.returncode, "no longer followed: plans" in changed.stderr) == (0, True), changed.stderr
 
 
+@pytest.mark.extended("test_unsafe_tables_are_reported_and_stay_writable_and_unchanged")
 @pytest.mark.timeout(600)
 def test_up_and_status_list_the_skipped_tables_of_a_schema(host: Host, dsn: str) -> None:
     execute(dsn, "CREATE TABLE keyless (id int)")

@@ -74,6 +74,7 @@ def check_balanced(layout: Layout) -> None:
     assert max(primaries.values()) - min(primaries.values()) <= 1
 
 
+@pytest.mark.sample(cases=12)
 @pytest.mark.parametrize("seed", range(300 if RUN_ALL else 30))
 def test_any_layout_converges_by_safe_steps(seed):
     rng = random.Random(seed)
@@ -142,6 +143,7 @@ def after_loss(rng: random.Random, ack_replicas: int) -> Layout:
     return attrs.evolve(layout, shards=tuple(shards))
 
 
+@pytest.mark.sample(cases=30)
 @pytest.mark.parametrize("ack_replicas", [0, 1, 2])
 @pytest.mark.parametrize("seed", range(300 if RUN_ALL else 20))
 def test_plan_completes_after_a_loss_whenever_the_data_fits(seed, ack_replicas):

@@ -112,6 +112,7 @@ def test_unsupported_command_gets_an_error_and_keeps_the_connection(
         assert (executed.text.split()[0], after.text) == (b"EXECABORT", b"OK")
 
 
+@pytest.mark.sample(cases=2)
 @pytest.mark.parametrize("protocol", ["redis", "memcached"])
 @pytest.mark.parametrize("value_bytes", [10_000, 4 * MEBIBYTE])
 def test_unread_replies_use_bounded_memory(

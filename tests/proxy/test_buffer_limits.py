@@ -97,6 +97,7 @@ def test_reply_above_the_limit_closes_its_client_without_a_retry(
     assert after[DISCONNECTIONS] - before[DISCONNECTIONS] == (kind != "memcached")
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("kind", ["cache", "redis"])
 def test_slow_subscriber_is_reported_and_then_disconnected(ports: dict[str, int], kind: str) -> None:
     with connect(ports[kind]) as other, stalled_subscriber(ports[kind]) as subscriber:

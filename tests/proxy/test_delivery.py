@@ -124,7 +124,9 @@ def test_migrations_lose_no_message(cluster: ProxiedCluster, ports: dict[str, in
             wait_for_progress()
 
 
-@pytest.mark.parametrize("switchovers", [1, 2])
+@pytest.mark.parametrize(
+    "switchovers", [pytest.param(1, marks=pytest.mark.extended("the same test with two switchovers")), 2]
+)
 def test_hung_proxy_delays_writes_for_a_limited_time_and_disconnects_its_subscribers(
     cluster: ProxiedCluster, ports: dict[str, int], switchovers: int
 ) -> None:

@@ -89,6 +89,7 @@ def test_commands_run_once_and_in_order_when_a_primary_hangs() -> None:
             cluster.wait_for_replica(replica)
 
 
+@pytest.mark.extended("test_commands_run_once_and_in_order in test_redis_port_failovers.py")
 def test_commands_at_a_plain_port_run_once_and_in_order(cluster: ProxiedCluster) -> None:
     port, keys = cluster.single_shard_port, ["a", "b"]
     workloads = {
@@ -248,6 +249,7 @@ def test_publish_after_a_change_of_primaries_waits_for_restored_subscriptions(
     cluster.wait_for_replica(replica)
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("is_sharded", [True, False])
 def test_settings_and_users_outlive_the_nodes_that_received_them(
     cluster: ProxiedCluster, is_sharded: bool

@@ -209,7 +209,13 @@ def check_memcached(port: int, name: str) -> Check:
         assert binary.recv(len(noop), socket.MSG_WAITALL) == response == b"\x81" + noop[1:]
 
 
-@pytest.mark.parametrize("step", ["restart", "change the workers"])
+@pytest.mark.parametrize(
+    "step",
+    [
+        "restart",
+        pytest.param("change the workers", marks=pytest.mark.extended("the same test with a restart")),
+    ],
+)
 def test_clients_keep_their_state(cluster: ProxiedCluster, ports: dict[str, int], step: str) -> None:
     everywhere = [check_session, check_partial_requests, check_unsent_output, check_transactions]
     cases = [(each, port) for each in (*everywhere, check_script_cache) for port in ports.values()]

@@ -36,7 +36,9 @@ def hung(cluster: ProxiedCluster, key: str) -> AbstractContextManager[None]:
     return suspended(cluster.primary_of(key).pid)
 
 
-@pytest.mark.parametrize("outage", [crashed, hung])
+@pytest.mark.parametrize(
+    "outage", [crashed, pytest.param(hung, marks=pytest.mark.extended("the same test with a crash"))]
+)
 def test_unavailable_shard_fails_only_its_own_keys(cluster: ProxiedCluster, outage: Outage) -> None:
     lost, healthy = cluster.key_per_shard("k")
     lines = [f"INCR {healthy}", f"GET {lost}", f"INCR {healthy}", f"MGET {healthy} {lost}"]

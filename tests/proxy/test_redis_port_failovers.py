@@ -226,7 +226,14 @@ def test_transaction_of_the_python_client_is_not_reopened(cluster: ProxiedCluste
         assert (client.incr("k"), increment()) == (2, [3])
 
 
-@pytest.mark.parametrize("case", ["script", "transaction", "script at a proxy port"])
+@pytest.mark.parametrize(
+    "case",
+    [
+        pytest.param("script", marks=pytest.mark.extended("the same test at a proxy port")),
+        "transaction",
+        "script at a proxy port",
+    ],
+)
 def test_only_a_transaction_publishes_again_when_it_runs_again(
     cluster: ProxiedCluster, port: int, case: str
 ) -> None:

@@ -78,6 +78,7 @@ def test_backup_is_complete_or_refused(cluster: ProxiedCluster, kind: str, tmp_p
         assert f"wrote {len(KEYS)} keys" in done.stdout, done.stderr
 
 
+@pytest.mark.sample(cases=5)
 @pytest.mark.parametrize("kind", REDIS_PORTS)
 @pytest.mark.parametrize("command", ["restore", "import"])
 def test_target_receives_all_keys(

@@ -105,6 +105,7 @@ def test_restart_from_aof_keeps_every_key(full: FullNode, tmp_path: Path, start:
     full.assert_fits(start(**OPTIONS, **AOF_OPTIONS, dir=str(tmp_path)))
 
 
+@pytest.mark.sample(cases=1)
 def test_restore_into_a_node_of_the_same_size_keeps_every_key(full: FullNode, start: StartPeer) -> None:
     target = start(**OPTIONS)
     with full.primary.process.connect() as source, target.process.connect() as wire:
@@ -153,6 +154,7 @@ def test_restart_keeps_every_key_even_if_the_data_has_grown_by_half(
     wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
 
 
+@pytest.mark.sample(cases=3)
 @pytest.mark.parametrize("cause", ["higher limit", "memory shortage"])
 def test_large_allowance_ends(full: FullNode, tmp_path: Path, cause: str) -> None:
     full.primary.command("SAVE")

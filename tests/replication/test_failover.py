@@ -17,7 +17,12 @@ def wait_for_failover_end(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize(
-    ("primary_kind", "replica_kind"), [("ours", "ours"), ("valkey", "ours"), ("ours", "valkey")]
+    ("primary_kind", "replica_kind"),
+    [
+        ("ours", "ours"),
+        ("valkey", "ours"),
+        pytest.param("ours", "valkey", marks=pytest.mark.extended("the same test with a pycluster replica")),
+    ],
 )
 def test_failover_loses_no_writes(start: StartPeer, primary_kind: str, replica_kind: str) -> None:
     primary, replica, other = start(primary_kind), start(replica_kind), start()

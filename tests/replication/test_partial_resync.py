@@ -149,6 +149,7 @@ def test_primary_crash_during_full_sync_leaves_no_partial_data(start: StartPeer)
     assert size in (old.client.dbsize(), 200_000)
 
 
+@pytest.mark.extended("test_primary_crash_during_full_sync_leaves_no_partial_data")
 def test_replica_that_crashes_during_full_sync_is_dropped(start: StartPeer) -> None:
     primary, replica, other = start(), start(), start()
     primary.command("DEBUG", "POPULATE", 200_000, "key", 500)

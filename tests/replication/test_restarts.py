@@ -25,7 +25,12 @@ def restart(peer: Peer, proxy: Proxy) -> None:
 
 @each_persistence
 @pytest.mark.parametrize(
-    ("primary_kind", "replica_kind"), [("ours", "ours"), ("valkey", "ours"), ("ours", "valkey")]
+    ("primary_kind", "replica_kind"),
+    [
+        ("ours", "ours"),
+        ("valkey", "ours"),
+        pytest.param("ours", "valkey", marks=pytest.mark.extended("the same test with a pycluster replica")),
+    ],
 )
 def test_restarted_replica_resumes_from_its_saved_position(
     start: StartPeer, options: dict[str, str], primary_kind: str, replica_kind: str
@@ -49,7 +54,10 @@ def test_restarted_replica_resumes_from_its_saved_position(
 
 
 @each_persistence
-@pytest.mark.parametrize("replica_kind", ["ours", "valkey"])
+@pytest.mark.parametrize(
+    "replica_kind",
+    ["ours", pytest.param("valkey", marks=pytest.mark.extended("the same test with a pycluster replica"))],
+)
 def test_replicas_use_partial_resync_after_a_primary_restart(
     start: StartPeer, proxy: Proxy, options: dict[str, str], replica_kind: str
 ) -> None:

@@ -58,6 +58,7 @@ def peak_resident_bytes(pid: int) -> int:
     return int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) << 10
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("kind", ["ours", "valkey"])
 def test_snapshot_from_disk_equals_the_primary(start: StartPeer, kind: str) -> None:
     primary, replica = start_pair(start, kind)
@@ -122,7 +123,14 @@ def test_load_outlives_the_link_and_continues_with_a_partial_resync(start: Start
     assert primary.client.info("stats")["sync_full"] == 1
 
 
-@pytest.mark.parametrize("options", [{"save": "3600 1"}, {"appendonly": "yes"}], ids=["rdb", "aof"])
+@pytest.mark.parametrize(
+    "options",
+    [
+        pytest.param({"save": "3600 1"}, marks=pytest.mark.extended("the same test with an AOF")),
+        {"appendonly": "yes"},
+    ],
+    ids=["rdb", "aof"],
+)
 def test_shutdown_during_the_load_saves_the_complete_snapshot(
     start: StartPeer, options: dict[str, str]
 ) -> None:
@@ -134,6 +142,7 @@ def test_shutdown_during_the_load_saves_the_complete_snapshot(
     assert set(replica.client.keys()) == {f"{{k}}new:{n}" for n in range(KEY_COUNT)}
 
 
+@pytest.mark.extended("test_shutdown_during_the_load_saves_the_complete_snapshot")
 def test_crash_during_the_load_keeps_the_old_files(start: StartPeer) -> None:
     primary, replica = start_pair(start, save="3600 1")
     replica.client.save()
