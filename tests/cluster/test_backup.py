@@ -480,6 +480,7 @@ def test_restore_settings_applies_cache_size_and_per_port_settings(command_line:
     assert command_line.config.settings["save"] == "900 1"
 
 
+@pytest.mark.extended("test_settings_that_widen_eviction_are_detected")
 def test_restore_settings_never_silently_evicts_keys(
     command_line: CommandLine,
 ) -> None:

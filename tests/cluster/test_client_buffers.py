@@ -109,6 +109,7 @@ def test_sending_a_snapshot_causes_no_evictions(cache, capabilities):
     assert cache.evicted() == before
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
 def test_value_larger_than_half_of_maxmemory_can_be_restored(cache, policy):
     client = cache.redis
@@ -146,6 +147,7 @@ def test_memory_of_flushed_keys_is_available_before_it_is_freed(cache):
         client.config_set("hz", hz)
 
 
+@pytest.mark.extended("test_unread_replies_do_not_cause_evictions")
 def test_client_connections_cause_no_evictions(cache):
     before = cache.evicted()
     with ExitStack() as stack:
@@ -171,6 +173,7 @@ def test_unread_replies_do_not_cause_evictions(cache):
         assert cache.evicted() - before < 1_000
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize(
     "held",
     [
@@ -192,6 +195,7 @@ def test_stalled_clients_with_large_buffers_are_disconnected(cache, held):
     assert (cache.evicted(), cache.redis.info("stats")["evicted_clients"]) == (before[0], before[1] + 1)
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize(("listing", "end"), [(b"metadump", b"END\r\n"), (b"mgdump", b"EN\r\n")])
 def test_memcached_key_listing_is_complete_and_streamed(cache, listing, end):
     before, strings = cache.evicted(), cache.redis.dbsize() - 1

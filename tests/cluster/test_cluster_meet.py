@@ -43,6 +43,7 @@ def test_cluster_meet_joins_two_nodes_and_is_idempotent(nodes: list[tuple[Any, i
     assert second.execute_command("CLUSTER", "MEET", "127.0.0.1", port, bus_port) == "OK"
 
 
+@pytest.mark.extended("test_cluster_meet_joins_two_nodes_and_is_idempotent")
 def test_cluster_meet_reports_invalid_and_unreachable_addresses(nodes: list[tuple[Any, int, int]]) -> None:
     (first, port, _), _ = nodes
     for arguments, message in (
@@ -75,6 +76,10 @@ def test_internal_secret_cannot_be_derived_from_the_password(tmp_path: Path) -> 
         assert accepts_secret(port, secrets_in(tmp_path, port)["secret"])
 
 
+@pytest.mark.extended(
+    "test_internal_secret_cannot_be_derived_from_the_password, test_wrong_password_is_rejected and "
+    "test_passwords_are_hidden_in_proc_cmdline_but_kept_in_argv"
+)
 def test_cluster_meet_requires_the_same_password(tmp_path: Path) -> None:
     port = find_free_port_range(6)
     with ExitStack() as stack:
@@ -104,6 +109,7 @@ def test_cluster_meet_requires_the_same_password(tmp_path: Path) -> None:
         )
 
 
+@pytest.mark.extended("test_hosts_agree_on_new_secrets_in_any_interleaving")
 def test_guessable_secrets_are_rotated_at_startup(tmp_path: Path) -> None:
     port = find_free_port_range(4)
 

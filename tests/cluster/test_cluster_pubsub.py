@@ -159,6 +159,7 @@ def test_message_too_large_for_other_nodes_is_rejected(nodes: list[Node]) -> Non
     subscriber.close()
 
 
+@pytest.mark.extended("test_message_published_right_after_subscribe_confirmation_is_delivered")
 def test_bulk_subscription_is_active_cluster_wide_once_confirmed(nodes: list[Node]) -> None:
     channels = [f"channel:{number}" for number in range(50_000)]
     subscriber = nodes[1].pubsub()

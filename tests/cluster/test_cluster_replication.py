@@ -100,6 +100,7 @@ def test_a_killed_replica_catches_up(replicated: LocalCluster) -> None:
     assert read(replicated) == {"while a replica was away"}
 
 
+@pytest.mark.extended("test_primary_restarted_with_stale_snapshot_recovers_data_from_its_replica")
 def test_primary_restarted_empty_recovers_data_from_its_replica(replicated: LocalCluster) -> None:
     write(replicated, "before the crash")
     wait_converged(replicated)
@@ -140,6 +141,7 @@ def test_suspended_replica_does_not_block_its_primary(replicated: LocalCluster) 
     wait_converged(replicated)
 
 
+@pytest.mark.extended("test_aof_is_complete_when_up_returns")
 def test_aof_preserves_all_data_when_all_nodes_are_killed(tmp_path: Path) -> None:
     settings = {"enable-debug-command": "yes", "appendonly": "yes", "appendfsync": "always"}
     with LocalCluster(nodes=4, replicas=1, directory=tmp_path / "data", settings=settings) as cluster:
@@ -153,6 +155,7 @@ def test_aof_preserves_all_data_when_all_nodes_are_killed(tmp_path: Path) -> Non
         assert (tmp_path / "data" / "nodes" / cluster.status().nodes[0].name / "appendonlydir").is_dir()
 
 
+@pytest.mark.extended("test_failover_skips_a_disconnected_replica_and_loses_no_acked_write")
 def test_acknowledged_write_survives_a_primary_crash(tmp_path: Path) -> None:
     settings = {"enable-debug-command": "yes", "consistency": "acknowledged", "ack-timeout": "60000"}
     with LocalCluster(nodes=2, replicas=1, directory=tmp_path / "data", settings=settings) as cluster:
@@ -163,6 +166,9 @@ def test_acknowledged_write_survives_a_primary_crash(tmp_path: Path) -> None:
         assert read(cluster) == {"acknowledged"}
 
 
+@pytest.mark.extended(
+    "test_cluster_restarts_without_options_after_down and test_setting_passed_to_up_reaches_every_node"
+)
 def test_cluster_options_reach_nodes_and_persist_across_restarts(command_line: CommandLine) -> None:
     args = ("--consistency", "acknowledged", "--ack-replicas", "1", "--save", "900", "1", "--save", "300 10")
     command_line.succeed("up", "--detach", "--nodes", "2", "--port", str(find_free_port_range(2)), *args)

@@ -185,6 +185,7 @@ def test_config_set_requires_a_running_supervisor(up: Up, command_line: CommandL
     assert _value(port, "hz") == "30"
 
 
+@pytest.mark.extended("test_lost_state_is_rebuilt_from_the_nodes_files")
 def test_rebuilt_state_keeps_cluster_wide_settings(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     command_line.succeed("config", "set", "hz", "20")
@@ -243,6 +244,10 @@ def test_default_user_password_applies_to_all_nodes(up: Up, command_line: Comman
         assert _node(each, password="other").acl_users() == ["default"]
 
 
+@pytest.mark.extended(
+    "test_file_from_an_earlier_rotation_is_refused_until_it_is_corrected and "
+    "test_unchanged_options_restore_neither_a_password_nor_a_deleted_user"
+)
 def test_start_applies_a_changed_password_but_no_revoked_one(
     command_line: CommandLine, tmp_path: Path
 ) -> None:
@@ -319,6 +324,10 @@ def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandL
     assert _value(replica["port"], "maxclients") == "500"
 
 
+@pytest.mark.extended(
+    "test_next_supervisor_applies_a_change_that_was_only_stored and "
+    "test_busy_or_dead_node_applies_the_setting_when_it_recovers"
+)
 def test_suspended_node_catches_up_under_the_next_supervisor(command_line: CommandLine) -> None:
     port = find_free_port_range(1)
     command_line.succeed(

@@ -148,6 +148,7 @@ def test_status_top_and_metrics_show_the_ratio(full: Running) -> None:
     assert samples["pycluster_value_compression_enabled"] == "1"
 
 
+@pytest.mark.extended("test_restore_raises_the_limit_before_the_keys")
 def test_restore_needs_compression_and_applies_it_before_the_keys(
     backup: Path, command_line: CommandLine
 ) -> None:
@@ -160,6 +161,7 @@ def test_restore_needs_compression_and_applies_it_before_the_keys(
     assert_intact(port)
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
 def test_restore_raises_the_limit_before_the_keys(
     backup: Path, command_line: CommandLine, policy: str
@@ -214,6 +216,7 @@ def test_backup_from_a_url_records_the_setting(full: Running, tmp_path: Path, ki
     assert manifest["data"][0]["parts"][0]["saved_bytes"] > 0
 
 
+@pytest.mark.extended("test_bare_rdb_file_is_restored")
 def test_bare_dump_file_is_restored_although_its_values_exceed_the_limit(
     backup: Path, command_line: CommandLine
 ) -> None:
@@ -244,6 +247,7 @@ def test_stopped_cluster_loads_compressed_and_switches_off_only_when_confirmed(
         wait_until(lambda: client.dbsize() < KEYS, "eviction")
 
 
+@pytest.mark.extended("test_ports_refuse_to_switch_off_and_name_the_command_that_confirms")
 def test_setting_from_a_port_survives_up_and_is_checked_on_every_shard(command_line: CommandLine) -> None:
     cache_port = free_port()
     port = start(command_line, "--maxmemory", LIMIT, "--cache-port", str(cache_port))
@@ -333,6 +337,7 @@ def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(
     wait_until_resolved(command_line, "may exceed maxmemory")
 
 
+@pytest.mark.extended("test_commands_refuse_to_switch_off_without_confirmation")
 def test_every_host_checks_its_own_nodes_before_switching_off(
     command_line: CommandLine, tmp_path: Path
 ) -> None:
@@ -425,6 +430,7 @@ def standalone_options(folder: Path, port: int, *, appendonly: str = "no") -> tu
     return ("--dir", str(folder), "--port", str(port), "--appendonly", appendonly, *limit)
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("files", ["snapshot", "aof", "aof-rewritten", "aof-of-commands"])
 def test_standalone_node_switches_on_the_compression_that_its_files_need(tmp_path: Path, files: str) -> None:
     port = free_port()
@@ -487,6 +493,7 @@ def test_replica_without_compression_warns_that_a_promotion_would_evict(tmp_path
             wait_until(lambda: log.read_text().count(warning) == 2, "the warning at the promotion")
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("route", ["restart", "config-set"])
 def test_node_whose_data_fitted_uncompressed_applies_a_lower_limit(tmp_path: Path, route: str) -> None:
     port = free_port()
@@ -505,6 +512,7 @@ def test_node_whose_data_fitted_uncompressed_applies_a_lower_limit(tmp_path: Pat
         wait_until(lambda: client.dbsize() < KEYS - 1, "eviction")
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("name", [f"dump.rdb.{SETTING}", "node.conf"])
 def test_marker_or_override_of_release_0_5_0_is_committed_for_the_shard(
     command_line: CommandLine, name: str
@@ -526,6 +534,7 @@ def test_marker_or_override_of_release_0_5_0_is_committed_for_the_shard(
     assert SETTING not in (folder / "node.conf").read_text()
 
 
+@pytest.mark.extended("test_stopped_cluster_loads_compressed_and_switches_off_only_when_confirmed")
 def test_stopped_cluster_starts_without_compression_when_confirmed(command_line: CommandLine) -> None:
     port = start(
         command_line, "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru", f"--{SETTING}", "yes"

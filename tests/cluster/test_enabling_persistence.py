@@ -73,6 +73,7 @@ def test_failed_aof_rewrite_is_reported_by_up_status_and_doctor(
     assert "is already running" in command_line.run("up", "--appendonly", "yes").stderr
 
 
+@pytest.mark.extended("test_failed_aof_rewrite_is_reported_by_up_status_and_doctor")
 def test_failed_first_snapshot_is_retried_when_up_is_repeated(
     full_port: int, command_line: CommandLine
 ) -> None:

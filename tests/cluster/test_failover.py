@@ -106,6 +106,7 @@ def test_killed_primary_fails_over_without_data_loss(
     assert report(command_line).state == "ok"
 
 
+@pytest.mark.extended("test_failover_record_survives_a_crash_of_the_bus")
 def test_failover_works_without_a_supervisor(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
@@ -191,6 +192,7 @@ def test_hung_primary_is_killed_and_replaced(
     assert last_failover(command_line, str(port)).reason == "hung"
 
 
+@pytest.mark.extended("test_failover_skips_a_disconnected_replica_and_loses_no_acked_write")
 def test_cluster_failover_is_accepted_only_on_a_replica(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
@@ -204,6 +206,7 @@ def test_cluster_failover_is_accepted_only_on_a_replica(
         client.execute("CLUSTER", "FAILOVER", node=address)
 
 
+@pytest.mark.extended("test_nofailover_replica_is_skipped_in_favour_of_other_candidates")
 def test_nofailover_replica_is_promoted_only_manually(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
@@ -349,6 +352,7 @@ def test_chaos_clients_without_retries_see_no_error_through_the_proxy(command_li
     assert "proxy clients: 0 errors, longest wait" in output
 
 
+@pytest.mark.extended("test_fully_hung_shard_resumes_without_a_failover")
 def test_no_failover_occurs_when_primary_and_replica_both_hang(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     command_line.succeed("up", "-d", "--nodes", "2", "--port", str(port))

@@ -158,6 +158,7 @@ def test_import_with_dir_authenticates_as_the_internal_user(tmp_path: Path) -> N
             assert target.get("key") == b"value"
 
 
+@pytest.mark.extended("test_import_from_a_cluster_copies_all_primaries")
 def test_import_from_a_single_node_cluster(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
     with server(str(oracle_binary()), tmp_path, "--cluster-enabled", "yes") as source:
         source.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 16_383)
@@ -237,6 +238,7 @@ def test_imported_transactions_are_atomic(tmp_path: Path, cluster: LocalCluster,
         assert_equal(source, target)
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize(("backlog", "resyncs"), [("10mb", 0), ("16kb", 1)], ids=["partial resync", "all"])
 def test_import_resumes_after_a_disconnect(
     tmp_path: Path, cluster: LocalCluster, target: Any, backlog: str, resyncs: int

@@ -63,6 +63,7 @@ def test_async_context_manager_starts_a_cluster(backend: str, tmp_path: Path) ->
     assert (tmp_path / "data" / "cluster.json").exists()
 
 
+@pytest.mark.extended("test_context_manager_starts_a_cluster_and_cleans_up")
 def test_existing_cluster_keeps_its_save_points(tmp_path: Path) -> None:
     port, directory = find_free_port_range(1), ClusterDirectory(tmp_path / "data")
     directory.make_directory()
@@ -76,6 +77,7 @@ def test_existing_cluster_keeps_its_save_points(tmp_path: Path) -> None:
         assert client.config_get("save") == {"save": "900 1"}
 
 
+@pytest.mark.extended("test_invalid_input_gives_a_one_line_error")
 def test_invalid_topology_raises_the_same_error_as_the_cli() -> None:
     with pytest.raises(InputError, match="5 nodes cannot be divided"):
         LocalCluster(nodes=5, replicas=1).start()

@@ -273,6 +273,10 @@ def test_migration_loses_nothing_when_source_or_target_is_killed(
     wait_until(lambda: are_replicas_converged(cluster), "replica convergence")
 
 
+@pytest.mark.extended(
+    "test_interrupted_move_slots_is_consistent_and_resumable and "
+    "test_cancelled_migration_leaves_no_import_state"
+)
 def test_cancelled_migration_leaves_slots_intact(cluster: LocalCluster, client: Cluster[str]) -> None:
     fill(client)
     expected = contents(client)
@@ -318,6 +322,7 @@ def test_migration_to_a_target_without_enough_memory_fails_and_rolls_back() -> N
         assert client.set("another", "value")
 
 
+@pytest.mark.extended("test_migration_continues_with_the_next_coordinator")
 def test_migration_can_be_retried_after_a_bus_crash(cluster: LocalCluster, client: Cluster[str]) -> None:
     fill(client)
     expected = contents(client)

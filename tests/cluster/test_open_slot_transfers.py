@@ -187,6 +187,7 @@ def test_key_that_migrates_between_the_two_snapshots_is_counted_and_restored_onc
     assert_all_are_restored(tmp_path, target)
 
 
+@pytest.mark.sample(cases=2)
 @pytest.mark.parametrize("is_closed", [False, True])
 def test_backup_includes_a_slot_whose_migration_starts_during_the_snapshot(
     pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_closed: bool

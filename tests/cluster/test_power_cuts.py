@@ -171,6 +171,7 @@ def test_migrated_keys_are_on_the_disk_of_the_targets_replica(command_line: Comm
     assert b"{b}migrated" in dump_of(command_line, node(port + 1).info()["slave0"]["port"]).read_bytes()
 
 
+@pytest.mark.extended("test_unreplicated_data_survives_node_restarts_but_not_cluster_shutdown")
 def test_cluster_without_persistence_writes_no_data_files(command_line: CommandLine, tmp_path: Path) -> None:
     port = start(command_line, 1, 0, "--save", "")
     node(port).mset(DATA)

@@ -6,6 +6,7 @@ import signal
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 import redis
 from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
@@ -55,6 +56,7 @@ def test_core_dumps_are_disabled_so_crashed_nodes_exit_quickly(cluster: LocalClu
     assert soft <= 1
 
 
+@pytest.mark.extended("test_killed_node_is_restarted")
 def test_all_nodes_are_restarted_after_being_killed_at_once(cluster: LocalCluster) -> None:
     for index in range(len(cluster.addresses)):
         cluster.kill(index)
@@ -108,6 +110,10 @@ def test_primary_that_shuts_down_without_a_bus_is_preferred_to_a_lagging_replica
         assert cluster.dbsize(target_nodes=cluster.PRIMARIES) == 30
 
 
+@pytest.mark.extended(
+    "test_supervisor_crash_does_not_affect_clients_and_nodes_are_adopted and "
+    "test_killed_fork_server_is_replaced_without_affecting_nodes"
+)
 def test_an_adopted_node_is_restarted_when_it_dies(up: Up, command_line: CommandLine) -> None:
     port = up()
     _kill(command_line.supervisor)
@@ -119,6 +125,10 @@ def test_an_adopted_node_is_restarted_when_it_dies(up: Up, command_line: Command
     assert command_line.complete_status()["state"] == "ok"
 
 
+@pytest.mark.extended(
+    "test_supervisor_crash_does_not_affect_clients_and_nodes_are_adopted and "
+    "test_doctor_remedies_work_without_a_supervisor"
+)
 def test_new_supervisor_starts_only_missing_nodes(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()

@@ -3,6 +3,7 @@
 import socket
 from pathlib import Path
 
+import pytest
 import redis
 from support.command_line import CommandLine
 
@@ -46,6 +47,10 @@ def test_ports_keep_their_data_when_added_and_converted(command_line: CommandLin
         assert client.config_get("maxmemory-policy") == {"maxmemory-policy": "noeviction"}
 
 
+@pytest.mark.extended(
+    "test_copied_keys_survive_a_power_failure_right_after_the_command and "
+    "test_ports_keep_their_data_when_added_and_converted"
+)
 def test_redis_port_is_imported_backed_up_closed_and_restored(
     command_line: CommandLine, tmp_path: Path
 ) -> None:

@@ -121,6 +121,7 @@ def node_id(port: int) -> str:
     return str(call(port, "CLUSTER", "MYID"))
 
 
+@pytest.mark.extended("test_fix_repairs_open_and_unassigned_slots")
 def test_reshard_and_rebalance_work_under_load(port: int) -> None:
     assert "[OK] All 16384 slots covered." in manage("check", port)
     with load(port) as counts:
@@ -163,6 +164,7 @@ def test_info_call_and_backup_work(port: int, tmp_path: Path) -> None:
     assert len(list((tmp_path / "backup").glob("*.rdb"))) == 3
 
 
+@pytest.mark.extended("test_info_call_and_backup_work")
 def test_import_copies_a_standalone_server(port: int, tmp_path: Path) -> None:
     source = start_redis(tmp_path / "source")
     try:
@@ -190,6 +192,10 @@ def test_del_node_removes_a_replica_and_an_empty_primary(port: int) -> None:
     assert replica not in report
 
 
+@pytest.mark.extended(
+    "test_cluster_meet_joins_two_nodes_and_is_idempotent and "
+    "test_del_node_removes_a_replica_and_an_empty_primary"
+)
 def test_create_and_add_node_work_on_separately_started_nodes(tmp_path: Path) -> None:
     first = find_free_port_range(8)
     ports = [first + index for index in range(4)]

@@ -63,6 +63,7 @@ def test_add_node_can_add_a_replica_to_a_given_primary(up: Up, command_line: Com
     wait_until(lambda: nodes_of(command_line)[str(port + 2)]["link"] == "up", "the new replica's sync")
 
 
+@pytest.mark.extended("test_added_primary_and_replica_persist_across_a_cluster_restart")
 def test_added_node_serves_after_a_supervisor_crash(up: Up, command_line: CommandLine) -> None:
     up(nodes=2, replicas=0)
     before = command_line.config

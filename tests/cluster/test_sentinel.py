@@ -99,6 +99,7 @@ def test_redis_py_discovers_the_primary_before_and_after_failover(port: int) -> 
             wait_until(lambda: replica.get("count") == b"2", "replication of the counter")
 
 
+@pytest.mark.extended("test_redis_py_discovers_the_primary_before_and_after_failover")
 def test_django_redis_survives_a_failover(port: int) -> None:
     if not settings.configured:
         settings.configure()

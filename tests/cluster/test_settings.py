@@ -142,6 +142,7 @@ def test_config_rewrite_value_persists_until_up_changes_the_setting(
     }
 
 
+@pytest.mark.extended("test_next_supervisor_applies_a_change_that_was_only_stored")
 def test_up_applies_settings_to_adopted_nodes(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()

@@ -76,9 +76,8 @@ def test_redis_benchmark_runs_in_cluster_mode(cluster: LocalCluster) -> None:
     assert all(float(row.split(",")[1].strip('"')) > 0 for row in rows[-3:])
 
 
-@pytest.mark.parametrize(
-    "protocol", [pytest.param(2, marks=pytest.mark.extended("the same test with RESP3")), 3]
-)
+@pytest.mark.extended("test_slots_migrate_back_and_forth_without_errors_or_lost_writes")
+@pytest.mark.parametrize("protocol", [2, 3])
 def test_redis_py_pipeline_reaches_every_slot(cluster: LocalCluster, protocol: int) -> None:
     keys = _one_key_per_slot()
     with redis.RedisCluster(*cluster.address, protocol=protocol, decode_responses=True) as client:

@@ -50,6 +50,7 @@ def test_cluster_restarts_without_options_after_down(up: Up, command_line: Comma
     assert [node["node_id"] for node in after["nodes"]] == [node["node_id"] for node in before["nodes"]]
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM])
 def test_signal_to_foreground_up_stops_the_cluster_cleanly(
     command_line: CommandLine, signum: signal.Signals
@@ -83,6 +84,7 @@ def test_interrupt_during_startup_leaves_no_processes(command_line: CommandLine)
     assert adoption.running_bus(command_line.directory) is None
 
 
+@pytest.mark.extended("test_context_manager_starts_a_cluster_and_cleans_up")
 def test_restart_replaces_only_the_given_node(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()

@@ -127,6 +127,9 @@ class ExactCount:
                 assert found[pattern][name] == pytest.approx(share, abs=TOLERANCE), (pattern, name)
 
 
+@pytest.mark.extended(
+    "test_shards_are_summed_and_replicas_are_not_counted and test_work_does_not_grow_with_the_number_of_keys"
+)
 def test_estimates_are_within_three_points_of_an_exact_count(deployment: Deployment) -> None:
     rng, exact = random.Random(1), ExactCount()
     with deployment.database(0) as celery, deployment.database(3) as django:

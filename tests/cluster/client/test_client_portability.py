@@ -64,7 +64,19 @@ def urls(pycluster_cluster, pycluster_session_server, tmp_path_factory) -> Itera
         yield [pycluster_cluster.url, f"rediss://{proxy.address}?ssl_cert_reqs=none"]
 
 
-@pytest.mark.parametrize("system", ["native"] if OTHER_PYTHON else ["native", "macos", "windows"])
+@pytest.mark.parametrize(
+    "system",
+    ["native"]
+    if OTHER_PYTHON
+    else [
+        pytest.param(
+            "native",
+            marks=pytest.mark.extended("test_client_calls_import_modules_only_while_forks_are_deferred"),
+        ),
+        "macos",
+        "windows",
+    ],
+)
 def test_every_feature_works_and_unclosed_clients_exit_silently(urls: list[str], system: str) -> None:
     python = shlex.split(OTHER_PYTHON) if OTHER_PYTHON else [sys.executable]
     output, errors = run(*python, PROGRAM, system, *urls)

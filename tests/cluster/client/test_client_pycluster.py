@@ -57,6 +57,7 @@ def replicated_cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
+@pytest.mark.sample(cases=2)
 def test_failover_causes_no_failed_reads_or_duplicate_writes(
     shell: str, replicated_cluster: LocalCluster
 ) -> None:

@@ -118,6 +118,7 @@ def test_asyncio_commands_behind_a_full_send_buffer_time_out(is_awaited: bool) -
             resumed.set()
 
 
+@pytest.mark.sample(cases=1)
 @BACKENDS
 def test_reads_move_to_the_new_primary_after_one_timeout(backend: str) -> None:
     async def main() -> None:

@@ -136,6 +136,7 @@ async def call_method(client: Any, name: str, *, is_pipelined: bool) -> Any:
     return (await pipe.execute())[0]
 
 
+@pytest.mark.sample(cases=6)
 @pytest.mark.parametrize("failure", [None, b"-READONLY You can't write against a read only replica.\r\n"])
 @pytest.mark.parametrize("is_pipelined", [False, True])
 def test_command_for_all_shards_follows_a_failover_to_any_node(shell, old, new, failure, is_pipelined):

@@ -144,6 +144,7 @@ def test_memcached_example_stores_a_value() -> None:
         client.close()
 
 
+@pytest.mark.extended("test_fixtures_share_one_cluster_of_the_configured_size")
 def test_pytest_fixture_example_passes(tmp_path: Path) -> None:
     page = (CHECKOUT / "docs/guides/testing.md").read_text()
     (ini,) = re.findall(r"^```ini\n(.*?)^```", page, re.M | re.S)
