@@ -256,6 +256,9 @@ def status_text(
     problems = [*map(str, findings)]
     if report.outage and not any(each.kind in ("quorum", "removed") for each in findings):
         problems.append(report.outage)
+    if not any(each.kind in ("waits", "no-owner") for each in findings):
+        # The bus reports these even if the checks cannot read the cluster map.
+        problems += map(str, report.waits)
     problems += [
         f"{f'port {node.plain_port}' if node.plain_port else node.name} {node.memory_advice}"
         for node in report.nodes

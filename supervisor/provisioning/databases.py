@@ -7,7 +7,6 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, file_error
-from pycluster.supervisor.state.collector import probe_nodes
 
 # The engine's default, which matches Redis.
 DATABASES_DEFAULT = 16
@@ -31,6 +30,9 @@ def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: C
 def _check_nodes(
     directory: ClusterDirectory, before: ClusterConfig, plans: Sequence[NodePlan], count: int
 ) -> None:
+    # Imported lazily, which keeps the node queries out of a witness's memory.
+    from pycluster.supervisor.state.collector import probe_nodes
+
     alive = adoption.running_nodes(directory, before) if plans else {}
     running_plans = [plan for plan in plans if plan.node_id in alive]
     for plan, reply in zip(running_plans, probe_nodes(before, running_plans), strict=True):
