@@ -18,7 +18,7 @@ from pycluster.client.connections.async_readiness import (
 )
 from pycluster.client.connections.channel import Channel
 from pycluster.client.connections.dialing import Dialer, resolution_error, resolve_numeric
-from pycluster.client.connections.handshake import handshake_steps
+from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
 from pycluster.client.errors import (
     ClusterError,
@@ -106,7 +106,7 @@ class AsyncConnection(Channel):
         commands = next(steps)
         while True:
             await self.write(b"".join(map(pack, commands)))
-            replies = [await self.read(binary=False) for _ in commands]
+            replies = [check_admitted(await self.read(binary=False), self.address) for _ in commands]
             try:
                 commands = steps.send(replies)
             except StopIteration as stop:

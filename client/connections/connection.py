@@ -12,7 +12,7 @@ from pycluster.client.address import Address
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
 from pycluster.client.connections.dialing import Dialer, resolution_error
 from pycluster.client.connections.gevent_support import is_gevent_patched
-from pycluster.client.connections.handshake import handshake_steps
+from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
 from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS
 from pycluster.client.errors import (
@@ -134,7 +134,10 @@ class Connection(Channel):
         commands = next(steps)
         while True:
             self.write(b"".join(map(pack, commands)), deadline_ms=deadline_ms)
-            replies = [self.read(binary=False, deadline_ms=deadline_ms) for _ in commands]
+            replies = [
+                check_admitted(self.read(binary=False, deadline_ms=deadline_ms), self.address)
+                for _ in commands
+            ]
             try:
                 commands = steps.send(replies)
             except StopIteration as stop:

@@ -10,6 +10,8 @@ import _socket
 import select
 import socket
 import sys
+import threading
+from collections.abc import Callable
 
 
 def is_gevent_patched() -> bool:
@@ -22,3 +24,41 @@ def unpatched_poll() -> select.poll:
     monkey = sys.modules.get("gevent.monkey")
     poller: select.poll = select.poll() if monkey is None else monkey.get_original("select", "poll")()
     return poller
+
+
+def has_green_threads() -> bool:
+    """Return whether gevent has replaced threads with greenlets."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and bool(monkey.is_module_patched("threading"))
+
+
+class GreenThread:
+    """A background greenlet that a forked child can stop. It starts when its creator next yields.
+
+    A patched ``threading.Thread`` survives a fork, keeps using the parent's sockets, and raises KeyError when
+    it exits.
+    """
+
+    def __init__(self, target: Callable[[], None]) -> None:
+        self._gevent, self._done = sys.modules["gevent"], threading.Event()
+        self._greenlet = self._gevent.spawn_raw(self._run, target)
+
+    def _run(self, target: Callable[[], None]) -> None:
+        try:
+            target()
+        finally:
+            self._done.set()
+
+    def join(self) -> None:
+        """Wait until the greenlet has exited."""
+        self._done.wait()
+
+    def kill(self) -> None:
+        """Unwind the greenlet immediately, without running the event loop or other greenlets."""
+        greenlet, hub = self._greenlet, self._gevent.get_hub()
+        if greenlet.parent is hub:  # the hubs of other native threads do not survive a fork
+            greenlet.parent = self._gevent.getcurrent()  # an exiting greenlet switches to its parent
+            try:
+                greenlet.throw()
+            finally:
+                greenlet.parent = hub

@@ -75,6 +75,16 @@ def handshake_steps(options: ClientOptions, address: Address, own_address: str =
     return protocol
 
 
+def check_admitted(reply: Any, address: Address) -> Any:
+    """Return a handshake reply, or raise ConnectionFailedError if the server has too many clients.
+
+    Such a server sends one error and disconnects, so the remaining replies of the batch never arrive.
+    """
+    if isinstance(reply, ResponseError) and reply.message.startswith("ERR max number of clients"):
+        raise _handshake_error(reply, address)
+    return reply
+
+
 def _authenticate_internal(secret: str) -> Generator[list[tuple[str | int, ...]], list[Any], None]:
     """Authenticate as an internal cluster tool, with full permissions. The secret itself is never sent."""
     login = new_login(secret)

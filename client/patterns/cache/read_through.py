@@ -320,8 +320,10 @@ class ReadThrough(LoadAndStore):
                 flight.loader_count += 1
                 return False
             if flight.is_overtaken:
+                self.flights.discard(request.key, flight)
                 return False
             if wait_ms == remaining_ms:
+                self.flights.discard(request.key, flight)
                 raise LoadTimeoutError(request.key, 2 * request.policy.load_timeout_ms / 1_000)
 
     def _load(self, request: CacheRequest, seen: ReadResult | None, started_at: int) -> Steps[Any]:

@@ -124,9 +124,13 @@ class InFlightLoads:
     def complete(self, key: str, flight: InFlightLoad, outcome: LoadOutcome | None) -> None:
         """Complete a load and wake its waiters."""
         flight.outcome = outcome
+        self.discard(key, flight)
+        flight.done.set()
+
+    def discard(self, key: str, flight: InFlightLoad) -> None:
+        """Keep later callers from joining ``flight``. An interrupted leader may never complete it."""
         if self._flights.get(key) is flight:
             self._flights.pop(key, None)
-        flight.done.set()
 
     def forget(self, key: str | None = None) -> None:
         """Make later callers start a new load, because the current one may return stale data.

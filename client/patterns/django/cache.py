@@ -230,11 +230,11 @@ class ClusterCache(CachingBackend):
 
     def delete(self, key: Any, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return bool(self._run(name, self._values.delete([name]), 0))
+        return self._run(name, self._values.delete_one(name), False)
 
     async def adelete(self, key: Any, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return bool(await self._arun(name, self._values.delete([name]), 0))
+        return await self._arun(name, self._values.delete_one(name), False)
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = self._make_full_keys(keys, version)
@@ -348,7 +348,7 @@ class ClusterCache(CachingBackend):
     def expire_at(self, key: Any, when: float | datetime.datetime, version: int | None = None) -> bool:
         """Like :meth:`expire`, but with an absolute time: a Unix timestamp in seconds, or a datetime."""
         at_s = when.timestamp() if isinstance(when, datetime.datetime) else when
-        return self.touch(key, max(1, int(at_s * 1_000) - clock.unix_ms()) / 1_000, version)
+        return self.touch(key, (int(at_s * 1_000) - clock.unix_ms()) / 1_000, version)
 
     def pexpire_at(self, key: Any, when: float | datetime.datetime, version: int | None = None) -> bool:
         """Like :meth:`expire_at`, but the Unix timestamp is in milliseconds."""

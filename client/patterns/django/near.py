@@ -172,5 +172,5 @@ class SharedNearCache(NearCache):
             return False
         # A server reports an expiry only when it deletes the key, which can be later. PTTL may round up.
         until_ns = self._valid_until_ns(None if ttl_ms == -1 else ttl_ms - 1, read_ms)
-        self._store.put(placeholder, lambda: plain, until_ns)
+        self._store.put(placeholder, lambda: plain, until_ns, len(plain))
         return True

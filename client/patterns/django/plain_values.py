@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.errors import WrongTypeError
+from pycluster.client.errors import ResponseError, WrongTypeError, error_from_reply
 from pycluster.client.patterns.cache.tags import Tags, tags_of
 from pycluster.client.patterns.django.near import SharedNearCache, changing
 from pycluster.client.patterns.errors import UnreadableValueError
@@ -29,7 +29,9 @@ from pycluster.client.patterns.values.envelope import (
     is_multipart,
     pack_envelope,
     parse_envelope,
+    parse_if_tagged,
     plain_header,
+    stored_tags,
 )
 from pycluster.client.patterns.values.parts import PART_BYTES, part_keys
 from pycluster.client.patterns.values.values import ValueCodec
@@ -48,6 +50,8 @@ _PERSISTENT_TAG_TTL_MS: Final = 50 * 365 * 86_400_000
 _PLAIN_HEADERS: Final = frozenset(plain_header(code) for code in range(256) if code != ord("l"))
 """The code ``l`` marks a load lock."""
 _INTEGER_BYTES_MAX: Final = len(str(-(2**63)))
+_TAGS_END_MAX: Final = HEADER_BYTES + 2**16
+"""No tag list extends beyond this offset of its envelope."""
 _START_BYTES: Final = 33
 """Longer than an integer, the header of an envelope, and a lock's token."""
 
@@ -307,6 +311,20 @@ class PlainValues:
         """Delete keys and return how many existed."""
         return sum((yield from changing(keys, _execute_all([write_request("UNLINK", key) for key in keys]))))
 
+    def delete_one(self, key: str) -> Steps[bool]:
+        """Delete a key and return whether it existed, unless its value had been invalidated."""
+        return changing([key], self._delete_one(key))
+
+    def _delete_one(self, key: str) -> Steps[bool]:
+        start, deleted = yield SendAll(
+            [read_request("GETRANGE", key, 0, _TAGS_END_MAX), write_request("UNLINK", key)]
+        )
+        if isinstance(deleted, Exception):
+            raise deleted
+        if deleted and _tagged_entry(start) is not None:
+            return (yield from self._valid_entry(start)) is not None
+        return bool(deleted)
+
     def read_starts(self, keys: Sequence[Any]) -> Steps[list[bytes | None]]:
         """Return each key's first bytes, which are empty for a missing key and None for another data type."""
         starts = yield SendAll([read_request("GETRANGE", key, 0, _START_BYTES - 1) for key in keys])
@@ -316,9 +334,22 @@ class PlainValues:
         return [None if isinstance(start, WrongTypeError) else start for start in starts]
 
     def increment(self, key: str, delta: int) -> Steps[int]:
-        """Increment an integer. Raises ValueError if the key does not exist."""
+        """Increment an integer. Raises ValueError if the key does not exist or has been invalidated."""
         check_plain_read(key)
-        total = yield from changing([key], _INCREMENT_SCRIPT.call([key], delta))
+        try:
+            total = yield from changing([key], _INCREMENT_SCRIPT.call([key], delta))
+        except ResponseError as exc:
+            if "not an integer" not in exc.message:
+                raise
+            total, raw = None, (yield Send(read_request("GET", key)))
+            if raw is not None:
+                if (entry := _tagged_entry(raw)) is None:
+                    raise
+                if (yield from self._valid_entry(raw)) is not None:
+                    names = list(tags_of(self.tag_prefix, entry).names)
+                    raise error_from_reply(
+                        f"ERR cannot increment {key!r}, because it has the tags {names}; set it without tags"
+                    ) from exc
         if total is None:
             raise ValueError(f"Key {key!r} not found")
         return int(total)
@@ -349,6 +380,11 @@ def _read_through_copies(near: SharedNearCache, keys: Iterable[str]) -> Steps[It
             replies[key] = raw
             near.record_read(key, raw)
     return replies.values()
+
+
+def _tagged_entry(reply: object) -> Entry | None:
+    """Parse a reply if it is an envelope with tags."""
+    return parse_if_tagged(reply, stored_tags(reply) or None) if isinstance(reply, bytes) else None
 
 
 def _tag_ttl_ms(ttl_ms: int | None) -> int:

@@ -15,6 +15,7 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.cluster import Cluster
 from pycluster.client.connections.dedicated import DedicatedConnection
+from pycluster.client.connections.gevent_support import GreenThread, has_green_threads
 from pycluster.client.connections.readiness import READABLE, wait_ready
 from pycluster.client.errors import ClusterError, ConnectionLostError, ResponseError
 from pycluster.client.forks import after_fork
@@ -67,7 +68,7 @@ class NearCache(NearState):
     def __init__(self, cluster: Cluster[Any], **settings: Unpack[NearSettings]) -> None:
         super().__init__(**settings)
         self._cluster = cluster
-        self._thread: threading.Thread | None = None
+        self._thread: threading.Thread | GreenThread | None = None
         self._init_connections()
         _near_caches.add(self)
 
@@ -78,7 +79,11 @@ class NearCache(NearState):
         self._wakeup_sender.setblocking(False)
 
     def reset_after_fork(self) -> None:
-        """Drop the connections in a forked child. The parent still uses them, and their thread is gone."""
+        """Drop the connections in a forked child. The parent still uses them."""
+        if isinstance(self._thread, GreenThread):
+            for link in self._links.values():
+                link.connection.__exit__()  # first, because an interrupted command shuts its socket down
+            self._thread.kill()
         self._store.reset()
         self._init_connections()
         if self._thread is not None:
@@ -180,7 +185,7 @@ class NearCache(NearState):
     def _listen(self) -> None:
         next_heartbeat_ms = clock.monotonic_ms() + self._heartbeat_interval_ms
         thread = self._thread
-        while thread is not None and self._thread is thread:  # a greenlet survives a fork
+        while thread is not None and self._thread is thread:
             is_busy = self._run_pending()
             links = dict(self._links)
             by_descriptor = {}
@@ -231,6 +236,9 @@ class NearCache(NearState):
         return self
 
     def _start_listener(self) -> None:
+        if has_green_threads():
+            self._thread = GreenThread(self._listen)
+            return
         self._thread = threading.Thread(target=self._listen, name=self._THREAD_NAME, daemon=True)
         self._thread.start()
 

@@ -14,6 +14,8 @@ MISSING: Final = object()
 """Sentinel for a miss, because None is a valid value."""
 RAW_VARIANT: Final = b"raw"
 """The variant of a copy that holds a key's content, rather than a decoded value."""
+BYTES_MAX: Final = 64 * 1_024 * 1_024
+"""The limit for the total size of the copies that are stored with a size."""
 
 _IMMUTABLE_TYPES: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
@@ -30,6 +32,7 @@ class NearEntry:
         until_ns: The expiry time on the monotonic clock.
         valid: False once any of the keys has changed since the read started.
         used: The reference bit: whether the copy has been read since eviction last considered it.
+        size_bytes: The copy's share of `BYTES_MAX`.
     """
 
     keys: Sequence[str]
@@ -39,6 +42,7 @@ class NearEntry:
     until_ns: int = 0
     valid: bool = True
     used: bool = False
+    size_bytes: int = 0
 
 
 class NearStore:
@@ -56,6 +60,7 @@ class NearStore:
         """Reset to empty, disregarding work started by other threads or before a fork."""
         self._entries: dict[str, NearEntry] = {}
         self._by_key: dict[str, set[NearEntry]] = {}
+        self._size_bytes = 0
         # Reentrant, because a finalizer or a signal handler may write to the cache, which calls `drop`.
         self._lock = threading.RLock()
 
@@ -86,7 +91,7 @@ class NearStore:
                 self._by_key.setdefault(key, set()).add(entry)
         return entry
 
-    def put(self, entry: NearEntry, factory: Callable[[], Any], until_ns: int) -> None:
+    def put(self, entry: NearEntry, factory: Callable[[], Any], until_ns: int, size_bytes: int = 0) -> None:
         """Fill a placeholder, unless it has been invalidated since it was registered."""
         value = factory()
         if type(value) in _IMMUTABLE_TYPES:
@@ -101,9 +106,13 @@ class NearStore:
             previous = self._entries.pop(key, None)
             if previous is not None:
                 self._unregister(previous)
-            while len(self._entries) >= self._size_max:
+            while self._entries and (
+                len(self._entries) >= self._size_max or self._size_bytes + size_bytes > BYTES_MAX
+            ):
                 self._evict_one()
             if entry.valid:
+                entry.size_bytes = size_bytes
+                self._size_bytes += size_bytes
                 self._entries[key] = entry
 
     def cancel_reservation(self, entry: NearEntry) -> None:
@@ -117,17 +126,12 @@ class NearStore:
             for key in keys:
                 for entry in list(self._by_key.get(key, ())):
                     self._unregister(entry)
-                    if self._entries.get(entry.keys[0]) is entry:
-                        del self._entries[entry.keys[0]]
 
     def clear(self) -> None:
         """Invalidate all copies and placeholders."""
         with self._lock:
-            for entries in list(self._by_key.values()):
-                for entry in list(entries):
-                    entry.valid = False
-            self._by_key.clear()
             self._entries.clear()
+            self.drop(list(self._by_key))
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -146,7 +150,12 @@ class NearStore:
         self._unregister(entry)
 
     def _unregister(self, entry: NearEntry) -> None:
+        """Remove an entry. The index is updated last, so that `drop` can finish an interrupted removal."""
         entry.valid = False
+        if self._entries.get(entry.keys[0]) is entry:
+            self._entries.pop(entry.keys[0], None)
+        self._size_bytes -= entry.size_bytes
+        entry.size_bytes = 0
         for key in entry.keys:
             entries = self._by_key.get(key)
             if entries is not None:

@@ -11,6 +11,8 @@ import typing
 from collections.abc import Callable
 from typing import Any
 
+from pycluster.client.patterns.values.interruptions import raise_if_interrupted
+
 
 class UnresolvedAnnotationError(Exception):
     """An annotation names a class that is not defined yet, or that only type checkers import."""
@@ -45,15 +47,20 @@ def return_type(function: Callable[..., Any], receiver: type | None = None, *, a
     if not at_call and owner_name.isidentifier() and re.search(rf"\b({owner_name}|Self)\b", str(annotation)):
         raise UnresolvedAnnotationError(f"{owner} is not defined yet")
     names = {one.__name__: one for one in getattr(function, "__type_params__", ())}
-    try:
-        names |= inspect.getclosurevars(function).nonlocals  # local classes are found in the closure
+
+    def evaluate() -> Any:
+        names.update(inspect.getclosurevars(function).nonlocals)  # local classes are found in the closure
         defining = [base for base in receiver.__mro__ if base.__qualname__ == owner] if receiver else []
         if defining:
             names[owner_name] = defining[0]
         only_return = types.SimpleNamespace(__annotations__={"return": annotation})
         hint = typing.get_type_hints(only_return, function.__globals__, names)["return"]
         return _replace_self(hint, receiver) if defining else hint
+
+    try:
+        return evaluate()
     except Exception as exc:  # an annotation is an arbitrary expression
+        raise_if_interrupted(exc, evaluate)
         raise UnresolvedAnnotationError(f"{function.__qualname__}: {exc}") from exc
 
 

@@ -10,6 +10,7 @@ import attrs
 
 from pycluster.client.forks import defer_forks
 from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 
 COMPRESSION_RATIO_MAX = 0.9
 """A value is stored compressed only if it shrinks below this fraction of its original size."""
@@ -52,4 +53,5 @@ def decompress(data: bytes) -> bytes:
     try:
         return zstd.decompress(data)
     except Exception as exc:  # each implementation has its own exception class
+        raise_if_interrupted(exc, zstd.decompress, data)
         raise UnreadableValueError(f"zstd decompression failed: {exc}") from exc

@@ -18,6 +18,7 @@ from typing import Any, Final, Protocol
 from pycluster.client.errors import UsageError
 from pycluster.client.forks import defer_forks
 from pycluster.client.patterns.errors import SerializationError, UnpicklableError, UnreadableValueError
+from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 from pycluster.client.patterns.values.times import format_datetime, format_time, parse_datetime
 
 
@@ -35,7 +36,7 @@ class Serializer(Protocol):
         """Serialize a value. Raises SerializationError if it would not round-trip to an equal value."""
 
     def loads(self, data: bytes) -> Any:
-        """Deserialize a value. Any exception is treated as corrupt data."""
+        """Deserialize a value. Any exception that recurs is treated as corrupt data."""
 
 
 class JsonSerializer:
@@ -182,6 +183,7 @@ class PickleSerializer:
         try:
             return pickle.dumps(value, protocol=5)
         except Exception as exc:  # pickling an object can raise any exception
+            raise_if_interrupted(exc, pickle.dumps, value, 5)
             raise UnpicklableError(value, str(exc) or repr(exc)) from exc
 
     def loads(self, data: bytes) -> Any:
@@ -255,4 +257,5 @@ class Codec:
         try:
             return reader(data)
         except Exception as exc:  # a custom serializer can raise any exception
+            raise_if_interrupted(exc, reader, data)
             raise UnreadableValueError(f"{type(exc).__name__}: {exc}") from exc

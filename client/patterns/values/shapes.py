@@ -26,6 +26,7 @@ import attrs
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
 from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, field_types, return_type
+from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 from pycluster.client.patterns.values.times import format_datetime, format_time, parse_datetime
 
 Change: TypeAlias = Callable[[Any], Any]
@@ -51,6 +52,7 @@ class Shape:
             plain = self.to_plain(value)
             restored = self.from_plain(plain)
         except Exception as exc:  # the value's own methods can raise any exception
+            raise_if_interrupted(exc, lambda: self.from_plain(self.to_plain(value)))
             raise SerializationError(
                 value, f"it does not match the function's return annotation: {exc!r}"
             ) from exc
@@ -65,6 +67,7 @@ class Shape:
         try:
             return self.from_plain(plain)
         except Exception as exc:
+            raise_if_interrupted(exc, self.from_plain, plain)
             raise UnreadableValueError(f"it cannot be converted to the annotated type: {exc!r}") from exc
 
 

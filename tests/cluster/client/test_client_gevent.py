@@ -8,11 +8,11 @@ import pytest
 
 PROGRAM = """
 from gevent import monkey; monkey.patch_all()
-import sys
+import os, sys
 import gevent
 from gevent.pool import Pool
 from pycluster.client import Cluster, DeadlineExceededError
-from pycluster.client.patterns import Lock
+from pycluster.client.patterns import Lock, NearCache
 
 cluster = Cluster(sys.argv[1], int(sys.argv[2]), timeout_s=30, connect_timeout_s=30)
 cluster.delete("green:jobs", "green:count")
@@ -54,6 +54,17 @@ cluster.publish("green", "hello")
 assert received.get()["data"] == b"hello"
 with Lock(cluster, "green:lock") as held:
     held.check()
+
+# A forked child stops the inherited listener, whether it is unstarted, idle or waiting for a heartbeat.
+gevent.get_hub().handle_error = lambda *_: os._exit(1)
+for bound in (0.004, 60):
+    with NearCache(cluster, hot_reads=0, bound=bound) as near:
+        for _ in range(3):
+            if not (child := os.fork()):
+                gevent.sleep(0.01)
+                os._exit(near.get("green:count") != b"51")
+            assert os.waitpid(child, 0)[1] == 0
+            assert near.get("green:count") == b"51"
 print("done")
 """
 

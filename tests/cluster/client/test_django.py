@@ -323,3 +323,9 @@ def test_value_in_a_foreign_format_is_treated_as_a_miss(
         assert not plain.add("before", "newer")
         assert cluster.lrange(plain.make_key("list"), 0, -1) == [b"job"]
     plain.clear()
+
+
+def test_expire_at_a_past_time_deletes_the_key_immediately(cache: ClusterCache) -> None:
+    for _ in range(20):
+        cache.set("a", 1)
+        assert (cache.expire_at("a", 1), cache.get("a")) == (True, None)

@@ -4,6 +4,7 @@ import asyncio
 import random
 from collections.abc import Callable
 from typing import Any
+from unittest import mock
 
 import pytest
 from client_servers.django_backend import cache as cache
@@ -12,20 +13,28 @@ from django.http import HttpResponse
 from django.test import RequestFactory
 from support.ports import free_port
 
-from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.errors import ClusterError, ResponseError, UsageError
+from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.django import ClusterCache
+from pycluster.client.patterns.errors import LoadTimeoutError
 
 
 @pytest.mark.parametrize("value", [5, "text", random.Random(1).randbytes(3_000_000)], ids=type)
 def test_value_with_an_invalidated_tag_is_missing_for_every_method(cache: ClusterCache, value: Any) -> None:
-    for key in "abc":
+    for key in "abcd":
         cache.set(key, value, None, tags=["red", "blue"])
     assert cache.incr_version("c") == 2
     assert (cache.get("a"), cache.get("c", version=2), cache.has_key("a")) == (value, value, True)
     assert not cache.add("a", "other")
+    with pytest.raises(ResponseError, match=r"has the tags .*blue"):
+        cache.incr("a")
+    assert cache.delete("d")
     cache.invalidate("blue")
     assert (cache.get("a"), cache.get("c", version=2), cache.get_many(["a", "b"])) == (None, None, {})
     assert (cache.has_key("a"), cache.ttl("a"), cache.touch("a")) == (False, 0, False)
+    with pytest.raises(ValueError, match="not found"):
+        cache.incr("a")
+    assert (cache.delete("b"), cache.keys("b")) == (False, [])
     assert not cache.set("a", "other", xx=True)
     assert cache.add("a", "other")
     assert cache.get("a") == "other"
@@ -116,3 +125,16 @@ def test_cached_rejects_views(cache: ClusterCache) -> None:
     view = cache.cached(60, key="page")(lambda request: HttpResponse())
     with pytest.raises(UsageError, match="cannot cache the view"):
         view(RequestFactory().post("/"))
+
+
+def test_timeout_removes_the_flight_of_an_interrupted_leader(cache: ClusterCache) -> None:
+    def interrupted_join(*args: Any) -> None:
+        join(*args)
+        raise KeyboardInterrupt
+
+    join, function = InFlightLoads.join, cache.cached(60, key="orphan", load_timeout=0.05)(lambda: 1)
+    with mock.patch.object(InFlightLoads, "join", interrupted_join), pytest.raises(KeyboardInterrupt):
+        function()
+    with pytest.raises(LoadTimeoutError):
+        function()
+    assert function() == 1

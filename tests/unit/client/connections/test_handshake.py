@@ -1,13 +1,18 @@
+import asyncio
 import hmac
+import socket
 from collections.abc import Sequence
 from typing import Any
 
 import pytest
 
 from pycluster.client.address import Address
+from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, error_from_reply
 from pycluster.client.options import ClientOptions, ReadFrom
+from pycluster.runtime import clock
 from pycluster.runtime.member_login import INTERNAL_USER, NONCE_DIGITS
 
 NODE = Address("h", 1)
@@ -127,3 +132,19 @@ def test_out_of_range_database_is_a_connection_failure() -> None:
 def test_errors_of_optional_handshake_commands_are_ignored() -> None:
     refusal = error_from_reply("ERR unknown subcommand")
     assert run_handshake(ClientOptions(read_from=ReadFrom.ANY), [{}], [refusal, refusal])[1] == 3
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_resp2_handshake_reports_maxclients_although_the_server_disconnects(is_async: bool) -> None:
+    def connect() -> object:
+        if is_async:
+            return asyncio.run(AsyncConnection._from_socket(client, NODE, options))
+        return Connection._from_socket(client, NODE, options, clock.monotonic_ms() + 60_000)
+
+    options = ClientOptions(protocol=2)
+    client, server = socket.socketpair()
+    with client, server:
+        server.sendall(b"-ERR max number of clients reached\r\n")
+        server.shutdown(socket.SHUT_WR)
+        with pytest.raises(ConnectionFailedError, match="max number of clients"):
+            connect()

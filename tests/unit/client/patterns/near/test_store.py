@@ -1,12 +1,14 @@
 """The near cache's local store (size bound, invalidation by key) and its hot key detection."""
 
+import contextlib
 import random
+import sys
 from typing import Any
 
 import pytest
 
 from pycluster.client.patterns.near.hot_keys import COUNTED_KEYS_MAX, REPORT_TTL_MS, REPORTS_MAX, HotKeys
-from pycluster.client.patterns.near.store import MISSING, NearStore
+from pycluster.client.patterns.near.store import BYTES_MAX, MISSING, NearStore
 
 
 def store_with(size: int, *keys: str) -> NearStore:
@@ -144,3 +146,28 @@ def test_server_reports_use_bounded_memory() -> None:
     assert hot.reported_count(3) == REPORTS_MAX
     assert hot.record_read("2:7", 3)
     assert not hot.record_read("0:7", 3)
+
+
+def test_total_size_of_the_copies_is_bounded() -> None:
+    store = NearStore(100)
+    for _ in range(2):
+        for key in "abcdeff":
+            store.put(store.reserve([key]), bytes, 500, BYTES_MAX // 4)
+        assert [key for key in "abcdef" if get(store, key, 0) is not MISSING] == list("cdef")
+        store.clear()
+
+
+@pytest.mark.parametrize("change", ["drop", "clear"])
+def test_copy_can_be_dropped_after_an_interrupted_removal(change: str) -> None:
+    def interrupt(_frame: object, event: str, _arg: object) -> None:
+        if event in ("call", "c_return") and next(countdown) == 0:
+            raise TimeoutError
+
+    for step in range(20):
+        store, countdown = store_with(9, "a"), iter(range(step, -100, -1))
+        with contextlib.suppress(TimeoutError):
+            sys.setprofile(interrupt)
+            store.drop(["a"]) if change == "drop" else store.clear()
+            sys.setprofile(None)
+        store.drop(["a"])
+        assert get(store, "a", 0) is MISSING

@@ -6,6 +6,7 @@ import http
 import uuid
 from collections import Counter, defaultdict
 from typing import Any, NamedTuple
+from unittest import mock
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -16,6 +17,7 @@ from hypothesis import strategies as st
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import JSON, MSGPACK, PICKLE, SerializationError, UnreadableValueError
 from pycluster.client.patterns.values.serializers import Codec, resolve_serializer
+from pycluster.client.patterns.values.shapes import Shape
 
 PLAIN = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.floats(allow_nan=False) | st.text(),
@@ -138,3 +140,21 @@ def test_serializer_can_be_selected_by_name() -> None:
     for invalid in ("yaml", 7, None):
         with pytest.raises(UsageError, match="json, msgpack, pickle or a Serializer"):
             resolve_serializer(invalid)  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    "outcomes",
+    [[TimeoutError, (int, ())], [TimeoutError, KeyError, KeyError], [KeyError, TimeoutError, KeyError]],
+)
+def test_exception_from_a_signal_handler_is_not_reported_as_invalid_data(outcomes: list[Any]) -> None:
+    convert = mock.Mock()
+    calls: list[Any] = [
+        lambda: Codec(mock.Mock(code=b"x", loads=convert)).loads(ord("x"), b""),
+        lambda: PICKLE.dumps(type("Value", (), {"__reduce__": convert})()),
+        lambda: Shape(convert, str).encode(1),
+        lambda: Shape(str, convert).decode(1),
+    ]
+    for call in calls:
+        convert.side_effect = outcomes
+        with pytest.raises(TimeoutError):
+            call()
