@@ -3,7 +3,7 @@
 They hold overwritten values, so a node without persistence does not load them. They stay on disk, because
 persistence may be off only briefly. A snapshot that `SAVE` writes afterwards is not a leftover.
 
-The record is an empty file that is renamed, which also works on a full disk.
+The record is a file that is renamed, which also works on a full disk.
 """
 
 import os
@@ -12,6 +12,7 @@ from pathlib import Path
 from pycluster.runtime.files import sync_directory
 
 ENABLED_MARKER_NAME = "persistence.on"
+"""Holds the last version of the cluster-wide settings under which the node served with persistence."""
 DISABLED_MARKER_NAME = "persistence.off"
 """The modification time of this file equals that of the leftover snapshot."""
 
@@ -25,10 +26,20 @@ def is_leftover(directory: Path, snapshot: Path | None) -> bool:
         return False
 
 
-def mark_enabled(directory: Path) -> None:
+def enabled_version(directory: Path) -> int | None:
+    """Return the settings version that `mark_enabled` has recorded, if any."""
+    try:
+        return int((directory / ENABLED_MARKER_NAME).read_bytes())
+    except (FileNotFoundError, ValueError):
+        return None
+
+
+def mark_enabled(directory: Path, settings_version: int | None = None) -> None:
     """Record that the node keeps its data files up to date. Raises `OSError`."""
     (directory / DISABLED_MARKER_NAME).unlink(missing_ok=True)
     (directory / ENABLED_MARKER_NAME).touch()
+    if settings_version not in (None, enabled_version(directory)):
+        (directory / ENABLED_MARKER_NAME).write_text(str(settings_version))
 
 
 def mark_disabled(snapshot: Path) -> None:

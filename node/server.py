@@ -174,6 +174,10 @@ class Server:
             self.apply_settings()
         self._turns.notify()
 
+    async def stop_without_saving(self) -> None:
+        """Stop as for `SHUTDOWN NOSAVE NOW`."""
+        await self._shutdown.begin(ShutdownRequest(save=False, now=True))
+
     def apply_settings(self) -> None:
         """Apply changed settings that are implemented in Python rather than in the engine."""
         self._config_changes = self._engine.config_changes

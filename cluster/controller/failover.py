@@ -18,9 +18,10 @@ from pycluster.cluster.controller.candidates import Candidates, collect_candidat
 from pycluster.cluster.controller.failover_waits import describe_awaited_nodes, describe_barred_replicas
 from pycluster.cluster.controller.hung_nodes import REPLICA_KILL_GRACE_TIMEOUTS
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.leftover_data import PersistenceHistory
 from pycluster.cluster.map.changes import PromotePrimary
-from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
-from pycluster.cluster.messages.incarnations import NodeDirective
+from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord, display_names
+from pycluster.cluster.messages.incarnations import NodeDirective, ReplicationState
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId
 from pycluster.runtime.backoff import backoff_delay
@@ -105,6 +106,7 @@ class Failover:
         *,
         now_ms: int,
         has_primary_disk: bool,
+        persistence: PersistenceHistory,
     ) -> Decision:
         """Advance the failover by one step. The old primary must already be unable to accept writes.
 
@@ -174,11 +176,22 @@ class Failover:
             )
             if each.until_ms is None or now_ms < each.until_ms
         ]
+        if not awaited and (suspects := persistence.suspects(shard, candidates.reported)):
+            return _discard_leftovers(suspects, members, directives)
         if has_primary_disk and _may_have_newest_files(shard, members, candidates, incarnations):
             awaited.append(_AwaitedNode(shard.primary_id))
         # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
-        # old primary's files.
-        if not awaited and _has_in_sync_candidate(shard, candidates):
+        # old primary's files, or if the shard has no files to wait for.
+        is_lost_cache = (
+            not rules.ack_replicas
+            and persistence.is_memory_only(candidates.reported)
+            and all(
+                incarnations.is_host_down(each.host_id)
+                for each in members
+                if each.node_id in _primary_and_in_sync(shard)
+            )
+        )
+        if not awaited and (is_lost_cache or _has_in_sync_candidate(shard, candidates)):
             if not (barred := _blocking_no_failover_replicas(shard, candidates, rules)):
                 return _promote_best(shard, candidates, rules)
             return Decision(directives=directives, waits_for=describe_barred_replicas(shard, members, barred))
@@ -364,6 +377,21 @@ def _may_hold_unique_writes(
         in_map.get(incarnation.node_id) == incarnation for incarnation in candidates.reported
     )
     return not has_in_sync_report and not incarnations.is_reporting(member.host_id)
+
+
+def _discard_leftovers(
+    suspects: Mapping[Incarnation, ReplicationState],
+    members: Sequence[MemberRecord],
+    fences: tuple[NodeDirective, ...],
+) -> Decision:
+    """Direct the `suspects` without persistence to restart empty, and wait for the settings of the rest."""
+    names = ", ".join(sorted(display_names(members)[each.node_id] for each in suspects))
+    discards = (
+        NodeDirective(incarnation=each, discards_leftovers=True)
+        for each, data in suspects.items()
+        if not data.has_persistence
+    )
+    return Decision(directives=(*fences, *discards), waits_for=f"{names} to apply the persistence settings")
 
 
 def _promote_best(shard: ShardRecord, candidates: Candidates, rules: FailoverRules) -> Decision:

@@ -8,6 +8,7 @@ from pycluster.cluster.controller.failover_waits import COMMIT_WAIT, WaitLog
 from pycluster.cluster.controller.hung_nodes import deferred_kill_wait_reason
 from pycluster.cluster.controller.in_sync_set import InSyncSetTracker, with_zone_limit
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.leftover_data import persistence_history
 from pycluster.cluster.controller.partition_failover import PartitionFailover
 from pycluster.cluster.controller.replica_move import MOVE_TIMEOUT_MS, ReplicaMove
 from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS, Switchover, SwitchoverOutcome
@@ -33,6 +34,7 @@ class ShardController:
         waits_for: What the shard is waiting for before it can accept writes; empty if it is writable.
         vacant_since_ms: When the shard lost its primary; None while it has one.
         last_live_primary: The last primary that was observed alive.
+        served_version: The latest map version at which the primary may have been running.
     """
 
     failover: Failover = attrs.field(factory=Failover)
@@ -46,6 +48,7 @@ class ShardController:
     waits_for: str = ""
     vacant_since_ms: int | None = None
     last_live_primary: Incarnation | None = None
+    served_version: int = 0
 
     @property
     def is_stable(self) -> bool:
@@ -102,6 +105,8 @@ class ShardController:
         primary = shard.primary
         primary_host = cluster_map.members_by_id[shard.primary_id].host_id
         rules = incarnations.failover_rules_for_host(primary_host, rules)
+        if not self.served_version or (primary is not None and incarnations.live_report(primary)):
+            self.served_version = cluster_map.version
         if primary is None or not incarnations.may_accept_writes(primary, primary_host):
             decision = self._advance_failover(shard, cluster_map, incarnations, rules, now_ms)
         else:
@@ -211,6 +216,7 @@ class ShardController:
             rules,
             now_ms=now_ms,
             has_primary_disk=not is_primary_replaced(cluster_map, shard),
+            persistence=persistence_history(cluster_map, shard, self.served_version),
         )
         self.waits_for = (
             deferred_kill_wait_reason(shard, members, incarnations) or decision.waits_for or "a new primary"

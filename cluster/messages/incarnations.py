@@ -106,7 +106,10 @@ class ReplicationState:
         save: The outcome of its last `SaveRequest`. None in releases before 0.6.0, which ignore the request.
         settings_version: The latest `ClusterSettings.version` that it has applied completely. None in
             releases before 0.6.0.
-        is_memory_only: It has no persistence, and its data came from a primary instead of a file.
+        is_memory_only: It has no persistence, and none of its data came from a file.
+        has_persistence: It writes snapshots or an AOF. True if not reported.
+        files_settings_version: The last `ClusterSettings.version` under which persistence maintained the
+            files that it loaded. None for other files, and once it has rejoined its shard.
     """
 
     upstream_run_id: RunId | None = None
@@ -130,6 +133,8 @@ class ReplicationState:
     save: SaveReport | None = attrs.field(default=None, metadata={LATER: True})
     settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
     is_memory_only: bool = attrs.field(default=False, metadata={LATER: True})
+    has_persistence: bool = attrs.field(default=True, metadata={LATER: True})
+    files_settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:
@@ -275,6 +280,7 @@ class NodeDirective:
         probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 for
             no probe. A probe directive has no other field set.
         save: Make the shard's data durable, and report the outcome. No other field is set.
+        discards_leftovers: Restart without the files from before persistence was turned off.
     """
 
     wire_name = "Errand"
@@ -286,6 +292,7 @@ class NodeDirective:
     proposed_in_sync_set: tuple[RunId, ...] = ()
     probe: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     save: SaveRequest | None = attrs.field(default=None, metadata={LATER: True})
+    discards_leftovers: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @message_class

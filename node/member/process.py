@@ -29,7 +29,7 @@ from pycluster.node.member.cluster_users import ClusterUsers
 from pycluster.node.member.engine_setup import create_member_engine
 from pycluster.node.member.member import Member
 from pycluster.node.member.peer_links import PeerLinks, link_path
-from pycluster.node.member.persistence_tracker import track_persistence
+from pycluster.node.member.persistence_tracker import abandon_files, files_settings_version, track_persistence
 from pycluster.node.member.plain_port import PlainPort
 from pycluster.node.member.pubsub_link import NoPubSubLink, PubSubLink
 from pycluster.node.member.settings_socket import serve_assignment
@@ -215,6 +215,15 @@ async def serve_member(
         assignment = Assignment(spec.settings, spec.settings_version)
         await serve_assignment(path, assignment, entries, server.apply_settings, report_settings_version)
 
+    async def discard_leftovers() -> None:
+        await shard_state.discard_requested.wait()
+        if shard_state.files_settings_version is not None and abandon_files(spec.directory, engine):
+            await server.stop_without_saving()
+
+    if stored is not None:
+        shard_state.files_settings_version = files_settings_version(
+            spec.directory, engine, spec.settings_version
+        )
     shard_state.settings_version = spec.settings_version
     background_tasks.append(serve_settings)
     incarnation = Incarnation(node_id=spec.node_id, run_id=spec.run_id)
@@ -232,6 +241,7 @@ async def serve_member(
             partial(shard_state.reachability.run, member.shard_peers, shard_state.report_state_change),
             partial(shard_state.saver.run, member.address_in_shard, shard_state.report_state_change),
             restart_file.run,
+            discard_leftovers,
             partial(track_persistence, spec.directory, engine, shard_state, turns),
             *(() if export is None else (export.run,)),
         ),

@@ -96,6 +96,9 @@ class ShardState:
         self.reachability = ReachabilityProber()
         self.saver = ShardSaver(engine)
         self.settings_version: int | None = None
+        self.files_settings_version: int | None = None
+        self.discard_requested = trio.Event()
+        """Set when the coordinator has found that the loaded data is a leftover."""
         self.backfills = BackfillMonitor(engine)
         self.changed = trio.Event()
         """Set, and then replaced, when the result of :meth:`replication_state` may have changed."""
@@ -117,6 +120,7 @@ class ShardState:
         state = self._engine.replication()
         is_loading = bool(state.get("is_loading_snapshot"))
         is_syncing, probe = is_loading or state.get("link") == "loading", self.reachability.report
+        is_persistent = has_persistence(self._engine)
         if self._origin.is_foreign:
             # The data is from another shard, so report no replication position.
             return ReplicationState(
@@ -125,6 +129,7 @@ class ShardState:
                 entry_version=self._entry_version,
                 is_syncing=is_syncing,
                 probe=probe,
+                is_memory_only=not is_persistent and not self._engine.dbsize(),
                 settings_version=self.settings_version,
             )
         data_version, history, offset, _ = state["place"]
@@ -149,7 +154,9 @@ class ShardState:
             probe=probe,
             backfill=self.backfills.read(),
             save=self.saver.report,
-            is_memory_only=self._has_synced and not has_persistence(self._engine),
+            is_memory_only=not is_persistent and (self._has_synced or self._written_ms is None),
+            has_persistence=is_persistent,
+            files_settings_version=self.files_settings_version,
             settings_version=self.settings_version,
         )
 
@@ -167,6 +174,8 @@ class ShardState:
         is_linked_to_primary = is_linked and self._link.linked_run_id in ("", self._primary_run_id)
         if self._is_loaded and (self._is_primary or is_linked_to_primary):
             self._engine.set_data_version(self._entry_version, self._shard_id)
+        if is_linked or self._is_primary:
+            self.files_settings_version = None
         if is_linked and not self._is_linked:
             self._has_synced = True
             self._origin.record_complete_copy()
@@ -184,6 +193,10 @@ class ShardState:
         if isinstance(directive, ExportDirective):
             if self._export is not None:
                 self._export.handle_directive(directive)
+            return
+        if directive.discards_leftovers:
+            if self.files_settings_version is not None and not has_persistence(self._engine):
+                self.discard_requested.set()
             return
         if directive.save is not None:
             self.saver.handle_request(directive.save)

@@ -32,7 +32,12 @@ class FakeEngine(EngineStandIn):
         self.role = "replica"
         self.offset = 7
         self.data_version, self.shard_id = 0, ""
-        self.settings = {"save": "3600 1", "stop-writes-on-bgsave-error": "yes", NO_FAILOVER_SETTING: "no"}
+        self.settings = {
+            "save": "3600 1",
+            "appendonly": "no",
+            "stop-writes-on-bgsave-error": "yes",
+            NO_FAILOVER_SETTING: "no",
+        }
         self.persistence_info = {"rdb_last_bgsave_status": "ok", "aof_last_write_status": "ok"}
 
     def config_get(self, pattern: str) -> dict[str, str]:
@@ -267,6 +272,15 @@ async def test_switchover_fences_a_replica_only_at_the_target_offset(tmp_path):
         tasks.cancel_scope.cancel()
 
 
+def test_moved_node_is_memory_only_once_it_is_empty(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = NodeHarness(tmp_path, None, OTHER_SHARD)
+    node.engine.settings["save"] = ""
+    node.assign(SHARD)
+    assert not node.report().is_memory_only
+    monkeypatch.setattr(node.engine, "dbsize", lambda: 0)
+    assert node.report().is_memory_only
+
+
 def test_data_is_memory_only_after_a_sync_without_persistence(tmp_path: Path) -> None:
     node = NodeHarness(tmp_path, 1)
     node.engine.settings |= {"save": "", "appendonly": "no"}
@@ -276,3 +290,16 @@ def test_data_is_memory_only_after_a_sync_without_persistence(tmp_path: Path) ->
     assert node.report().is_memory_only
     node.engine.settings["appendonly"] = "yes"
     assert not node.report().is_memory_only
+
+
+@pytest.mark.parametrize("event", ["none", "sync", "promotion", "persistence"])
+def test_late_directive_does_not_discard_current_data(tmp_path: Path, event: str) -> None:
+    node = NodeHarness(tmp_path, 1)
+    node.shard_state.files_settings_version = 0
+    node.engine.settings |= {"save": "60 1" if event == "persistence" else "", "appendonly": "no"}
+    node.assign(SHARD, is_primary=event == "promotion")
+    if event == "sync":
+        node.sync()
+    incarnation = Incarnation(node_id="1" * 40, run_id=REPLICA_RUN_ID)
+    node.shard_state.handle_directive(NodeDirective(incarnation=incarnation, discards_leftovers=True))
+    assert node.shard_state.discard_requested.is_set() is (event == "none")
