@@ -69,6 +69,12 @@ def url_host(host: str) -> str:
     return f"[{host}]" if ":" in host else host
 
 
+def down_warning(config: "ClusterConfig") -> str:
+    """Return the suffix for any advice to run `down`; empty if `down` saves the data."""
+    is_saved = config.has_persistence or config.is_persistence_implicitly_off or not config.nodes
+    return "" if is_saved else " (persistence is off, so stopping loses all data that only this host has)"
+
+
 def save_points_hint(path: Path) -> str:
     """Explain how to enable snapshots in a cluster that was created without save points."""
     return (

@@ -11,12 +11,13 @@ import click
 import trio
 
 from pycluster.cli.options.common import directory_option
-from pycluster.cluster.messages.findings import Finding, Remedy
+from pycluster.cluster.messages.findings import Finding, Remedy, format_findings
 from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.diagnostics.checks import STOPPED_KIND, run_checks
-from pycluster.supervisor.diagnostics.history_gaps import collect_gaps
+from pycluster.supervisor.diagnostics.history import describe_emptied_shards
+from pycluster.supervisor.diagnostics.history_gaps import collect_gaps, collect_recent_history
 from pycluster.supervisor.diagnostics.remedies import CommandFormatter
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import prepare_state
@@ -81,7 +82,7 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
     else:
         is_stopped = any(each.kind == STOPPED_KIND for each in notes)
         ok_message = "this host is not running; its files are intact" if is_stopped else "no problems found"
-        problems = [*repairs, *map(str, findings)] or [ok_message]
+        problems = [*repairs, *format_findings(findings)] or [ok_message]
         heading = ["notes, which do not affect the exit status:"] if notes else []
         for line in [*problems, *heading, *map(str, notes)]:
             click.echo(escape_line(line))
@@ -92,14 +93,18 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
 
 
 def _history_notes(directory: ClusterDirectory) -> list[Finding]:
-    """Report gaps in the failover history. They are notes, because no repair can fill them."""
+    """Report emptied shards and gaps in the failover history. They are notes, as no repair clears them."""
     try:
         gaps = collect_gaps(directory)
+        history, _cluster_map = collect_recent_history(directory)
+        emptied = describe_emptied_shards(history.failovers)
     except OSError as exc:
-        gaps = [f"cannot be read: {exc}"]
+        gaps, emptied = [f"cannot be read: {exc}"], ()
     remedy = Remedy("search the logs of all hosts for `new primary of` and for disk errors")
+    restore = Remedy("restore a backup if those keys are needed")
     return [
-        Finding(kind="history", where="history", problem=gap, remedy=remedy, is_note=True) for gap in gaps
+        *(Finding("emptied", "history", each, restore, is_note=True) for each in emptied),
+        *(Finding("history", "history", gap, remedy, is_note=True) for gap in gaps),
     ]
 
 

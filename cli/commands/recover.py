@@ -22,7 +22,7 @@ from pycluster.supervisor.directory.host_names import find_host, matching_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
-from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.hints import down_warning, format_command
 
 if TYPE_CHECKING:
     from pycluster.cluster.consensus.persistent_state import PersistentState
@@ -203,7 +203,7 @@ def _check_supervisor(directory: ClusterDirectory, config: ClusterConfig, path: 
     if not _request(directory, path, {"t": "Ping"}).get("recreates_shards"):
         raise SupervisorError(
             "this host runs a release that cannot recreate lost shards: first restart it with "
-            f"`{format_command('down', path)} && {format_command('up --detach', path)}`"
+            f"`{format_command('down', path)} && {format_command('up --detach', path)}`{down_warning(config)}"
         )
 
 

@@ -10,7 +10,7 @@ import click
 
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cli.options.common import directory_option
-from pycluster.cluster.messages.findings import Finding
+from pycluster.cluster.messages.findings import Finding, format_findings
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.reporting.escaping import escape_line
@@ -71,9 +71,6 @@ from pycluster.supervisor.state.meters import UsageMeter
 from pycluster.supervisor.state.report_builder import build_report, with_remote_nodes
 from pycluster.supervisor.wording import pluralize
 
-PROCESS_FAULT_KINDS = ("bus-link", "proxy-crash", "proxy-panic")
-"""The findings that degrade a cluster although all its processes respond."""
-
 
 @click.command()
 @directory_option
@@ -101,7 +98,7 @@ def status(*, path: Path, as_json: bool) -> None:
             *check_backups(directory.path, config.cluster_id, host.format_cmd),
         ]
     )
-    has_fault = any(each.kind in PROCESS_FAULT_KINDS for each in findings)
+    has_fault = any(each.degrades for each in findings)
     report = attrs.evolve(cluster_report(host), has_process_fault=has_fault)
     placement = placement_report(host)
     databases = followed_databases(host) if report.state != "down" else []
@@ -253,7 +250,7 @@ def status_text(
     limits = LIMIT_COLUMNS if any(node.maxmemory_bytes for node in report.nodes) else ()
     compression = COMPRESSION_COLUMNS if any(node.compressed_stored_bytes for node in report.nodes) else ()
     columns = (*COLUMNS, *replication, *history, *limits, *compression, *USAGE_COLUMNS)
-    problems = [*map(str, findings)]
+    problems = [*format_findings(findings)]
     if report.outage and not any(each.kind in ("quorum", "removed") for each in findings):
         problems.append(report.outage)
     if not any(each.kind in ("waits", "no-owner") for each in findings):

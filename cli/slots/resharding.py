@@ -8,7 +8,6 @@ from typing import Any, Self
 import attrs
 import click
 
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cli.main import STATUS_INTERRUPTED
 from pycluster.cli.slots.key_samples import sample_documents
 from pycluster.cli.slots.slot_costs import (
@@ -55,9 +54,7 @@ class Resharding:
         if not config.nodes:
             raise InputError("this host has no nodes: run the command on a host with nodes")
         shards = query_shards(config)
-        return cls(
-            directory, shards, count_keys(shards), spec_fields_from_settings(config.settings)["ack_replicas"]
-        )
+        return cls(directory, shards, count_keys(shards), config.ack_replicas)
 
     def weighted_shards(self, weights: dict[str, float] | None = None) -> list[WeightedShard]:
         """Convert the shards to the planner's input. `weights` is keyed by primary name."""

@@ -6,6 +6,7 @@ from collections.abc import Set
 import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
+from pycluster.cluster.view import NodeId
 
 
 class ShardRisk(enum.Enum):
@@ -40,14 +41,16 @@ def hosts_by_zone(cluster_map: ClusterMap) -> dict[str, set[HostId]]:
     return zones
 
 
-def effect_of_losing(cluster_map: ClusterMap, lost: Set[HostId], ack_replicas: int) -> LossEffect:
+def effect_of_losing(
+    cluster_map: ClusterMap, lost: Set[HostId], ack_replicas: int, failed: Set[NodeId] = frozenset()
+) -> LossEffect:
     """Return the effect of losing the hosts in `lost` at once. Only shards with a node on them are
-    considered. `ack_replicas` is 0 in eventual mode.
+    considered. `ack_replicas` is 0 in eventual mode. The `failed` nodes do not count as survivors.
     """
     remaining = {host.host_id for host in cluster_map.hosts if not host.is_fenced} - lost
     affected = {member.shard_id for member in cluster_map.members if member.host_id in lost}
     risks = (
-        (shard, _risk(cluster_map, shard, remaining, ack_replicas))
+        (shard, _risk(cluster_map, shard, remaining, ack_replicas, failed))
         for shard in cluster_map.shards
         if shard.holds_data and shard.shard_id in affected
     )
@@ -58,10 +61,14 @@ def effect_of_losing(cluster_map: ClusterMap, lost: Set[HostId], ack_replicas: i
 
 
 def _risk(
-    cluster_map: ClusterMap, shard: ShardRecord, remaining: Set[HostId], ack_replicas: int
+    cluster_map: ClusterMap,
+    shard: ShardRecord,
+    remaining: Set[HostId],
+    ack_replicas: int,
+    failed: Set[NodeId],
 ) -> ShardRisk | None:
     members = cluster_map.members_by_shard[shard.shard_id]
-    survivors = {member.node_id for member in members if member.host_id in remaining}
+    survivors = {member.node_id for member in members if member.host_id in remaining} - failed
     if not survivors:
         return ShardRisk.NO_REPLICA
     if shard.primary_id not in survivors:

@@ -1,10 +1,17 @@
 """The findings that all tools report, and the messages by which hosts exchange them."""
 
+from collections.abc import Iterable, Iterator
+
 import attrs
 
 from pycluster.cluster.map.slot_changes import CloseSlots
 from pycluster.cluster.messages.local import ShardWait, message_class
 from pycluster.cluster.view import is_hex_id
+
+_DEGRADING_KINDS = (
+    *("bus-link", "client-limit", "proxy-crash", "proxy-panic", "host-away", "waits"),
+    *("description", "rejected-setting", "settings-lag"),
+)
 
 
 @attrs.frozen
@@ -62,6 +69,12 @@ class Finding:
         return self.remedy.command
 
     @property
+    def degrades(self) -> bool:
+        """Whether `status` and the console report `degraded`, even if all nodes are healthy."""
+        is_local_process = self.kind in ("supervisor", "proxy") and self.where == self.kind
+        return not self.is_note and (is_local_process or self.kind in _DEGRADING_KINDS)
+
+    @property
     def summary(self) -> str:
         """The line for HTTP clients, without quoted errors, which may contain keys and client addresses."""
         is_public = self.kind in ("quorum", "waits", "second-cluster")
@@ -76,6 +89,15 @@ class Finding:
     def __str__(self) -> str:
         affects = f"; affects {self.affects}" if self.affects else ""
         return f"{self.where}: {self.problem}{affects}; remedy: {self.remedy}"
+
+
+def format_findings(findings: Iterable[Finding]) -> Iterator[str]:
+    """Yield a line for each finding. A symptom refers to an earlier line that has its manual remedy."""
+    first_with: dict[Remedy, Finding] = {}
+    for each in findings:
+        first = first_with.setdefault(each.remedy, each)
+        is_repeated = first is not each and each.symptom_of and not each.command
+        yield str(attrs.evolve(each, remedy=Remedy(f"as for {first.where}")) if is_repeated else each)
 
 
 @message_class

@@ -17,6 +17,7 @@ from pycluster.cluster.view import (
     NOTHING_ANNOUNCED,
     AnnouncedAddress,
     ClusterView,
+    Health,
     NodeId,
     NodeRecord,
     is_counter,
@@ -321,3 +322,9 @@ class BusStatus:
     unready: tuple[UnreadyReplica, ...] = attrs.field(default=(), metadata={LATER: True})
     is_coordinator: bool | None = attrs.field(default=None, metadata={LATER: True})
     unlinked: tuple[NodeId, ...] = attrs.field(default=(), metadata={LATER: True})
+
+    @property
+    def failed_nodes(self) -> frozenset[NodeId]:
+        """The ids of the nodes that have exited or that send no heartbeats."""
+        records = (each.record for each in self.nodes)
+        return frozenset(each.node_id for each in records if each.health in (Health.PFAIL, Health.FAIL))

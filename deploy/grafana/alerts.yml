@@ -64,6 +64,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the proxy does not serve {{ $labels.instance }}: clients of this Redis, cache, memcached or proxy port get no replies"
+      - alert: PyclusterClientsAffected
+        expr: pycluster_findings{kind=~"client-limit|proxy-crash|proxy-panic|bus-link"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.where }} has the problem '{{ $labels.kind }}': `pycluster status` shows the fix"
       - alert: PyclusterPrimaryAlone
         # Fires only if the cluster has at least one connected replica.
         expr: >

@@ -78,13 +78,11 @@ class ClusterMonitor:
         self._last_request_s = trio.current_time()
         self._page_requested.set()
         await self._has_data.wait()
-        problems = [each.summary for each in await self._findings.problems()]
+        problems, state = await self._findings.problems(), self._page_data["state"]
         return {
             **self._page_data,
-            "state": "degraded"
-            if problems and self._page_data["state"] == "ok"
-            else self._page_data["state"],
-            "troubles": problems,
+            "state": "degraded" if state == "ok" and any(each.degrades for each in problems) else state,
+            "troubles": [each.summary for each in problems],
             "now_ms": clock.unix_ms(),
             "step_s": STEP_S,
             "points": self._timeline.to_plain(),

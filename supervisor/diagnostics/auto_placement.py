@@ -1,7 +1,7 @@
 """Reports the progress and the problems of automatic placement, for `status` and `doctor`."""
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Set
 
 import attrs
 
@@ -31,7 +31,7 @@ class PlacementReport:
     """The state of automatic placement.
 
     Attributes:
-        replicas_min: The fewest replicas that any shard has on reachable hosts.
+        replicas_min: The fewest running replicas that any shard has on reachable hosts.
         is_done: No plan is pending and no host is draining.
         draining: The addresses of the hosts that are being removed.
         has_left: This host has been removed from the cluster.
@@ -85,8 +85,9 @@ def placement_report(host: HostState) -> PlacementReport | None:
         return attrs.evolve(_report_of_map(host.saved.committed_map), has_left=True)
     if host.bus is None:
         return attrs.evolve(_report_of_map(host.saved.committed_map), waits_for="this host's bus")
+    failed = host.bus_status.failed_nodes if host.bus_status else frozenset()
     try:
-        report = report_of(local_client(host.directory, timeout_s=QUERY_TIMEOUT_S).query())
+        report = report_of(local_client(host.directory, timeout_s=QUERY_TIMEOUT_S).query(), failed)
     except SupervisorError as exc:
         report = attrs.evolve(_report_of_map(host.saved.committed_map), waits_for=f"the coordinator ({exc})")
     undrained = describe_undrained_hosts(
@@ -124,9 +125,9 @@ def describe_undrained_hosts(
         )
 
 
-def report_of(state: PlacementState) -> PlacementReport:
-    """Build the report from the coordinator's reply."""
-    report, goals = _report_of_map(state.cluster_map), current_goals(state.cluster_map)
+def report_of(state: PlacementState, failed: Set[str] = frozenset()) -> PlacementReport:
+    """Build the report from the coordinator's reply and the ids of the `failed` nodes."""
+    report, goals = _report_of_map(state.cluster_map, failed), current_goals(state.cluster_map)
     is_known = not state.missing_report
     return attrs.evolve(
         report,
@@ -166,11 +167,12 @@ def check_replica_counts(
         yield Finding("many-replicas", f"slots {name}", problem, remedy, is_note=True)
 
 
-def _report_of_map(cluster_map: ClusterMap) -> PlacementReport:
+def _report_of_map(cluster_map: ClusterMap, failed: Set[str] = frozenset()) -> PlacementReport:
     draining = [host for host in cluster_map.hosts if host.host_id in cluster_map.draining_hosts]
     reachable = {host.host_id for host in cluster_map.hosts if not host.is_fenced}
+    running = {member.node_id for member in cluster_map.members if member.host_id in reachable} - failed
     copies = (
-        sum(member.host_id in reachable for member in cluster_map.members_by_shard[shard.shard_id])
+        sum(member.node_id in running for member in cluster_map.members_by_shard[shard.shard_id])
         for shard in cluster_map.shards
         if shard.holds_data
     )

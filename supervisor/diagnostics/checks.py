@@ -70,10 +70,8 @@ def run_checks(
     """Run all checks once. If this host is not running, only its files are checked. Blocks."""
     if old := outdated_processes(directory, config):
         # Skip the other checks, because they would misreport the old bus's reply as a separate problem.
-        problem = (
-            f"running an old version that cannot be upgraded online; `{format_cmd('down')}` saves all data"
-        )
-        return [Finding("version", join_truncated(old), problem, restart_cluster_remedy(format_cmd))]
+        problem = "running an old version that cannot be upgraded online"
+        return [Finding("version", join_truncated(old), problem, restart_cluster_remedy(config, format_cmd))]
     host = HostState(directory, config)
     if conclusive := check_membership(host, format_cmd):
         return [conclusive]
@@ -131,7 +129,8 @@ def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[F
     format_cmd = cluster.format_cmd
     serving = [plan for plan in cluster.config.active_nodes if plan.node_id in cluster.replies]
     remedies = {plan.port: restart_node_remedy(plan.name, format_cmd) for plan in serving}
-    remedies |= {plan.plain_port: restart_cluster_remedy(format_cmd) for plan in serving if plan.plain_port}
+    restart = restart_cluster_remedy(cluster.config, format_cmd)
+    remedies |= {plan.plain_port: restart for plan in serving if plan.plain_port}
     return [
         Finding(
             "socket",

@@ -13,7 +13,7 @@ from pycluster.supervisor.diagnostics.context import ISOLATION, CheckContext, Us
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.remedies import remote_host_remedy
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
-from pycluster.supervisor.hints import program_name
+from pycluster.supervisor.hints import down_warning, program_name
 from pycluster.supervisor.wording import join_truncated
 
 MAP_VERSION_FIELD = "cluster_current_epoch"
@@ -58,7 +58,7 @@ def check_replies(cluster: CheckContext) -> Iterator[Finding]:
     if cluster.bus and bus_version < newest:
         # `up` refuses a state file that is older than the nodes' views.
         remedy = Remedy(
-            "restart this host with the nodes' cluster map",
+            f"restart this host with the nodes' cluster map{down_warning(cluster.config)}",
             " && ".join(map(cluster.format_cmd, ("down", "up --detach --rebuild-state"))),
         )
         if any(node.node_id not in cluster.names for node in cluster.view.nodes):

@@ -75,12 +75,13 @@ class CheckContext:
     def impact(self, *node_ids: NodeId, operations: str = "reads and writes") -> str:
         """Describe the ports and the share of the keys that depend on these nodes."""
         nodes = [*filter(None, map(self.view.get, node_ids))]
-        if not (primaries := [each for each in nodes if each.role is Role.PRIMARY]):
-            primaries, operations = [*filter(None, map(self.view.primary_of, nodes))], "the redundancy"
-        data = sorted({f"port {each.plain_port}" for each in primaries if each.plain_port})
-        if count := sum({each.node_id: each.slot_count for each in primaries}.values()):
-            data.append(f"{max(100 * count // SLOT_COUNT, 1)} % of the sharded keys")
-        return f"{operations} of {join_with_and(data)}" if data else ""
+        primaries = [each for each in nodes if each.role is Role.PRIMARY]
+        replicated = [each for each in map(self.view.primary_of, nodes) if each and each not in primaries]
+        waits = self.bus.waits if self.bus else ()
+        lacking_acks = [(each.slots, each.plain_port) for each in waits if "NOACK" in each.waits_for]
+        blocked = [each for each in replicated if (each.slots, each.plain_port) in lacking_acks]
+        outages = (_describe_data(operations, primaries), _describe_data("writes", blocked))
+        return ", and ".join(filter(None, outages)) or _describe_data("the redundancy", replicated)
 
     @property
     def fix_slots_remedy(self) -> Remedy:
@@ -117,6 +118,13 @@ class CheckContext:
         if not self.names:
             return remote_host_remedy("a host with nodes", command)
         return Remedy("add a replica", self.format_cmd(command), needs_supervisor=True)
+
+
+def _describe_data(operations: str, primaries: list[NodeRecord]) -> str:
+    data = sorted({f"port {each.plain_port}" for each in primaries if each.plain_port})
+    if count := sum({each.node_id: each.slot_count for each in primaries}.values()):
+        data.append(f"{max(100 * count // SLOT_COUNT, 1)} % of the sharded keys")
+    return f"{operations} of {join_with_and(data)}" if data else ""
 
 
 def address_of(node: NodeRecord) -> str:

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import attrs
 
-from pycluster.cluster.messages.findings import Finding, Remedy
+from pycluster.cluster.messages.findings import Finding, Remedy, format_findings
 from pycluster.cluster.view import ClusterView, NodeRecord
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.connections.exchange import Query
@@ -101,7 +101,11 @@ def rank(findings: Iterable[Finding]) -> list[Finding]:
             remedy = (
                 cause.remedy.preceded_by(start) if start and cause.remedy.needs_supervisor else cause.remedy
             )
-            ranked.append(attrs.evolve(each, remedy=remedy))
+            effects = (one.affects for one in found if one.affects and {*one.symptom_of} & {*each.explains})
+            affects = each.affects or ", ".join(
+                sorted({*effects}, key=lambda one: ("writes" not in one, one))
+            )
+            ranked.append(attrs.evolve(each, remedy=remedy, affects=affects))
     return ranked
 
 
@@ -111,7 +115,8 @@ def outage_warnings(host: HostState) -> list[str]:
         findings = diagnose(host, host.format_cmd) if host.config.bus_port else []
     except (SupervisorError, OSError) as exc:
         return [f"warning: cannot check the cluster: {exc}"]
-    return [escape_line(f"warning: {each}") for each in findings if each.affects]
+    lines = format_findings(each for each in findings if each.affects)
+    return [escape_line(f"warning: {line}") for line in lines]
 
 
 def _query(

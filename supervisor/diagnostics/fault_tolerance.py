@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Set
 
 from pycluster.bus.runner.shared_lease import host_display_name
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.controller.in_sync_set import confirms_in_another_zone
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.map.fault_tolerance import ShardRisk, effect_of_losing, hosts_by_zone
@@ -35,9 +34,9 @@ def describe_placement(host: HostState) -> list[str]:
     """
     if host.saved is None or len(host.hosts) == 1 or lease_problem(host.directory):
         return []
-    ack_replicas = spec_fields_from_settings(host.config.settings)["ack_replicas"]
+    failed = host.bus_status.failed_nodes if host.bus_status else frozenset()
     return [
-        *describe_fault_tolerance(host.saved.committed_map, ack_replicas),
+        *describe_fault_tolerance(host.saved.committed_map, host.config.ack_replicas, failed),
         *describe_single_zone(host.saved.committed_map),
         *(f"{each.where}: {each.problem}; {each.remedy}" for each in _check_losses(host)),
     ]
@@ -58,28 +57,21 @@ def weakness_note(line: str) -> Finding:
 
 def _check_losses(host: HostState) -> Iterator[Finding]:
     if (state := host.saved) is not None and len(host.hosts) > 1:
-        cluster_map, settings = state.committed_map, host.config.settings
-        yield from check_recorded_zone(cluster_map, state.host_id, zone_of(settings))
-        yield from check_fault_tolerance(cluster_map, spec_fields_from_settings(settings)["ack_replicas"])
+        yield from check_recorded_zone(state.committed_map, state.host_id, zone_of(host.config.settings))
+        yield from check_fault_tolerance(state.committed_map, host.config.ack_replicas)
 
 
-def describe_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int) -> list[str]:
-    """Describe the losses that a multi-host cluster tolerates, beyond the hosts that are down."""
+def describe_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int, failed: Set[str]) -> list[str]:
+    """Describe the losses that a multi-host cluster tolerates, beyond fenced hosts and `failed` nodes."""
     lines = []
     reachable = {host.host_id for host in cluster_map.hosts if not host.is_fenced}
-    zones = hosts_by_zone(cluster_map)
-    safe_zones = [
-        zone
-        for zone, hosts in zones.items()
-        if zone and hosts & reachable and effect_of_losing(cluster_map, hosts, ack_replicas).is_tolerated
-    ]
-    if safe_zones:
+
+    def can_lose(ids: Set[HostId]) -> bool:
+        return bool(ids & reachable) and effect_of_losing(cluster_map, ids, ack_replicas, failed).is_tolerated
+
+    if safe_zones := [zone for zone, hosts in hosts_by_zone(cluster_map).items() if zone and can_lose(hosts)]:
         lines.append(f"can lose {_any_of('zone', safe_zones)} {', '.join(safe_zones)}")
-    safe_hosts = [
-        host_display_name(host)
-        for host in cluster_map.hosts
-        if not host.is_fenced and effect_of_losing(cluster_map, {host.host_id}, ack_replicas).is_tolerated
-    ]
+    safe_hosts = [host_display_name(host) for host in cluster_map.hosts if can_lose({host.host_id})]
     if len(safe_hosts) == len(reachable):
         lines.append("can lose any one host")
     elif safe_hosts:

@@ -19,7 +19,7 @@ from pycluster.supervisor.diagnostics.remedies import (
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import state_file_problem
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.hints import program_name
+from pycluster.supervisor.hints import down_warning, program_name
 from pycluster.supervisor.state.host import HostState
 from pycluster.supervisor.wording import join_truncated
 
@@ -77,7 +77,9 @@ def _check_node_lists(
     files: ClusterFiles, committed_view: ClusterView, format_cmd: CommandFormatter
 ) -> Iterator[Finding]:
     """Find nodes that are listed in only one of `cluster.json` and `bus.state`. A start reconciles them."""
-    remedy = restart_cluster_remedy(format_cmd) if files.is_up else start_cluster_remedy(format_cmd)
+    remedy = (
+        restart_cluster_remedy(files.config, format_cmd) if files.is_up else start_cluster_remedy(format_cmd)
+    )
     planned = {plan.node_id: plan for plan in files.config.nodes}
     unknown = [
         plan.name
@@ -100,6 +102,7 @@ def _rebuild_remedy(files: ClusterFiles, format_cmd: CommandFormatter) -> Remedy
     """Return the remedy for a lost `bus.state`. With several hosts, rebuilding it could cause a split
     brain.
     """
+    loss = down_warning(files.config) if files.is_up else ""
     if files.config.bus_port:
         config, down = files.config, format_cmd("down")
         recover = f"{program_name()} recover --lost {config.public_host}:{config.bus_port}"
@@ -108,10 +111,10 @@ def _rebuild_remedy(files: ClusterFiles, format_cmd: CommandFormatter) -> Remedy
         return Remedy(
             f"if other hosts are running without this one, run `{down}`, move this host's directory away, "
             f"run `{recover}` on another host, and rejoin with `{start}` and this host's other options; only "
-            f"if this is the sole host, run `{down}` and `{format_cmd('up --detach --rebuild-state')}`"
+            f"if this is the sole host, run `{down}` and `{format_cmd('up --detach --rebuild-state')}`{loss}"
         )
     stop = [format_cmd("down")] if files.is_up else []
-    action = "rebuild it from the nodes' files"
+    action = f"rebuild it from the nodes' files{loss}"
     if not files.is_state_accessible:
         action = f"make {files.state_path} readable and writable for this user, or remove it and {action}"
     return Remedy(action, " && ".join([*stop, format_cmd("up --detach --rebuild-state")]))

@@ -59,14 +59,16 @@ def check_hosts(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
         action = "start the missing hosts, or repair the network between their bus ports"
         remedy = Remedy(f"{action}; recovery loses the writes that only they have")
         quorum = Finding("quorum", "this host", problem, remedy, "all writes here", symptom_of=(*causes,))
-        yield attrs.evolve(quorum, explains=tuple(cluster.errors.keys() - cluster.names))
+        yield attrs.evolve(quorum, explains=("quorum", *cluster.errors.keys() - cluster.names))
     yield from findings
     replies = host.peers.values() if cluster.bus and not cluster.bus.is_coordinator else ()
     if replies and all(each.waits is None for each in replies):
         problem = "cannot query the coordinator, so shards that wait for a primary may be unreported"
         remedy = Remedy("wait for the election or the upgrade, or restore the links between the hosts")
         is_connected = not any(each.is_unreachable for each in replies)
-        yield Finding("coordinator", "this host", problem, remedy, is_note=is_connected)
+        yield Finding(
+            "coordinator", "this host", problem, remedy, symptom_of=("quorum",), is_note=is_connected
+        )
 
 
 def _check_peer(
@@ -86,11 +88,15 @@ def _check_peer(
         )
         yield Finding("host-away", where, "unreachable from the other hosts", remedy, affects, explains=ids)
     elif reply and reply.problem and not reply.findings:
-        remedy = remote_host_remedy(peer.bus_host, "doctor")
-        yield Finding("unchecked", where, f"was not checked: {reply.problem}", remedy, is_note=True)
+        problem, remedy = f"was not checked: {reply.problem}", remote_host_remedy(address, "doctor")
+        yield Finding("unchecked", where, problem, remedy, symptom_of=("quorum",), is_note=True)
+    failed = cluster.bus.failed_nodes.intersection(ids) if cluster.bus else ()
     for each in reply.findings if reply else ():
         name = f"{address}:{each.where}" if each.where.isdecimal() else f"{each.where} on {address}"
-        yield attrs.evolve(each, where=name, remedy=Remedy(f"on {address}, {each.remedy}"))
+        # A failed supervisor cannot report its settings or its dead nodes, and does not restart them.
+        explains = (where, *failed) if each.kind == "supervisor" else each.explains
+        remedy, impact = Remedy(f"on {address}, {each.remedy}"), each.affects or cluster.impact(*explains)
+        yield attrs.evolve(each, where=name, remedy=remedy, affects=impact, explains=explains)
     for key in ids:
         if key not in cluster.replies and (node := cluster.view.get(key)):
             problem, remedy = "not responding", cluster.recovery_remedy(node)

@@ -115,7 +115,7 @@ def describe_hosts(host: "HostState", *, is_up: bool) -> list[str]:
         return []
     answer = host.versions if is_up else None
     lines = format_host_lines(state.committed_map, state.host_id, {} if answer is None else answer.problems)
-    if is_up and spec_fields_from_settings(host.config.settings)["ack_replicas"]:
+    if is_up and host.config.ack_replicas:
         lines += single_host_ack_warnings(state.committed_map)
     return lines
 

@@ -3,6 +3,8 @@
 import signal
 from collections.abc import Iterable, Iterator
 
+import attrs
+
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.polling import poll
@@ -13,7 +15,6 @@ from pycluster.supervisor.diagnostics.remedies import (
     redis_cli_for_node,
     restart_cluster_remedy,
     restart_node_remedy,
-    restart_witness_remedy,
     start_cluster_remedy,
 )
 from pycluster.supervisor.directory.cluster_config import NodePlan
@@ -63,13 +64,11 @@ def check_exits(cluster: CheckContext, report: ClusterReport) -> Iterator[Findin
                 "kill lower --maxmemory or --cache; this finding clears once the node has run for ten "
                 f"minutes, or after `{format_cmd(f'restart {node.name}')}`"
             )
-            yield Finding("trouble", node.name, node.trouble, remedy, cluster.impact(node.node_id))
+            yield Finding("trouble", node.name, node.trouble, remedy, explains=(f"exit of {node.node_id}",))
     for name, status in report.recent_exits.items():
         if status == -signal.SIGKILL:
             problem = "was killed by SIGKILL in the last ten minutes; the sender is unknown"
-            remedy = Remedy(
-                f"check whether `{format_cmd('logs')}` shows a hang, which a watchdog ends that way"
-            )
+            remedy = Remedy(f"unless a user sent it, check `{format_cmd('logs')}` and the kernel log")
             yield Finding("killed", name, problem, remedy, is_note=True)
         elif name == "proxy":
             problem = f"crashed in the last ten minutes ({describe_exit_status(status)}) and lost all clients"
@@ -89,7 +88,7 @@ def check_processes(host: HostState, cluster: CheckContext, supervisor: Remedy |
 
     if cluster.bus is None:
         state, remedy = examine(
-            "bus", host.bus, None if host.config.nodes else restart_witness_remedy(format_cmd)
+            "bus", host.bus, None if host.config.nodes else restart_cluster_remedy(host.config, format_cmd)
         )
         problem = f"not responding ({state})"
         yield Finding("silent", "bus", problem, remedy, "failovers", explains=(ISOLATION,))
@@ -100,9 +99,10 @@ def check_processes(host: HostState, cluster: CheckContext, supervisor: Remedy |
             problem = (
                 f"not responding ({cluster.errors.get(key, state) if state == 'not serving' else state})"
             )
-            yield Finding("silent", plan.name, problem, remedy, cluster.impact(key), explains=(key,))
+            silent = Finding("silent", plan.name, problem, remedy, cluster.impact(key), explains=(key,))
+            yield silent if process else attrs.evolve(silent, symptom_of=(f"exit of {key}",))
         elif reply and reply.problems.commands:
-            remedy = _failed_commands_remedy(plan.name, reply.link, format_cmd)
+            remedy = _failed_commands_remedy(cluster, plan.name, reply.link)
             yield Finding("trouble", plan.name, reply.problems.commands, remedy, cluster.impact(key))
     for key in _unlinked_nodes(host, cluster):
         problem = "has lost its bus, so its cluster map is outdated and it can route to the wrong primary"
@@ -167,10 +167,10 @@ def _startup_failure_remedy(name: str, format_cmd: CommandFormatter) -> Remedy:
     )
 
 
-def _failed_commands_remedy(name: str, link: str | None, format_cmd: CommandFormatter) -> Remedy:
-    logs = format_cmd(f"logs {name}")
+def _failed_commands_remedy(cluster: CheckContext, name: str, link: str | None) -> Remedy:
+    logs = cluster.format_cmd(f"logs {name}")
     install = Remedy(f"check `{logs}`, install the primary's release on this host if it is newer")
     # A rolling restart would wait for this replica to be in sync.
     if link not in (None, "up"):
-        return restart_cluster_remedy(format_cmd).preceded_by(install)
-    return Remedy("restart its processes", format_cmd("restart --rolling")).preceded_by(install)
+        return restart_cluster_remedy(cluster.config, cluster.format_cmd).preceded_by(install)
+    return Remedy("restart its processes", cluster.format_cmd("restart --rolling")).preceded_by(install)

@@ -23,12 +23,15 @@ def check_proxy_ports(
     """Report the problems of the ports that the proxy serves. Release 0.6.0 omits some stats."""
     format_cmd = cluster.format_cmd
     targets = {each.port: each.plain_port for each in cluster.config.proxy_ports}
-    total = sum(stats.get("connected_clients", 0) for stats in stats_by_port.values())
+    counts = {port: stats.get("connected_clients", 0) for port, stats in stats_by_port.items()}
+    total = sum(counts.values())
     for port, stats in stats_by_port.items():
         where, limit = f"port {port}", configured_maxclients(cluster.config, targets.get(port, 0))
-        if (count := stats.get("connected_clients", 0)) >= limit or 0 < stats.get("clients_max", 0) <= total:
-            reached, affects = total if count < limit else limit, f"new clients of {where}"
-            yield client_limit_finding(cluster, where, reached, affects, is_lowered=count < limit)
+        if counts[port] >= limit:
+            yield client_limit_finding(cluster, where, limit, f"new clients of {where}", is_lowered=False)
+        elif 0 < stats.get("clients_max", 0) <= total and port == max(counts, key=counts.__getitem__):
+            affects = f"new clients of all ports of the proxy; {where} has {counts[port]} of its connections"
+            yield client_limit_finding(cluster, where, total, affects, is_lowered=True)
         if count := stats.get("panics", 0):
             problem = (
                 f"has closed {pluralize(count, 'connection')} after an internal error (panic) in the proxy"

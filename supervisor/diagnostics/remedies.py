@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from pycluster.cluster.messages.findings import Remedy
 from pycluster.runtime.user_lines import DEFAULT_USER
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.hints import program_name, url_host
+from pycluster.supervisor.hints import down_warning, program_name, url_host
 from pycluster.supervisor.settings.open_users import passwordless_users
 from pycluster.supervisor.settings.tls_settings import client_files
 
@@ -19,16 +19,12 @@ def start_cluster_remedy(format_cmd: CommandFormatter, action: str = "start the 
     return Remedy(action, format_cmd("up --detach"))
 
 
-def restart_cluster_remedy(format_cmd: CommandFormatter) -> Remedy:
-    """Stop all processes of this host, saving their data, and start them again."""
-    return Remedy(
-        "stop and start this host's processes", f"{format_cmd('down')} && {format_cmd('up --detach')}"
-    )
-
-
-def restart_witness_remedy(format_cmd: CommandFormatter) -> Remedy:
-    """Restart a witness. This is a manual action, because a witness runs in the foreground."""
-    return Remedy(f"stop the witness and start it again with `{format_cmd('witness')}`")
+def restart_cluster_remedy(config: ClusterConfig, format_cmd: CommandFormatter) -> Remedy:
+    """Stop all processes of this host and start them again. A witness runs in the foreground."""
+    if not config.nodes:
+        return Remedy(f"stop the witness and start it again with `{format_cmd('witness')}`")
+    action = f"stop and start this host's processes{down_warning(config)}"
+    return Remedy(action, f"{format_cmd('down')} && {format_cmd('up --detach')}")
 
 
 def restart_node_remedy(name: str, format_cmd: CommandFormatter) -> Remedy:

@@ -1,8 +1,8 @@
 """Finds shards that cannot accept writes or whose replication has stalled. No I/O."""
 
+import re
 from collections.abc import Iterator, Sequence
 
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.view import NodeRecord, Role
@@ -10,6 +10,7 @@ from pycluster.supervisor.diagnostics.context import CheckContext, address_of, o
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
 
 _BUS_GUESS = "; check that firewalls"
+_NOT_READY = re.compile("NOMASTERLINK|LOADING|BUSY|MASTERDOWN|TRYAGAIN|waiting for a lease")
 
 
 def check_replication(cluster: CheckContext) -> Iterator[Finding]:
@@ -18,13 +19,12 @@ def check_replication(cluster: CheckContext) -> Iterator[Finding]:
     for wait in cluster.bus.waits if cluster.bus else ():
         shard, lacks_acks = _affected_shard_nodes(cluster, wait), "NOACK" in wait.waits_for
         reported.update(node.shard_id for node in shard)
-        remedy = (
-            _replication_remedy(cluster, shard) if lacks_acks or _unreachable_nodes(cluster, shard) else None
-        )
+        is_broken = lacks_acks or _unreachable_nodes(cluster, shard)
+        remedy = _replication_remedy(cluster, shard) if is_broken else _wait_remedy(cluster)
         problem = f"cannot accept writes: waiting for {wait.waits_for.partition(_BUS_GUESS)[0]}"
         ids = tuple(node.node_id for node in shard)
         affects = cluster.impact(*ids, operations="writes" if lacks_acks else "reads and writes")
-        yield Finding("waits", _name(wait), problem, remedy or _wait_remedy(cluster), affects, symptom_of=ids)
+        yield Finding("waits", _name(wait), problem, remedy, affects, symptom_of=ids)
     links = [
         (node, reply.problems.link)
         for node in cluster.view.nodes
@@ -59,7 +59,7 @@ def _name(fault: ShardWait | ReplicationStall) -> str:
 
 def _stall(cluster: CheckContext, where: str, problem: str, nodes: Sequence[NodeRecord]) -> Finding:
     ids = tuple(node.node_id for node in nodes)
-    remedy = _replication_remedy(cluster, nodes) or _wait_remedy(cluster)
+    remedy = _replication_remedy(cluster, nodes)
     return Finding("replication", where, problem, remedy, cluster.impact(*ids[1:]), symptom_of=ids)
 
 
@@ -75,19 +75,19 @@ def _unreachable_nodes(cluster: CheckContext, shard: Sequence[NodeRecord]) -> li
     return [node for node in shard if node.node_id not in cluster.replies]
 
 
-def _replication_remedy(cluster: CheckContext, shard: Sequence[NodeRecord]) -> Remedy | None:
+def _replication_remedy(cluster: CheckContext, shard: Sequence[NodeRecord]) -> Remedy:
     """The remedy for broken replication between the nodes of `shard`, whose primary comes first."""
     if unreachable := _unreachable_nodes(cluster, shard):
         return cluster.recovery_remedy(unreachable[0])
     if not shard:
-        return None
+        return _wait_remedy(cluster)
     primary, *replicas = shard
-    if len(cluster.view.replicas_of(primary)) < max(
-        spec_fields_from_settings(cluster.config.settings)["ack_replicas"], 1
-    ):
+    if len(cluster.view.replicas_of(primary)) < max(cluster.config.ack_replicas, 1):
         return cluster.add_replica_remedy(primary)
     # The replica that lags most comes first, and disconnected replicas come before connected replicas.
     replica = min(replicas, key=lambda node: _replica_progress(cluster, node))
+    if _NOT_READY.search(cluster.replies[replica.node_id].info.get("master_link_problem", "")):
+        return _wait_remedy(cluster)
     restart = cluster.restart_remedy(replica)
     if on_same_host(replica, primary):
         return restart

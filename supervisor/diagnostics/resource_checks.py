@@ -18,7 +18,6 @@ from pycluster.supervisor.diagnostics.remedies import (
     CommandFormatter,
     redis_cli_for_node,
     restart_cluster_remedy,
-    restart_witness_remedy,
 )
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -53,14 +52,16 @@ def check_disk_and_certificate(
     directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
 ) -> Iterator[Finding]:
     """Check the disk and the TLS certificate."""
-    if problem := disk_problem(directory.path):
-        remedy = Remedy(f"free space on the file system of {directory.path}, and check that it is mounted")
-        yield Finding("disk", "disk", problem, remedy)
+    for path in (directory.path, *directory.path.glob("nodes")):
+        if problem := disk_problem(path):
+            action = "free space on" if problem.startswith("no space") else "check and remount"
+            remedy = Remedy(f"{action} the file system of {path}")
+            yield Finding("disk", "disk", problem, remedy, explains=_disk_of(config))
+            break
     for problem in certificate_warnings(config.settings, has_hosts=bool(config.bus_port)):
         if config.makes_certificates:
             remedy = Remedy(f"check the clock and that {directory.certificate_dir} is writable")
-            restart = restart_cluster_remedy if config.nodes else restart_witness_remedy
-            remedy = restart(format_cmd).preceded_by(remedy)
+            remedy = restart_cluster_remedy(config, format_cmd).preceded_by(remedy)
         else:
             files = join_truncated(
                 [config.settings[name] for name in TLS_FILE_SETTINGS if config.settings.get(name)]
@@ -69,6 +70,10 @@ def check_disk_and_certificate(
                 f"put a valid certificate and its key in place ({files}); running nodes reload them"
             )
         yield Finding("certificate", "TLS", problem, remedy)
+
+
+def _disk_of(config: ClusterConfig) -> tuple[str]:
+    return (f"disk of {config.public_host}:{config.bus_port}",)
 
 
 def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Finding]:
@@ -82,7 +87,9 @@ def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Findi
             yield Finding("disk", plan.name, problem, remedy, impact(), explains=(plan.node_id,))
         if problem := describe_disk_problem(cluster_path, config, plan, reply):
             remedy = _retry_write_remedy(config, plan, problem, cluster.format_cmd)
-            yield Finding("trouble", plan.name, problem, remedy, impact(operations="the durability"))
+            refuses_writes = reply.info.get("aof_last_write_status") == "err"
+            affects = impact(operations="writes" if refuses_writes else "the durability")
+            yield Finding("trouble", plan.name, problem, remedy, affects, symptom_of=_disk_of(config))
         if 0 < (limit := reply.number("maxclients")) <= reply.number("application_clients"):
             affects = f"new clients of port {plan.plain_port or plan.port}"
             is_lowered = limit < configured_maxclients(config, plan.plain_port)
@@ -105,13 +112,14 @@ def client_limit_finding(
 ) -> Finding:
     """Report a node or a port that has reached its limit, which may be lower than the setting."""
     problem = f"refuses new connections, because it has reached maxclients ({limit})"
-    action = "close the leaked connections that CLIENT LIST shows, or raise"
+    action = "close the leaked connections that ss -tnp shows, or raise"
     remedy = Remedy(
         f"{action} the limit", cluster.format_cmd(f"config set maxclients {2 * limit}"), needs_supervisor=True
     )
     if is_lowered:
         problem += ", probably lowered by the open file limit"
-        remedy = restart_cluster_remedy(cluster.format_cmd).preceded_by(Remedy(f"{action} ulimit -Hn"))
+        restart = restart_cluster_remedy(cluster.config, cluster.format_cmd)
+        remedy = restart.preceded_by(Remedy(f"{action} ulimit -Hn"))
     return Finding("client-limit", where, problem, remedy, affects)
 
 
@@ -192,10 +200,7 @@ def _describe_resident_excess(reply: NodeInfo) -> str:
 def _retry_write_remedy(
     config: ClusterConfig, plan: NodePlan, problem: str, format_cmd: CommandFormatter
 ) -> Remedy:
-    action = (
-        f"free disk space or fix the error that `{format_cmd(f'logs {plan.name}')}` shows, then write "
-        "the file"
-    )
+    action = f"fix the error that `{format_cmd(f'logs {plan.name}')}` shows, then write the file"
     return Remedy(
         "write the file" if problem.startswith(NO_FILE_PREFIX) else action,
         f"{redis_cli_for_node(config, plan)} {'bgrewriteaof' if 'append-only' in problem else 'bgsave'}",
@@ -270,7 +275,7 @@ def check_full_sync_space(
             f"{describe_size(needed_bytes)} for its snapshots"
         )
         remedy = Remedy(f"free space on the file system of {directory.path}, or enlarge it")
-        yield Finding("sync-space", "disk", problem, remedy)
+        yield Finding("sync-space", "disk", problem, remedy, symptom_of=_disk_of(cluster.config))
 
 
 def _snapshot_bytes(reply: NodeInfo) -> int:

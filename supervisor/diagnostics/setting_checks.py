@@ -48,10 +48,11 @@ def _summarize(host: HostRecord, reply: SettingsReply, wanted: int) -> HostSetti
 def check_settings_lag(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     """Report the hosts and the nodes that have not applied their settings. Blocks."""
     remedy = Remedy("fix the cause on that host; its supervisor then catches up")
+    local = [host_display_name(one) for one in host.hosts if host.saved and one.host_id == host.saved.host_id]
     for each in host_settings(host):
-        if each.problem:
-            problem = each.problem
-            yield Finding("settings-lag", f"host {each.name}", problem, remedy, is_note=not each.has_failed)
+        if problem := each.problem:
+            lag = Finding("settings-lag", f"host {each.name}", problem, remedy, is_note=not each.has_failed)
+            yield attrs.evolve(lag, symptom_of=("supervisor" if each.name in local else lag.where,))
     problems = {key: each.problem for key, each in host.node_settings.items()}
     if isinstance(host.report, ClusterReport):
         problems = {each.node_id: each.settings_problem for each in host.report.nodes} | problems

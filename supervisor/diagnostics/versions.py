@@ -12,7 +12,7 @@ from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.hints import down_warning, format_command
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
@@ -76,8 +76,8 @@ def check_process_versions(directory: ClusterDirectory, config: ClusterConfig) -
         down, up = (format_command(command, directory.path) for command in ("down", "up"))
         raise InputError(
             f"{join_truncated(outdated)}: running an old version that cannot be upgraded online. Run "
-            f"`{down}` to save the data and stop the nodes, then `{up}` to start this version. To avoid the "
-            f"downtime from release 0.2.0 or later, upgrade one release at a time to "
+            f"`{down}` to stop the nodes{down_warning(config)}, then `{up}` to start this version. "
+            f"To avoid the downtime from release 0.2.0 or later, upgrade one release at a time to "
             f"{_PREVIOUS_RELEASE_NAME} first"
         )
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 import attrs
 
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.plan import assign_roles
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.node.settings.layers import Resolved
@@ -455,6 +456,11 @@ class ClusterConfig:
             overrides = {**ports.get(port, {}), **given}
             ports[port] = {name: value for name, value in overrides.items() if value}
         return attrs.evolve(self, port_settings=ports)
+
+    @property
+    def ack_replicas(self) -> int:
+        """The number of replicas that must acknowledge a write; 0 in eventual mode."""
+        return spec_fields_from_settings(self.settings)["ack_replicas"]
 
     @property
     def saves_on_shutdown(self) -> bool:

@@ -5,7 +5,6 @@ from collections import Counter
 
 import attrs
 
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.history.loss import is_loss_unknown
 from pycluster.cluster.history.record import FailoverRecord
 from pycluster.cluster.map.fault_tolerance import effect_of_losing, hosts_by_zone
@@ -98,13 +97,14 @@ def add_cluster_metrics(cluster: Series, sample: Sample[NodeInfo]) -> None:
     help_text = "Slots or ports that are unavailable for writes, and what they are waiting for"
     for wait in unavailable_shards(bus)[:UNAVAILABLE_SHARDS_MAX]:
         data = f"port {wait.plain_port}" if wait.plain_port else wait.slots
-        shard = cluster.with_labels(data=data[:LABEL_LENGTH_MAX], waits_for=wait.waits_for[:LABEL_LENGTH_MAX])
+        reason = wait.waits_for.partition("; ")[0]
+        shard = cluster.with_labels(data=data[:LABEL_LENGTH_MAX], waits_for=reason[:LABEL_LENGTH_MAX])
         shard.gauge("pycluster_waits", help_text, 1)
     help_text = "Writable shards with running replicas out of sync"
     cluster.gauge("pycluster_replication_stalls", help_text, len(bus.stalls))
 
 
-def add_host_metrics(cluster: Series, host: HostState) -> None:
+def add_host_metrics(cluster: Series, host: HostState, failed: frozenset[str] = frozenset()) -> None:
     """Add this host's quorum status and the state of every host, so that the remaining hosts report a lost
     host. Raises `OSError` if the lease page cannot be read.
     """
@@ -116,12 +116,11 @@ def add_host_metrics(cluster: Series, host: HostState) -> None:
         series = cluster.with_labels(host_id=each.host_id, address=address)
         series.gauge("pycluster_host_up", help_text, int(not each.is_fenced))
     if host.saved is not None and len(zones := hosts_by_zone(host.saved.committed_map)) > 1:
-        ack_replicas = spec_fields_from_settings(host.config.settings)["ack_replicas"]
         help_text = "Whether all shards would accept writes again after the loss of the zone"
         for zone, hosts in zones.items():
-            is_tolerated = effect_of_losing(host.saved.committed_map, hosts, ack_replicas).is_tolerated
+            effect = effect_of_losing(host.saved.committed_map, hosts, host.config.ack_replicas, failed)
             cluster.with_labels(zone=zone).gauge(
-                "pycluster_zone_loss_tolerated", help_text, int(is_tolerated)
+                "pycluster_zone_loss_tolerated", help_text, int(effect.is_tolerated)
             )
 
 

@@ -213,7 +213,7 @@ class MetricsHandler:
         add_follower_metrics(cluster, await collect_databases(host, self._collector, sample))
         if sample.bus is not None:
             try:
-                add_host_metrics(cluster, host)
+                add_host_metrics(cluster, host, sample.bus.failed_nodes)
             except OSError as exc:
                 self._limited_log.warning("cannot report the state of the hosts: %s", exc)
         counts = Counter((each.kind, each.where) for each in await self.findings.problems())

@@ -16,7 +16,6 @@ from typing import Any
 import attrs
 import hiredis
 
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.node.file_names import SETTINGS_SOCKET_NAME
 from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -111,10 +110,7 @@ def ack_replicas_delta(before: ClusterConfig, after: ClusterConfig) -> int:
     The coordinator must never assume more acknowledgements than writes really get. So an increase is applied
     to the nodes first, and a decrease to the bus first.
     """
-    return int(
-        spec_fields_from_settings(after.settings)["ack_replicas"]
-        - spec_fields_from_settings(before.settings)["ack_replicas"]
-    )
+    return int(after.ack_replicas - before.ack_replicas)
 
 
 def apply_to_running_nodes(

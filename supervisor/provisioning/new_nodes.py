@@ -4,7 +4,6 @@ from typing import Any, Self
 
 import attrs
 
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.cluster.map.lost_hosts import slot_recipients
 from pycluster.cluster.view import NODE_COUNT_MAX
@@ -78,7 +77,7 @@ class AddNodesOptions:
                 primary = cluster_map.members_by_id[shard.primary_id]
                 _check_replica_policy(config.with_nodes(plans), shard.plain_port, primary)
             return plans
-        required = spec_fields_from_settings(config.settings)["ack_replicas"]
+        required = config.ack_replicas
         replicas = max(config.replicas, required) if self.replicas is None else self.replicas
         # Other hosts can add the replicas later; slots do not move to the new shard until the replicas exist.
         if replicas < required and len(cluster_map.hosts) == 1:
@@ -119,10 +118,9 @@ def plan_missing_shards(config: ClusterConfig, cluster_map: ClusterMap) -> list[
     ports = [*gaps.ports, *([0] if gaps.slots and not slot_recipients(cluster_map) else [])]
     hosts = {member.host_id for member in cluster_map.members} - cluster_map.draining_hosts
     is_placed = cluster_map.placement.is_auto and len(hosts) > 1
-    ack_replicas = spec_fields_from_settings(config.settings)["ack_replicas"]
     plans: list[NodePlan] = []
     for port in ports:
-        options = AddNodesOptions(replicas=0 if port and is_placed else ack_replicas)
+        options = AddNodesOptions(replicas=0 if port and is_placed else config.ack_replicas)
         shard = options.plan_nodes(config.with_nodes(plans), cluster_map)
         plans += (attrs.evolve(plan, plain_port=port) for plan in shard)
     return plans

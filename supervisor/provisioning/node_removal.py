@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 import attrs
 
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord, ShardRecord
 from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.member_names import member_display_name
@@ -83,7 +82,7 @@ def _check_replica_count(
     config: ClusterConfig, shard: ShardRecord, primary: str, plan: NodePlan, remaining: int, is_forced: bool
 ) -> None:
     """Raise `InputError` if removing this replica would leave too few replicas."""
-    required = spec_fields_from_settings(config.settings)["ack_replicas"]
+    required = config.ack_replicas
     if remaining < required:
         raise InputError(
             f"writes to {primary} must be acknowledged by {required} of its replicas; before removing "

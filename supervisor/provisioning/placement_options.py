@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
@@ -34,7 +33,7 @@ class PlacementOptions:
         if self.replicas is None:
             if current is None or not current.is_auto:
                 raise InputError("--placement auto needs --replicas N, the number of replicas of each shard")
-        elif self.replicas < (required := spec_fields_from_settings(config.settings)["ack_replicas"]):
+        elif self.replicas < (required := config.ack_replicas):
             raise InputError(f"writes must be acknowledged by {required} of the replicas; raise --replicas")
 
     def differs_from(self, placement: "Placement") -> bool:

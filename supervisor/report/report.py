@@ -216,7 +216,7 @@ class ClusterReport:
         emptied_shards: Describes the shards that have recently got a primary without keys.
         missing_history: Describes the voters that could not be queried, or the history's recent gaps.
         recent_exits: The exit status of each node or proxy that has recently exited for an unknown reason.
-        has_process_fault: A proxy has panicked or crashed, or a node has lost its bus.
+        has_process_fault: A finding degrades the cluster, such as a proxy crash or a reached client limit.
     """
 
     cluster_id: str

@@ -1,6 +1,7 @@
 """Stops nodes, giving each enough time to save, and reports data that could not be saved."""
 
 import contextlib
+import os
 import shutil
 import signal
 from collections.abc import Callable, Mapping
@@ -166,6 +167,8 @@ def save_failure_message(directory: ClusterDirectory, plan: NodePlan) -> str:
 def disk_problem(path: Path) -> str:
     """Return why a directory cannot be written to, or an empty string."""
     try:
+        if os.statvfs(path).f_flag & os.ST_RDONLY:
+            return f"{path} is on a read-only file system"
         is_full = shutil.disk_usage(path).free < DISK_FREE_BYTES_MIN
     except OSError as exc:
         return f"{path}: {exc.strerror}"

@@ -13,7 +13,7 @@ from pycluster.supervisor.directory.bus_state import has_other_hosts, load_clust
 from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.hints import down_warning, format_command
 from pycluster.supervisor.provisioning.databases import DATABASES_DEFAULT, check_databases
 from pycluster.supervisor.provisioning.eviction_policies import (
     ports_needing_noeviction,
@@ -93,6 +93,7 @@ def validated_config(
         stop = format_command("down", directory.path)
         raise InputError(
             f"cannot change the bind address ({before.bind}) of a running cluster; run `{stop}` first"
+            f"{down_warning(before)}"
         )
     if not config.bus_port and has_other_hosts(directory):
         raise InputError(

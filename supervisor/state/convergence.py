@@ -10,7 +10,6 @@ from collections.abc import Collection, Sequence
 import click
 import trio
 
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role
@@ -47,7 +46,7 @@ async def wait_for_first_sync(
     directory: ClusterDirectory, config: ClusterConfig, node_ids: Collection[NodeId]
 ) -> None:
     """Wait until the replicas among these local nodes can be promoted, or log the replicas that cannot."""
-    names, ack_replicas = ["the replicas"], spec_fields_from_settings(config.settings)["ack_replicas"]
+    names, ack_replicas = ["the replicas"], config.ack_replicas
     with trio.move_on_after(FIRST_SYNC_TIMEOUT_S):
         while True:
             try:

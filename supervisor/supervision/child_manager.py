@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -129,7 +128,7 @@ class ChildManager:
         if child.plan is None or child.restart_requested:
             return 0, 0
         # After a promotion, one replica fewer remains to acknowledge writes.
-        is_needed = self.config.replicas <= spec_fields_from_settings(self.config.settings)["ack_replicas"]
+        is_needed = self.config.replicas <= self.config.ack_replicas
         return (0, REJOIN_HEAD_START_MS) if is_needed else (FAILOVER_HEAD_START_MS, 0)
 
     def _record_restart(self, child: Child) -> None:

@@ -85,9 +85,8 @@ class ClusterReporter:
             node_replies=node_replies,
             loads=self._loads if marks_unresponsive else None,
         )
-        exits = {each.name: each.last_exit for each in self._tree.nodes} | {
-            "proxy": self._tree.proxy.last_exit
-        }
+        exits = {each.name: each.last_exit for each in (self._tree.bus, *self._tree.nodes)}
+        exits["proxy"] = self._tree.proxy.last_exit
         since_ms = clock.monotonic_ms() - CRASH_REPORT_TTL_MS
         recent = {name: status for name, (status, at_ms) in exits.items() if status and at_ms > since_ms}
         return attrs.evolve(report, recent_exits=recent)

@@ -100,6 +100,7 @@ FAULTS = {
     "PyclusterNoQuorum": ('pycluster_has_quorum{instance="a"}', "1 0x9"),
     "PyclusterDataNotWritable": ('pycluster_waits{data="slots 0-5460",waits_for="7000"}', "1x10"),
     "PyclusterSlotsNotServed": ('redis_cluster_slots_ok{instance="a"}', "10922x10"),
+    "PyclusterClientsAffected": ('pycluster_findings{kind="client-limit",where="7000"}', "1x10"),
     "PyclusterBusDown": ('pycluster_bus_up{instance="a"}', "0x10"),
     "PyclusterSupervisorDown": ('pycluster_supervisor_up{instance="a"}', "0x10"),
     "PyclusterProxyDown": ('pycluster_proxy_up{instance="a"}', "0x10"),

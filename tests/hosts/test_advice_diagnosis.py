@@ -193,7 +193,7 @@ def test_memory_is_full(cluster: DiagnosedCluster) -> None:
 def test_disk_is_full(cluster: DiagnosedCluster) -> None:
     fill_disk(filler := cluster.faulty.folder / "filler")
     primary_host(cluster).set_once_writable("key", "x" * 100_000)
-    cluster.expect("disk .*no space left.*free space", symptoms="trouble .*append-only file|sync-space")
+    cluster.expect("disk .*no space left.*free space")
     filler.unlink()
 
 
@@ -255,7 +255,7 @@ def test_bus_port_is_blocked(cluster: DiagnosedCluster) -> None:
             stack.callback(run_ip_commands, cluster.faulty.machine, f"rule del {rule}")
         cluster.expect(
             f"bus-port .*allow connections to \\S+:{BUS_PORT}",
-            symptoms="quorum|coordinator",
+            symptoms="quorum",
             words=[FIREWALL],
         )
 
@@ -275,7 +275,7 @@ def test_certificate_has_expired(cluster: DiagnosedCluster) -> None:
     host.cli.succeed("down")
     cluster.authority.issue(host.machine.address, days=0)
     host.cli.succeed("up", "--detach")
-    cluster.expect("certificate .*expired", symptoms="quorum|coordinator")
+    cluster.expect("certificate .*expired", symptoms="quorum")
     cluster.authority.issue(host.machine.address)
 
 
@@ -290,7 +290,7 @@ def test_host_has_a_wrong_secret(cluster: DiagnosedCluster) -> None:
 
     secret = cli.config.bus_secret
     restart_with(secret[::-1])
-    cluster.expect("secret .*restore bus_secret", symptoms="quorum|coordinator", words=["secret"])
+    cluster.expect("secret .*restore bus_secret", symptoms="quorum", words=["secret"])
     restart_with(secret)
 
 

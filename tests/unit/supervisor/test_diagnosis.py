@@ -1,5 +1,6 @@
 """The order of findings, the suppression of symptoms, and the findings about other hosts."""
 
+import os
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -10,20 +11,29 @@ from unit.supervisor.test_cluster_checks import (
     CONFIG,
     FIRST,
     STALL,
+    VIEW,
     bus_with,
     cluster_with,
     reply_with,
+    view_with,
 )
 
-from pycluster.cluster.messages.findings import Finding, FindingsReply, Remedy
+from pycluster.cluster.messages.findings import Finding, FindingsReply, Remedy, format_findings
 from pycluster.cluster.messages.local import ShardWait, decode, encode
+from pycluster.cluster.messages.settings import SettingsReply
+from pycluster.cluster.view import Health
+from pycluster.supervisor.diagnostics import host_checks, resource_checks
 from pycluster.supervisor.diagnostics.context import CheckContext
 from pycluster.supervisor.diagnostics.diagnosis import rank
 from pycluster.supervisor.diagnostics.host_checks import check_hosts
-from pycluster.supervisor.diagnostics.process_checks import check_processes
+from pycluster.supervisor.diagnostics.outage import BUS_DOWN
+from pycluster.supervisor.diagnostics.process_checks import check_exits, check_processes
+from pycluster.supervisor.diagnostics.proxy_checks import check_proxy_ports
 from pycluster.supervisor.diagnostics.replication_checks import check_replication
-from pycluster.supervisor.diagnostics.resource_checks import check_resources
+from pycluster.supervisor.diagnostics.resource_checks import check_disk_and_certificate, check_resources
+from pycluster.supervisor.diagnostics.setting_checks import check_settings_lag
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.state.node_info import NodeInfo
 
 PEER = CLUSTER_MAP.hosts[0]
 SUSPENDED = Finding("silent", "7000", "suspended", Remedy("resume it", "kill"), explains=(FIRST.node_id,))
@@ -36,11 +46,16 @@ def local_findings(cluster: CheckContext, path: Path) -> list[Finding]:
     )
 
 
+def witness_with(reply: FindingsReply, path: Path) -> Mock:
+    host = Mock(config=CONFIG, directory=ClusterDirectory(path), hosts=[PEER], peers={PEER: reply})
+    host.saved.committed_map, host.versions.problems, host.node_settings = CLUSTER_MAP, {}, {}
+    return host
+
+
 def remote_findings(reply: FindingsReply, path: Path) -> list[Finding]:
     """Return the findings of a witness to which the first node does not respond."""
-    host = Mock(config=CONFIG, directory=ClusterDirectory(path), hosts=[PEER], peers={PEER: reply})
-    host.saved.committed_map = CLUSTER_MAP
-    return rank(check_hosts(host, cluster_with(0, None, config=attrs.evolve(CONFIG, nodes=()))))
+    cluster = cluster_with(0, None, config=attrs.evolve(CONFIG, nodes=()))
+    return rank(check_hosts(witness_with(reply, path), cluster))
 
 
 @pytest.mark.parametrize(
@@ -72,7 +87,8 @@ def test_disk_error_of_a_full_sync_suppresses_the_stall(tmp_path: Path) -> None:
 def test_waiting_shard_follows_its_cause_and_has_the_same_remedy() -> None:
     cluster = cluster_with(bus=bus_with(waits=(ShardWait(slots=FIRST.slots, waits_for="7000"),)))
     cause, wait = rank([*check_replication(cluster), SUSPENDED])
-    assert (cause, wait.kind, wait.remedy) == (SUSPENDED, "waits", SUSPENDED.remedy)
+    assert cause == attrs.evolve(SUSPENDED, affects=wait.affects)
+    assert (wait.kind, wait.remedy) == ("waits", SUSPENDED.remedy)
 
 
 def test_own_report_of_a_host_replaces_the_guess_from_outside(tmp_path: Path) -> None:
@@ -93,3 +109,81 @@ def test_missing_report_of_the_coordinator_is_reported(tmp_path: Path, is_unreac
 def test_summary_omits_quoted_log_lines() -> None:
     finding = Finding("trouble", "7000", "crashing repeatedly: key user:7", Remedy("fix it"), "writes")
     assert finding.summary == "7000: crashing repeatedly; affects writes"
+
+
+def test_dead_remote_supervisor_explains_its_dead_nodes_and_its_settings(tmp_path: Path) -> None:
+    dead = Finding("supervisor", "supervisor", "not running", Remedy("start it"))
+    host = witness_with(FindingsReply(findings=(dead,), waits=(), problem="no supervisor"), tmp_path)
+    host.settings_replies = {PEER.host_id: SettingsReply(problem="no supervisor")}
+    failed = Mock(record=attrs.evolve(FIRST, health=Health.FAIL))
+    bus = bus_with(nodes=(failed,), waits=(ShardWait(slots=FIRST.slots, waits_for="7000"),))
+    cluster = cluster_with(0, None, config=attrs.evolve(CONFIG, nodes=()), bus=bus)
+    cause, wait = rank(
+        [*check_hosts(host, cluster), *check_settings_lag(host, cluster), *check_replication(cluster)]
+    )
+    assert (cause.kind, cause.affects, cause.remedy) == ("supervisor", wait.affects, wait.remedy)
+    assert [*format_findings([cause, wait])][1].endswith(f"remedy: as for {cause.where}")
+    assert (dead.degrades, cause.degrades) == (True, False)
+
+
+def test_lost_quorum_explains_the_missing_reports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(host_checks, "find_outage", lambda _directory: BUS_DOWN)
+    host = witness_with(FindingsReply(problem="refused", is_unreachable=True), tmp_path)
+    errors = {each.node_id: "refused" for each in VIEW.nodes}
+    cluster = cluster_with(config=attrs.evolve(CONFIG, nodes=()), replies={}, errors=errors)
+    assert [each.kind for each in rank(check_hosts(host, cluster))] == ["quorum"]
+
+
+def test_replica_affects_writes_if_its_shard_lacks_acknowledgements() -> None:
+    cluster = cluster_with(bus=bus_with(waits=(ShardWait(slots=FIRST.slots, waits_for="replicas (NOACK)"),)))
+    _first, primary, needed, spare = (each.node_id for each in VIEW.nodes)
+    half = "of 50 % of the sharded keys"
+    assert cluster.impact(needed) == f"writes {half}"
+    assert cluster.impact(spare) == f"the redundancy {half}"
+    assert cluster.impact(primary, needed) == f"reads and writes {half}, and writes {half}"
+
+
+@pytest.mark.parametrize(
+    ("error", "action"), [("NOMASTERLINK", "wait"), ("LOADING", "wait"), ("timed out", "allow")]
+)
+def test_firewall_is_not_blamed_if_the_primary_is_not_ready(error: str, action: str) -> None:
+    reply = reply_with(master_link_problem=error, master_link_problem_since_seconds="9")
+    [finding] = check_replication(cluster_with(2, reply, view=view_with(2, bus_port=17000)))
+    assert finding.remedy.action.startswith(action)
+
+
+@pytest.mark.parametrize("save", ["", "3600 1"])
+def test_shared_client_limit_names_the_fullest_port_and_any_loss_by_its_remedy(save: str) -> None:
+    stats = {port: {"connected_clients": count, "clients_max": 9} for port, count in ((6379, 1), (6380, 8))}
+    [finding] = check_proxy_ports(
+        cluster_with(config=attrs.evolve(CONFIG, settings={"save": save})), stats, 8
+    )
+    assert (finding.where, finding.degrades) == ("port 6380", True)
+    assert ("loses all data" in finding.remedy.action) == (not save)
+
+
+def test_full_disk_is_one_finding_that_affects_writes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(resource_checks, "disk_problem", lambda _path: "no space left")
+    symptoms = check_resources(cluster_with(0, reply_with(aof_last_write_status="err")), tmp_path)
+    [finding] = rank([*symptoms, *check_disk_and_certificate(ClusterDirectory(tmp_path), CONFIG, str)])
+    assert (finding.kind, finding.affects) == ("disk", "writes of 50 % of the sharded keys")
+
+
+def test_read_only_folder_of_the_nodes_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "nodes").mkdir()
+    stats = {tmp_path: os.statvfs(tmp_path), tmp_path / "nodes": Mock(f_flag=os.ST_RDONLY)}
+    monkeypatch.setattr(os, "statvfs", stats.get)
+    [finding] = check_disk_and_certificate(ClusterDirectory(tmp_path), CONFIG, str)
+    assert "read-only file system; remedy: check and remount" in str(finding)
+
+
+@pytest.mark.parametrize("reply", [None, reply_with()], ids=["down", "recovered"])
+def test_crash_loop_affects_clients_only_while_the_node_is_down(
+    reply: NodeInfo | None, tmp_path: Path
+) -> None:
+    cluster = cluster_with(0, reply)
+    report = Mock(nodes=[Mock(node_id=FIRST.node_id, trouble="crashing repeatedly")], recent_exits={})
+    [finding] = rank([*local_findings(cluster, tmp_path), *check_exits(cluster, report)])
+    assert (finding.kind, bool(finding.affects)) == ("trouble", reply is None)

@@ -46,7 +46,7 @@ def zoned_map(
 
 def report(cluster_map: ClusterMap, ack_replicas: int) -> list[str]:
     findings = check_fault_tolerance(cluster_map, ack_replicas)
-    return [*describe_fault_tolerance(cluster_map, ack_replicas), *map(str, findings)]
+    return [*describe_fault_tolerance(cluster_map, ack_replicas, set()), *map(str, findings)]
 
 
 def test_three_zones_with_a_standby_tolerate_any_loss():
@@ -177,6 +177,14 @@ def test_drain_warns_if_it_weakens_the_quorum(zones: str, leaving: int, warning:
     assert text.removeprefix("warning: ").partition(" remain")[0] == warning
 
 
+def test_failed_nodes_on_reachable_hosts_provide_no_redundancy() -> None:
+    cluster_map = zoned_map("---", nodes=2, in_sync=(1,))
+    failed = {each.node_id for each in cluster_map.members}
+    assert describe_fault_tolerance(cluster_map, 0, failed) == ["can lose host 22222222"]
+    state = PlacementState(request_id=0, cluster_map=cluster_map, layout=Layout(copies=1, shards=()))
+    assert (report_of(state).replicas_min, report_of(state, failed).replicas_min) == (1, 0)
+
+
 def test_recover_warns_about_reachable_hosts_only() -> None:
     cluster_map = zoned_map("abc", nodes=2, in_sync=(1,))
     lost = [cluster_map.hosts[1], attrs.evolve(cluster_map.hosts[2], is_fenced=True)]
@@ -193,7 +201,7 @@ def test_metric_marks_the_zones_whose_loss_stops_writes(tmp_path, monkeypatch):
     state = SimpleNamespace(committed_map=zoned_map("aab", nodes=3, in_sync=(1, 2)))
     monkeypatch.setattr(host, "load_persistent_state", lambda _directory: state)
     page = MetricsPage()
-    add_host_metrics(page.series(), host.HostState(ClusterDirectory(tmp_path), Mock(settings={})))
+    add_host_metrics(page.series(), host.HostState(ClusterDirectory(tmp_path), Mock(ack_replicas=0)))
     assert [line for line in page.encode().decode().splitlines() if line.startswith("pycluster_zone")] == [
         'pycluster_zone_loss_tolerated{zone="a"} 0',
         'pycluster_zone_loss_tolerated{zone="b"} 1',
