@@ -181,10 +181,10 @@ class Failover:
         if has_primary_disk and _may_have_newest_files(shard, members, candidates, incarnations):
             awaited.append(_AwaitedNode(shard.primary_id))
         # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
-        # old primary's files, or if the shard has no files to wait for.
+        # old primary's files, or if it is empty and the shard has no files to wait for.
         is_lost_cache = (
             not rules.ack_replicas
-            and persistence.is_memory_only(candidates.reported)
+            and persistence.is_empty_cache(candidates.reported)
             and all(
                 incarnations.is_host_down(each.host_id)
                 for each in members

@@ -47,10 +47,15 @@ class PersistenceHistory:
             and (not data.has_persistence or (data.settings_version or 0) < self.disabled_version)
         }
 
-    def is_memory_only(self, reported: Mapping[Incarnation, ReplicationState]) -> bool:
-        """Whether there are candidates, and none has files or, under the current settings, persistence."""
+    def is_empty_cache(self, reported: Mapping[Incarnation, ReplicationState]) -> bool:
+        """Whether there are candidates, and none has keys, files or, under the current settings, persistence.
+
+        Outside the in-sync set, a candidate's keys can be arbitrarily old.
+        """
         return bool(reported) and all(
-            data.is_memory_only and (data.settings_version or 0) >= self.settings_version
+            data.is_memory_only
+            and data.keys_count == 0
+            and (data.settings_version or 0) >= self.settings_version
             for data in reported.values()
         )
 

@@ -99,6 +99,10 @@ def test_positions_decide_if_the_primary_has_files() -> None:
     assert outcome(LEFTOVER, LEFTOVER) == "promote"
 
 
+def test_out_of_sync_survivor_with_old_values_in_memory_is_not_promoted() -> None:
+    assert outcome(attrs.evolve(EMPTY, keys_count=5), before=()) == "wait"
+
+
 def test_out_of_sync_survivor_is_promoted_only_without_persistence_in_eventual_mode() -> None:
     assert outcome(EMPTY, before=()) == "promote"
     assert outcome(EMPTY, ack_replicas=1) == "wait"
