@@ -55,8 +55,8 @@ def wait_converged(cluster: LocalCluster) -> None:
     wait_until(are_equal, "replica convergence")
 
 
-def write(cluster: LocalCluster, value: str) -> None:
-    with redis.RedisCluster(*cluster.address) as client:
+def write(cluster: LocalCluster, value: str, seed: tuple[str, int] | None = None) -> None:
+    with redis.RedisCluster(*(seed or cluster.address)) as client:
         for key in KEYS:
             client.set(key, value)
 
@@ -128,13 +128,14 @@ def test_primary_restarted_with_stale_snapshot_recovers_data_from_its_replica(
 
 
 def test_suspended_replica_does_not_block_its_primary(replicated: LocalCluster) -> None:
-    _, replica = pairs(replicated)[0]
+    primary, replica = pairs(replicated)[0]
     assert replica.pid is not None
     process = ProcessIdentity.from_pid(replica.pid)
     assert process is not None
     assert process.send_signal(signal.SIGSTOP)
     try:
-        write(replicated, "while a replica slept")
+        # After an earlier test's failover, the cluster's first node is the suspended replica.
+        write(replicated, "while a replica slept", (primary.host, primary.port))
     finally:
         # The replica has been killed if the writes took longer than the node timeout.
         process.send_signal(signal.SIGCONT)
