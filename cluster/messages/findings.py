@@ -9,7 +9,7 @@ from pycluster.cluster.messages.local import ShardWait, message_class
 from pycluster.cluster.view import is_hex_id
 
 _DEGRADING_KINDS = (
-    *("bus-link", "client-limit", "proxy-crash", "proxy-panic", "host-away", "waits"),
+    *("bus-link", "proxy-crash", "proxy-panic", "host-away", "waits"),
     *("description", "rejected-setting", "settings-lag"),
 )
 
