@@ -5,7 +5,7 @@ import sys
 from collections.abc import Iterator
 
 from pycluster.bench.servers import FLOOR, Server, info, running_process
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 _PROGRAM = (
     "import sys; from pycluster.bench import _loadgen; "

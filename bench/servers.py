@@ -17,7 +17,7 @@ from pycluster.bench.errors import BenchError
 from pycluster.bench.tls_port import TlsPort
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 # Disable persistence, so that only the in-memory data path is compared.
 NO_PERSISTENCE_OPTIONS = ("--save", "", "--appendonly", "no")

@@ -7,7 +7,7 @@ from typing import Self
 import attrs
 
 from pycluster.bench.errors import BenchError, require_program
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 
 @attrs.frozen(kw_only=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from pycluster.bench.errors import require_program
 from pycluster.bench.servers import Server, ServerKind, running_process, temporary_directory
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 
 @contextlib.contextmanager

@@ -3,14 +3,14 @@
 import socket
 from typing import TypeVar
 
-from pycluster.supervisor.connections.exchange import (
+from pycluster.supervisor.monitoring.connections.exchange import (
     Exchange,
     pack_command,
     request_replies,
     run_exchange_blocking,
 )
-from pycluster.supervisor.connections.node_login import log_in_blocking
-from pycluster.supervisor.connections.probe import Target
+from pycluster.supervisor.monitoring.connections.node_login import log_in_blocking
+from pycluster.supervisor.monitoring.connections.probe import Target
 
 T = TypeVar("T")
 

@@ -9,11 +9,11 @@ from contextlib import contextmanager, suppress
 from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.report.report import SERVING, ClusterReport, NodeReport
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.report.report import SERVING, ClusterReport, NodeReport
 
 
 class ProcessFaults(FaultInjector):

@@ -19,9 +19,9 @@ from pycluster.runtime.polling import poll
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.state_file import load
 from pycluster.shared_state.state_format import to_persistent_state
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
+from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.processes.lifeline import last_error_line
 
 PORT, BUS_PORT = 7000, 17000

@@ -7,7 +7,7 @@ import hiredis
 from pycluster.chaos.hosts import Host
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.monitoring.connections.probe import Target, execute
 
 PLAIN_PORT = 6379
 KEY = "chaos:plain"

@@ -9,9 +9,9 @@ from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorErro
 from pycluster.chaos.topology import Topology
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.connections import control
-from pycluster.supervisor.connections.probe import execute
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.connections.probe import execute
 
 STEP_TIMEOUT_S = 15.0
 

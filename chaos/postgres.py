@@ -15,7 +15,7 @@ from typing import Any, Final, Self
 
 import psutil
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 PROGRAMS_VARIABLE: Final = "PYCLUSTER_POSTGRES"
 """The environment variable that names the directory of `postgres` and `initdb`."""

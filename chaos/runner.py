@@ -25,10 +25,10 @@ from pycluster.chaos.stale_reads import ProbeContext
 from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.chaos.topology import Topology
 from pycluster.chaos.workload import client_factory
-from pycluster.supervisor.connections import control
-from pycluster.supervisor.connections.probe import Target, client_options
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.connections.probe import Target, client_options
 
 ContextT = TypeVar("ContextT")
 

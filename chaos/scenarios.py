@@ -27,10 +27,10 @@ from pycluster.cluster.slots import key_slot
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.polling import retry_on
 from pycluster.runtime.threads import in_background
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.monitoring.report.report import NodeReport
 
 OUTAGE_MS_MAX = 500
 """Maximum time that slots may be unavailable after a crash, with some allowance for a busy machine."""

@@ -8,10 +8,10 @@ import attrs
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections import control
-from pycluster.supervisor.connections.probe import Target
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.connections.probe import Target
 
 
 class PortKind(enum.StrEnum):

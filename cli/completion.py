@@ -40,7 +40,7 @@ def complete_node(ctx: "click.Context", param: "click.Parameter", incomplete: st
 
 def complete_setting(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> list[str]:
     """Complete setting names."""
-    from pycluster.supervisor.settings.settings import known_names
+    from pycluster.supervisor.configuration.settings import known_names
 
     return [name for name in sorted(known_names()) if name.startswith(incomplete)]
 

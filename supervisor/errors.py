@@ -5,6 +5,8 @@ import errno
 NOTHING_CHANGED = ". Nothing has changed"
 """Ends the message of a cluster-wide change that was rejected before any host applied it."""
 
+STOPPED_DURING_REEXEC_ERROR = "the cluster was stopped while its supervisor was being replaced"
+
 _INVALID_PATH_ERRNOS = frozenset(
     {errno.ENOENT, errno.ENOTDIR, errno.EISDIR, errno.EEXIST, errno.ENAMETOOLONG, errno.ELOOP}
 )

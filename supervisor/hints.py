@@ -5,13 +5,13 @@ import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pycluster.supervisor.settings.settings import SAVE_POINTS_DEFAULT
+from pycluster.supervisor.configuration.settings import SAVE_POINTS_DEFAULT
 
 # Imported for type checking only, so that commands such as `node` do not load the cluster modules.
 if TYPE_CHECKING:
     from pycluster.node.proxy.spec import ProxyPort
-    from pycluster.supervisor.directory.cluster_config import ClusterConfig
-    from pycluster.supervisor.settings.memcached_ports import MemcachedPort
+    from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+    from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
 
 DIRECTORY_DEFAULT = "pycluster-data"
 

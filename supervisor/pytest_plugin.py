@@ -102,7 +102,7 @@ def pycluster_proxy_url(pycluster_proxy_cluster: "LocalCluster") -> str:
 
 
 def _flush(address: tuple[str, int]) -> None:
-    from pycluster.supervisor.connections.probe import Target, execute
+    from pycluster.supervisor.monitoring.connections.probe import Target, execute
 
     [reply] = execute(Target(*address), [("FLUSHALL",)], timeout_s=FLUSH_TIMEOUT_S)
     if reply != "OK":

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from pycluster.bus.requests.host_restart import RestartRecord
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections.control import require_supervisor
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.rolling_restart.host import rolling_restart_host
+from pycluster.supervisor.monitoring.connections.control import require_supervisor
+from pycluster.supervisor.runner.rolling_restart.host import rolling_restart_host
 
 
 def main(path: Path) -> None:

@@ -13,7 +13,7 @@ from pycluster.transfer.errors import StaleDataError, TransferError
 
 if TYPE_CHECKING:
     from pycluster.client import Cluster
-    from pycluster.supervisor.directory.cluster_config import ClusterConfig
+    from pycluster.supervisor.configuration.cluster_config import ClusterConfig
     from pycluster.supervisor.directory.layout import ClusterDirectory
 
 TLS_URL_EXAMPLE = "rediss://HOST:PORT?ssl_ca_certs=FILE"
@@ -60,7 +60,7 @@ def cluster_endpoint(path: Path) -> Endpoint:
     cluster.
     """
     _directory, config = open_cluster(path)
-    from pycluster.supervisor.connections.probe import Target, client_options
+    from pycluster.supervisor.monitoring.connections.probe import Target, client_options
 
     targets = [Target.from_bind(config.host, plan.port) for plan in config.sharded_nodes]
     return [(target.host, target.port) for target in targets], client_options(config)
@@ -70,7 +70,7 @@ def endpoints_by_port(path: Path) -> dict[int, Endpoint]:
     """Return the endpoints in a cluster directory by plain port. Port 0 is the sharded keyspace, if it has
     local nodes.
     """
-    from pycluster.supervisor.connections.probe import Target
+    from pycluster.supervisor.monitoring.connections.probe import Target
 
     directory, config = open_cluster(path)
     seeds, settings = cluster_endpoint(path)
@@ -110,8 +110,8 @@ def all_endpoints(path: Path) -> dict[int, Endpoint]:
     Raises:
         StaleDataError: this host has no lease, so its cluster map may lack shards.
     """
-    from pycluster.supervisor.connections.probe import Target, client_options
     from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
+    from pycluster.supervisor.monitoring.connections.probe import Target, client_options
 
     directory, config = open_cluster(path)
     if not has_other_hosts(directory):
@@ -129,7 +129,7 @@ def all_endpoints(path: Path) -> dict[int, Endpoint]:
 
 def current_primaries(path: Path, plain_port: int) -> list[tuple[str, int]]:
     """Return the node addresses of a keyspace's primaries in the latest map of a cluster directory."""
-    from pycluster.supervisor.connections.probe import Target
+    from pycluster.supervisor.monitoring.connections.probe import Target
 
     directory, _config = open_cluster(path)
     targets = [Target.from_bind(*each) for each in _primary_addresses(directory, plain_port)]

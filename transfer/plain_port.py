@@ -16,7 +16,7 @@ from pycluster.client import Address, Cluster, ClusterError
 from pycluster.client.options import ClientOptions
 from pycluster.runtime.member_login import INTERNAL_USER
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
-from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.monitoring.connections.probe import Target, execute
 from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
 from pycluster.transfer.persistence import PAUSE_EXPIRED_ERROR, persist_target

@@ -19,7 +19,7 @@ from pycluster.bench.servers import (
     server_pid,
 )
 from pycluster.runtime import clock
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 # How long a fresh server settles before it is considered idle.
 IDLE_SETTLE_S = 1.0

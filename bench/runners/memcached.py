@@ -14,7 +14,7 @@ from pycluster.bench.memcached_wire import MemcachedConnection
 from pycluster.bench.runners.laps import Lap, connect_load
 from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import Server, running_process, send_inline
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 MEMORY_MB = 1_024
 """Enough to hold all values of a load without eviction."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Self
 from pycluster.chaos.postgres import START_TIMEOUT_S, PostgresError, PostgresServer, find_programs
 from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 if TYPE_CHECKING:
     import psycopg

@@ -27,13 +27,13 @@ from pycluster.chaos.topology import PortKind, Topology
 from pycluster.client import Cluster
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.map.placement_changes import is_placement_pending
-from pycluster.supervisor.connections import control
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.processes.lifeline import last_error_line
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 COMPRESSED_MAXMEMORY_BYTES = 4 << 20
 FULL_MAXMEMORY_BYTES = 256 << 20

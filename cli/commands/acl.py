@@ -19,11 +19,11 @@ from pycluster.runtime.user_lines import (
     unquote_name,
     user_name,
 )
+from pycluster.supervisor.configuration.user_rules import apply_user_rules, split_user_args
+from pycluster.supervisor.configuration.users import check_no_acl_file
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.settings.user_rules import apply_user_rules, split_user_args
-from pycluster.supervisor.settings.users import check_no_acl_file
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
 
 def _set(path: Path, name: str, rules: Sequence[str]) -> None:
     from pycluster.cluster.map.setting_changes import ChangeSettings
-    from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
+    from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
@@ -88,8 +88,8 @@ def _set(path: Path, name: str, rules: Sequence[str]) -> None:
 
 def _delete(path: Path, names: Sequence[str]) -> None:
     from pycluster.cluster.map.setting_changes import ChangeSettings
+    from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
     from pycluster.supervisor.diagnostics.cluster_settings import query_users
-    from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)

@@ -12,21 +12,21 @@ from pycluster.cli.options.common import directory_option
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.changes.checks.data_loss import predict_impact, predict_new_replicas
+from pycluster.supervisor.changes.checks.machine import memory_warnings
+from pycluster.supervisor.changes.checks.settings_validation import check_maxmemory_shares
+from pycluster.supervisor.changes.new_nodes import AddNodesOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.bus_state import has_auto_placement, has_other_hosts, load_cluster_map
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command, program_name
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.report.report import SERVING
 from pycluster.supervisor.progress import create_progress
-from pycluster.supervisor.provisioning.data_loss import predict_impact, predict_new_replicas
-from pycluster.supervisor.provisioning.machine import memory_warnings
-from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
-from pycluster.supervisor.provisioning.settings_validation import check_maxmemory_shares
-from pycluster.supervisor.report.report import SERVING
 from pycluster.supervisor.wording import join_with_and
 
 
@@ -80,7 +80,7 @@ def add_node(
       pycluster add-node && pycluster rebalance
       pycluster add-node --replica-of 7000
     """
-    from pycluster.supervisor.state.convergence import wait_for_view
+    from pycluster.supervisor.monitoring.convergence import wait_for_view
 
     ignore_hangup()
     directory, config = open_cluster(path)

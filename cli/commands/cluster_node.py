@@ -8,14 +8,14 @@ from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.reporting import logs
+from pycluster.supervisor.changes.change_messages import print_notes
+from pycluster.supervisor.changes.checks.exposure import exposure_warnings
+from pycluster.supervisor.changes.claim import claim_directory
+from pycluster.supervisor.changes.options.host_options import BUS_PORT_OFFSET, HostOptions
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.exposure import exposure_warnings
-from pycluster.supervisor.provisioning.host_options import BUS_PORT_OFFSET, HostOptions
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.startup.change_messages import print_notes
-from pycluster.supervisor.startup.claim import claim_directory
-from pycluster.supervisor.startup.ownership import StartNeeds, switch_to_owner
 
 CLUSTER_SETTINGS = ("cluster-enabled", "cluster-port", "cluster-config-file")
 """Redis's cluster settings, which this module handles instead of the engine."""

@@ -13,11 +13,11 @@ from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.setting_scopes import MULTI_VALUE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.confirmation import confirm_impact, yes_option
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster, open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated, join_with_and
 
 if TYPE_CHECKING:
@@ -104,8 +104,8 @@ def _canonical_name(name: str) -> str:
 
 
 def _unset(path: Path, args: Sequence[str], *, assume_yes: bool) -> None:
+    from pycluster.supervisor.changes.offline_unset import unset_while_stopped
     from pycluster.supervisor.directory.adoption import running_nodes
-    from pycluster.supervisor.provisioning.offline_unset import unset_while_stopped
 
     directory, config = open_cluster(path)
     if not config.nodes or running_nodes(directory, config):
@@ -123,14 +123,14 @@ def _unset(path: Path, args: Sequence[str], *, assume_yes: bool) -> None:
 
 def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str], *, assume_yes: bool) -> None:
     from pycluster.cluster.map.setting_changes import ChangeSettings
-    from pycluster.supervisor.directory.node_settings import describe_override_conflicts
-    from pycluster.supervisor.provisioning.cluster_wide_change import (
+    from pycluster.supervisor.changes.checks.data_loss import predict_impact
+    from pycluster.supervisor.changes.cluster_wide_change import (
         change_cluster_settings,
         validate_cluster_settings,
     )
-    from pycluster.supervisor.provisioning.data_loss import predict_impact
-    from pycluster.supervisor.settings.port_entries import entries_for_settings, names_of_settings
-    from pycluster.supervisor.settings.settings import merge_partial_settings, normalize_units
+    from pycluster.supervisor.configuration.port_entries import entries_for_settings, names_of_settings
+    from pycluster.supervisor.configuration.settings import merge_partial_settings, normalize_units
+    from pycluster.supervisor.directory.node_settings import describe_override_conflicts
 
     directory, config = open_running_cluster(path)
     given, names = normalize_units(given), [_canonical_name(name) for name in to_unset]

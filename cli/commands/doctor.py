@@ -14,21 +14,21 @@ from pycluster.cli.options.common import directory_option
 from pycluster.cluster.messages.findings import Finding, Remedy, format_findings
 from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.runtime.reporting.escaping import escape_line
-from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
-from pycluster.supervisor.diagnostics.checks import STOPPED_KIND, run_checks
+from pycluster.supervisor.changes.checks.exposure import LEGACY_SECRET_WARNING, exposure_warnings
+from pycluster.supervisor.changes.ownership import switch_to_owner
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.diagnostics.checks.remedies import CommandFormatter
+from pycluster.supervisor.diagnostics.doctor import STOPPED_KIND, run_checks
 from pycluster.supervisor.diagnostics.history import describe_emptied_shards
 from pycluster.supervisor.diagnostics.history_gaps import collect_gaps, collect_recent_history
-from pycluster.supervisor.diagnostics.remedies import CommandFormatter
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import prepare_state
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.provisioning.exposure import LEGACY_SECRET_WARNING, exposure_warnings
-from pycluster.supervisor.startup.ownership import switch_to_owner
+from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
 
 RECHECK_DELAY_S = 2.0
 """Delay before the second check. Only findings that persist are reported, as a change in progress causes

@@ -10,7 +10,7 @@ from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.shutdown.host import stop_cluster, stop_deleted_cluster
+from pycluster.supervisor.processes.shutdown.host import stop_cluster, stop_deleted_cluster
 from pycluster.supervisor.wording import join_truncated
 
 

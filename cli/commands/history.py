@@ -15,10 +15,10 @@ from pycluster.cluster.history.record import FailoverRecord
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.shared_state.history import HISTORY_BYTES_MAX
 from pycluster.shared_state.history_text import describe_failover
-from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.diagnostics.history import collect_history
 from pycluster.supervisor.diagnostics.history_gaps import collect_gaps
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.duties.backup_schedule import Schedule
 
 if TYPE_CHECKING:
     from pycluster.supervisor.diagnostics.event_watcher import EventWatcher

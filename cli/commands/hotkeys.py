@@ -13,7 +13,7 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import SupervisorError
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.stats.hot_keys import ClusterKey
+    from pycluster.supervisor.metrics.stats.hot_keys import ClusterKey
 
 NODE_TIMEOUT_S = 2.0
 COUNT_DEFAULT = 10
@@ -51,8 +51,8 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     """
     import trio
 
-    from pycluster.supervisor.state.collector import Collector
-    from pycluster.supervisor.stats.hot_keys import hot_keys_query, merge_hot_keys
+    from pycluster.supervisor.metrics.stats.hot_keys import hot_keys_query, merge_hot_keys
+    from pycluster.supervisor.monitoring.collector import Collector
 
     directory, _config = open_running_cluster(path)
     query = hot_keys_query(["MEMORY"] if big else ["READS", "WRITES"], count)
@@ -66,7 +66,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
         for each in keys:
             click.echo(json.dumps(each.to_plain()))
     elif keys:
-        from pycluster.supervisor.report.table import terminal_width
+        from pycluster.supervisor.monitoring.report.table import terminal_width
 
         click.echo("\n".join(format_table(keys, width=terminal_width())))
     else:
@@ -79,8 +79,8 @@ def format_table(keys: Sequence["ClusterKey"], *, width: int | None) -> list[str
     """Format the keys as a table, truncating names to fit `width` if it is given."""
     from rich.cells import cell_len, set_cell_size
 
-    from pycluster.supervisor.report.key_names import format_key
-    from pycluster.supervisor.stats.overview import format_number
+    from pycluster.supervisor.metrics.stats.overview import format_number
+    from pycluster.supervisor.monitoring.report.key_names import format_key
 
     rows = [
         (

@@ -150,7 +150,7 @@ def _import_to_plain_port(
 ) -> None:
     """Import an entire standalone server into a Redis port or a plain port."""
     from pycluster.client.errors import UsageError
-    from pycluster.supervisor.connections.probe import Target
+    from pycluster.supervisor.monitoring.connections.probe import Target
     from pycluster.transfer.errors import TransferError
     from pycluster.transfer.plain_port import PlainPortImportPlan, Server, import_into_plain_port
 

@@ -13,8 +13,8 @@ import click
 from pycluster.cli.completion import complete_log
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.escaping import escape_line
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.tail import Tail
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError

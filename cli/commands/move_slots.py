@@ -41,7 +41,7 @@ def move_slots(*, slots: tuple[str, ...], node: str, yes: bool, path: Path, as_j
       pycluster move-slots 0-100 --to 7002
       pycluster move-slots 7,9 --to 7001
     """
-    from pycluster.supervisor.state.convergence import wait_for_view
+    from pycluster.supervisor.monitoring.convergence import wait_for_view
 
     ignore_hangup()
     wanted = parse_slots(slots)

@@ -16,14 +16,14 @@ from pycluster.runtime.reporting.escaping import escape_standard_streams
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.runtime.setting_scopes import HOST_LINK_SETTINGS, PATH_SETTINGS
-from pycluster.supervisor.errors import InputError, SupervisorError, file_error
-from pycluster.supervisor.hints import BIND_DEFAULT
-from pycluster.supervisor.settings.open_users import (
+from pycluster.supervisor.configuration.open_users import (
     external_addresses,
     open_access_warning,
     passwordless_users,
 )
-from pycluster.supervisor.settings.settings import check_settings, normalize_units, snapshot_defaults
+from pycluster.supervisor.configuration.settings import check_settings, normalize_units, snapshot_defaults
+from pycluster.supervisor.errors import InputError, SupervisorError, file_error
+from pycluster.supervisor.hints import BIND_DEFAULT
 
 log = logging.getLogger(__name__)
 

@@ -18,13 +18,13 @@ from pycluster.cluster.placement.messages import ChangePlacement
 from pycluster.cluster.placement.preview import preview_plan
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.confirmation import yes_option
-from pycluster.supervisor.connections.placement_requests import local_client
 from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed
 from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, query_node, query_shards, shard_of
 from pycluster.supervisor.directory.bus_state import has_auto_placement
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.monitoring.connections.placement_requests import local_client
 
 TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
 """Relative imbalance that is tolerated before slots move, as measured values are never exactly even."""
@@ -65,7 +65,7 @@ def rebalance_command(
       pycluster rebalance --by keys --dry-run
       pycluster rebalance --weight 7000=2
     """
-    from pycluster.supervisor.state.convergence import wait_for_view
+    from pycluster.supervisor.monitoring.convergence import wait_for_view
 
     ignore_hangup()
     if has_auto_placement(directory := ClusterDirectory(path)):
@@ -106,7 +106,7 @@ def rebalance_command(
 
 def _promote(directory: ClusterDirectory, replica: ShardNode) -> None:
     """Switch over to a replica as soon as it has its primary's search indexes."""
-    from pycluster.supervisor.state.backfills import wait_for_backfills
+    from pycluster.supervisor.monitoring.backfills import wait_for_backfills
 
     wait_for_backfills(
         directory,

@@ -13,16 +13,16 @@ from pycluster.runtime import clock
 from pycluster.runtime.polling import poll
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.reporting.output import ignore_hangup
-from pycluster.supervisor.connections import control
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.directory.bus_state import load_cluster_map, load_persistent_state
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.host_names import find_host, matching_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import down_warning, format_command
+from pycluster.supervisor.monitoring.connections import control
 
 if TYPE_CHECKING:
     from pycluster.cluster.consensus.persistent_state import PersistentState
@@ -212,9 +212,9 @@ def _describe_recreation(
 ) -> list[str]:
     """Describe where the lost ports will run, and the evictions that their nodes cause."""
     from pycluster.cluster.consensus.recovery import state_without_lost_hosts
+    from pycluster.supervisor.changes.checks.data_loss import predict_impact
+    from pycluster.supervisor.changes.new_nodes import plan_missing_shards
     from pycluster.supervisor.directory.node_settings import eviction_policy
-    from pycluster.supervisor.provisioning.data_loss import predict_impact
-    from pycluster.supervisor.provisioning.new_nodes import plan_missing_shards
 
     surviving = state_without_lost_hosts(load_persistent_state(directory), lost).committed_map
     after = config.with_nodes(plan_missing_shards(config, surviving))
@@ -240,7 +240,7 @@ def _confirm(*, has_hosts: bool, has_quorum: bool, gaps: KeyspaceGaps) -> None:
 
 def _recreate(directory: ClusterDirectory, config: ClusterConfig, path: Path, restore: str) -> None:
     """Request that the supervisor recreate the shards. It continues if this command is interrupted."""
-    from pycluster.supervisor.state.convergence import wait_for_view
+    from pycluster.supervisor.monitoring.convergence import wait_for_view
 
     try:
         _request(directory, path, {"t": "RecreateShards", "restore_command": restore})
@@ -259,7 +259,7 @@ def _recreate(directory: ClusterDirectory, config: ClusterConfig, path: Path, re
 
 def _print_rebuild(directory: ClusterDirectory, path: Path) -> None:
     from pycluster.cli.slots.replica_rebuild import describe_rebuild
-    from pycluster.supervisor.connections.placement_requests import local_client
+    from pycluster.supervisor.monitoring.connections.placement_requests import local_client
 
     for line in describe_rebuild(local_client(directory)):
         click.echo(escape_line(line))
@@ -294,7 +294,7 @@ def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"], los
     from pycluster.bus.runner.shared_lease import host_display_name
     from pycluster.cluster.map.lost_hosts import AbandonNodes
     from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
-    from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus
+    from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
 
     abandon = AbandonNodes(
         host_ids=tuple(host.host_id for host in lost), shard_ids=tuple(each.shard_id for each in loss.shards)

@@ -16,7 +16,8 @@ from pycluster.cluster.placement.messages import DrainHosts
 from pycluster.node.settings.layers import Source
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.reporting.output import ignore_hangup
-from pycluster.supervisor.connections.placement_requests import local_client
+from pycluster.supervisor.changes.joining import JoinTarget
+from pycluster.supervisor.changes.options.host_options import read_secret
 from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.duties import check_duties_continue
@@ -25,9 +26,8 @@ from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.provisioning.host_options import read_secret
-from pycluster.supervisor.provisioning.joining import JoinTarget
-from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.monitoring.connections.placement_requests import local_client
+from pycluster.supervisor.monitoring.host import HostState
 
 
 @click.command("remove-host")

@@ -10,15 +10,15 @@ from pycluster.cli.options.common import directory_option
 from pycluster.cli.slots.resharding import Resharding
 from pycluster.cluster.map.rebalancing import plan_drain
 from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.supervisor.changes.node_removal import plan_removal
 from pycluster.supervisor.confirmation import yes_option
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.diagnostics.shards import shard_of
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.provisioning.node_removal import plan_removal
-from pycluster.supervisor.shutdown.nodes import disk_problem
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.processes.shutdown.nodes import disk_problem
 from pycluster.supervisor.wording import join_with_and
 
 
@@ -40,7 +40,7 @@ def remove_node(*, node: str, force: bool, yes: bool, path: Path, as_json: bool)
     Examples:
       pycluster remove-node 7006
     """
-    from pycluster.supervisor.state.convergence import wait_for_view
+    from pycluster.supervisor.monitoring.convergence import wait_for_view
 
     ignore_hangup()
     directory, config = open_cluster(path)

@@ -8,14 +8,14 @@ import click
 from pycluster.cli.completion import complete_node
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.output import ignore_hangup
-from pycluster.supervisor.connections import control
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.settings import check_combination
 from pycluster.supervisor.directory.bus_state import load_persistent_state, min_replica_count
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings
-from pycluster.supervisor.settings.settings import check_combination
+from pycluster.supervisor.monitoring.connections import control
 
 
 @click.command()
@@ -54,7 +54,7 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
       pycluster restart 7001
       pycluster restart --rolling --all-hosts
     """
-    from pycluster.supervisor.state.convergence import wait_for_view
+    from pycluster.supervisor.monitoring.convergence import wait_for_view
 
     ignore_hangup()
     if all_hosts and not rolling:
@@ -105,8 +105,8 @@ def _find_nodes(config: ClusterConfig, name: str) -> list[NodePlan]:
 def _restart_node(
     path: Path, directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, *, force: bool
 ) -> None:
-    from pycluster.supervisor.state.backfills import ProgressNotes, query_backfills
-    from pycluster.supervisor.state.convergence import wait_for_view
+    from pycluster.supervisor.monitoring.backfills import ProgressNotes, query_backfills
+    from pycluster.supervisor.monitoring.convergence import wait_for_view
 
     notes = ProgressNotes(partial(click.echo, err=True))
 
@@ -126,14 +126,14 @@ def _rolling_restart(directory: ClusterDirectory, config: ClusterConfig, *, all_
     """Perform a rolling restart of this host and, with `all_hosts`, of the other hosts. Each host uses its
     installed version.
     """
-    from pycluster.supervisor.rolling_restart.all_hosts import (
+    from pycluster.supervisor.runner.rolling_restart.all_hosts import (
         other_hosts_in_restart_order,
         restart_hosts,
         send_via_bus,
     )
-    from pycluster.supervisor.rolling_restart.host import rolling_restart_host
-    from pycluster.supervisor.rolling_restart.nodes import wait_until_healthy
-    from pycluster.supervisor.rolling_restart.replacement import collect_cluster_state
+    from pycluster.supervisor.runner.rolling_restart.host import rolling_restart_host
+    from pycluster.supervisor.runner.rolling_restart.nodes import wait_until_healthy
+    from pycluster.supervisor.runner.rolling_restart.replacement import collect_cluster_state
 
     warn = partial(click.echo, err=True)
     rolling_restart_host(directory, config, click.echo, warn)

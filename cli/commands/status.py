@@ -15,10 +15,12 @@ from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.sockets.client_sockets import listeners_match_pids, socket_directory
-from pycluster.supervisor.backups.schedule import last_backup_error
+from pycluster.supervisor.changes.checks.exposure import exposure_warnings
 from pycluster.supervisor.diagnostics.auto_placement import placement_report
+from pycluster.supervisor.diagnostics.checks.duty_checks import check_backups
+from pycluster.supervisor.diagnostics.checks.resource_checks import check_disk_and_certificate
+from pycluster.supervisor.diagnostics.checks.setting_checks import host_settings
 from pycluster.supervisor.diagnostics.diagnosis import diagnose
-from pycluster.supervisor.diagnostics.duty_checks import check_backups
 from pycluster.supervisor.diagnostics.fault_tolerance import describe_placement
 from pycluster.supervisor.diagnostics.history import (
     describe_crash,
@@ -31,19 +33,20 @@ from pycluster.supervisor.diagnostics.history_gaps import collect_recent_history
 from pycluster.supervisor.diagnostics.hosts import describe_hosts, is_removed
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.outage import REMOVAL, Outage, find_outage
-from pycluster.supervisor.diagnostics.resource_checks import check_disk_and_certificate
-from pycluster.supervisor.diagnostics.setting_checks import host_settings
 from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.duties import ended_duties
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.duties.backup_schedule import last_backup_error
+from pycluster.supervisor.duties.follower_lag import followed_databases
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError
-from pycluster.supervisor.following.lag import followed_databases
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command, memcached_address, proxy_address
-from pycluster.supervisor.provisioning.exposure import exposure_warnings
-from pycluster.supervisor.report.capacity import describe_capacities, port_capacities
-from pycluster.supervisor.report.report import (
+from pycluster.supervisor.monitoring.collector import probe_nodes
+from pycluster.supervisor.monitoring.host import HostState
+from pycluster.supervisor.monitoring.meters import UsageMeter
+from pycluster.supervisor.monitoring.report.capacity import describe_capacities, port_capacities
+from pycluster.supervisor.monitoring.report.report import (
     SERVING,
     SILENT,
     STARTING,
@@ -55,7 +58,7 @@ from pycluster.supervisor.report.report import (
     UnavailableShardReport,
     unavailable_shards,
 )
-from pycluster.supervisor.report.table import (
+from pycluster.supervisor.monitoring.report.table import (
     COLUMNS,
     COMPRESSION_COLUMNS,
     FAILOVER_COLUMNS,
@@ -65,10 +68,7 @@ from pycluster.supervisor.report.table import (
     table_lines,
     terminal_width,
 )
-from pycluster.supervisor.state.collector import probe_nodes
-from pycluster.supervisor.state.host import HostState
-from pycluster.supervisor.state.meters import UsageMeter
-from pycluster.supervisor.state.report_builder import build_report, with_remote_nodes
+from pycluster.supervisor.monitoring.report_builder import build_report, with_remote_nodes
 from pycluster.supervisor.wording import pluralize
 
 

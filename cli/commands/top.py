@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pycluster.supervisor.diagnostics.events import ClusterEvent
-    from pycluster.supervisor.stats.overview import Overview
+    from pycluster.supervisor.metrics.stats.overview import Overview
 
     Show = Callable[[Overview, tuple[ClusterEvent, ...]], None]
 
@@ -70,7 +70,7 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
     import trio
 
     # Imported lazily, as other commands do not need this module.
-    from pycluster.supervisor.stats.poller import OverviewPoller
+    from pycluster.supervisor.metrics.stats.poller import OverviewPoller
 
     poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
     while True:

@@ -12,7 +12,7 @@ from pycluster.cli.commands.keyboard import STDIN_FD, Keyboard
 from pycluster.cli.commands.until_signal import run_until_signal
 from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.stats.overview import Overview
+from pycluster.supervisor.metrics.stats.overview import Overview
 from pycluster.supervisor.terminal import Terminal
 
 

@@ -29,6 +29,36 @@ from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.runtime.user_lines import USERS
+from pycluster.supervisor.changes.change_messages import (
+    client_credentials,
+    describe_running_limits,
+    print_notes,
+)
+from pycluster.supervisor.changes.checks.exposure import (
+    exposure_warnings,
+    memcached_auth_notes,
+    password_warnings,
+)
+from pycluster.supervisor.changes.checks.machine import (
+    budget_notes,
+    check_open_file_limit,
+    memory_warnings,
+)
+from pycluster.supervisor.changes.checks.ports import console_url
+from pycluster.supervisor.changes.claim import DirectoryClaim, claim_directory
+from pycluster.supervisor.changes.options.backup_options import BackupOptions, backup_options
+from pycluster.supervisor.changes.options.placement_options import PlacementOptions
+from pycluster.supervisor.changes.options.proxy_ports import cache_database_warnings
+from pycluster.supervisor.changes.options.start_users import config_file_user_notes
+from pycluster.supervisor.changes.options.up_options import (
+    ACK_REPLICAS_MAX,
+    NODES_DEFAULT,
+    PORT_DEFAULT,
+    REPLICAS_DEFAULT,
+    UpOptions,
+)
+from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
+from pycluster.supervisor.configuration.settings import MAXCLIENTS_DEFAULT, check_settings
 from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
 from pycluster.supervisor.diagnostics.outage import wait_for_discovery
@@ -38,38 +68,8 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
-from pycluster.supervisor.provisioning.exposure import (
-    exposure_warnings,
-    memcached_auth_notes,
-    password_warnings,
-)
-from pycluster.supervisor.provisioning.machine import (
-    budget_notes,
-    check_open_file_limit,
-    memory_warnings,
-)
-from pycluster.supervisor.provisioning.placement_options import PlacementOptions
-from pycluster.supervisor.provisioning.ports import console_url
-from pycluster.supervisor.provisioning.proxy_ports import cache_database_warnings
-from pycluster.supervisor.provisioning.start_users import config_file_user_notes
-from pycluster.supervisor.provisioning.up_options import (
-    ACK_REPLICAS_MAX,
-    NODES_DEFAULT,
-    PORT_DEFAULT,
-    REPLICAS_DEFAULT,
-    UpOptions,
-)
-from pycluster.supervisor.settings.settings import MAXCLIENTS_DEFAULT, check_settings
-from pycluster.supervisor.startup.backup_options import BackupOptions, backup_options
-from pycluster.supervisor.startup.change_messages import (
-    client_credentials,
-    describe_running_limits,
-    print_notes,
-)
-from pycluster.supervisor.startup.claim import DirectoryClaim, claim_directory
-from pycluster.supervisor.startup.ownership import StartNeeds, switch_to_owner
-from pycluster.supervisor.supervision.deferred_modules import DEFERRED_MODULES
-from pycluster.supervisor.supervision.display import DisplayOptions, make_display
+from pycluster.supervisor.runner.deferred_modules import DEFERRED_MODULES
+from pycluster.supervisor.runner.display import DisplayOptions, make_display
 from pycluster.supervisor.wording import join_truncated
 
 # The sections of `pycluster up --help`.
@@ -351,7 +351,7 @@ def up(
             wait_for_discovery(directory)
         if config is not None and config.bus_port:
             from pycluster.supervisor.diagnostics.diagnosis import outage_warnings
-            from pycluster.supervisor.state.host import HostState
+            from pycluster.supervisor.monitoring.host import HostState
 
             print_notes(outage_warnings(HostState(directory, directory.load_config() or config)))
         _change_duties(directory, backups, follower)
@@ -390,7 +390,7 @@ def _change_placement(
 
     from pycluster.cli.slots.auto_placement import complete_state, describe_effect
     from pycluster.cluster.placement.messages import ChangePlacement
-    from pycluster.supervisor.connections.placement_requests import local_client
+    from pycluster.supervisor.monitoring.connections.placement_requests import local_client
 
     client = local_client(directory)
     client.change(ChangePlacement(replicas=options.replicas if options.is_auto else None))
@@ -493,7 +493,7 @@ def _serve(
 
     import trio
 
-    from pycluster.supervisor.supervision.run import SupervisorRun
+    from pycluster.supervisor.runner.run import SupervisorRun
 
     import_now(*DEFERRED_MODULES)
     logs.setup("supervisor", log_format=config.log_format, file=directory.supervisor_log)

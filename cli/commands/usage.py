@@ -11,8 +11,8 @@ from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.directory.opening import open_running_cluster
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.usage.estimates import PatternUsage
-    from pycluster.supervisor.usage.report import PortUsage
+    from pycluster.supervisor.metrics.usage.estimates import PatternUsage
+    from pycluster.supervisor.metrics.usage.report import PortUsage
 
 STATUS_INCOMPLETE = 1
 COUNT_DEFAULT = 15
@@ -64,11 +64,14 @@ def usage(*, path: Path, count: int, user: str | None, time_s: float, as_json: b
     import trio
 
     from pycluster.runtime.secret_settings import client_password
-    from pycluster.supervisor.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
-    from pycluster.supervisor.state.collector import BUS_TIMEOUT_S
-    from pycluster.supervisor.usage.port_sampler import Budget
-    from pycluster.supervisor.usage.report import collect_usage
-    from pycluster.supervisor.web.credentials import Credentials
+    from pycluster.supervisor.metrics.credentials import Credentials
+    from pycluster.supervisor.metrics.usage.port_sampler import Budget
+    from pycluster.supervisor.metrics.usage.report import collect_usage
+    from pycluster.supervisor.monitoring.collector import BUS_TIMEOUT_S
+    from pycluster.supervisor.monitoring.connections.bus_watchdog import (
+        BusUnresponsiveError,
+        query_bus_status,
+    )
 
     directory, config = open_running_cluster(path)
     credentials = None if user is None else Credentials(user, client_password(None) or "")
@@ -85,7 +88,7 @@ def usage(*, path: Path, count: int, user: str | None, time_s: float, as_json: b
         for port in ports:
             click.echo(json.dumps(port.to_plain()))
     else:
-        from pycluster.supervisor.report.table import terminal_width
+        from pycluster.supervisor.monitoring.report.table import terminal_width
 
         click.echo("\n\n".join("\n".join(format_port(port, width=terminal_width())) for port in ports))
     if any(port.problems for port in ports):
@@ -96,7 +99,7 @@ def format_port(port: "PortUsage", *, width: int | None) -> list[str]:
     """Format a port's heading, caveats and table, truncating patterns to fit `width` if it is given."""
     from rich.cells import cell_len
 
-    from pycluster.supervisor.report.key_names import format_key
+    from pycluster.supervisor.monitoring.report.key_names import format_key
 
     lines = [f"{port.name} (estimates)", *map(escape_line, port.notes)]
     if not port.patterns:
@@ -116,7 +119,7 @@ def format_port(port: "PortUsage", *, width: int | None) -> list[str]:
 
 
 def _format_cells(each: "PatternUsage") -> tuple[str, ...]:
-    from pycluster.supervisor.stats.overview import format_number
+    from pycluster.supervisor.metrics.stats.overview import format_number
     from pycluster.supervisor.wording import join_truncated
 
     def format_rate(per_s: float) -> str:

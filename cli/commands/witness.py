@@ -12,19 +12,19 @@ from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.zones import ZONE_SETTING, zone_of
+from pycluster.supervisor.changes.checks.ports import check_bus_port
+from pycluster.supervisor.changes.joining import write_joined_state
+from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
+from pycluster.supervisor.configuration.tls_settings import check_tls, with_absolute_paths
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT
-from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
-from pycluster.supervisor.provisioning.joining import write_joined_state
-from pycluster.supervisor.provisioning.ports import check_bus_port
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
-from pycluster.supervisor.settings.tls_settings import check_tls, with_absolute_paths
-from pycluster.supervisor.startup.ownership import StartNeeds, switch_to_owner
+from pycluster.supervisor.runner.rolling_restart.reexec import ReexecCommand
 
 BUS_PORT_DEFAULT = 17_000
 

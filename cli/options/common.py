@@ -49,7 +49,7 @@ def _can_read(path: Path) -> bool:
 
 
 def _access_denied_message(path: Path) -> str:
-    from pycluster.supervisor.provisioning.machine import owner_of
+    from pycluster.supervisor.changes.checks.machine import owner_of
 
     try:
         name = owner_of(path)

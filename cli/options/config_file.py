@@ -15,12 +15,12 @@ from pycluster.runtime.redis_conf import ConfigFileError, Directive, parse
 from pycluster.runtime.secret_settings import SecretFileError, is_secret_file_option, read_secret_option
 from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS, SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS
+from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.configuration.memory import parse_cache_size, parse_plain_ports, split_closed_ports
+from pycluster.supervisor.configuration.proxy_ports import parse_proxy_ports
+from pycluster.supervisor.configuration.redis_cache_ports import parse_cache_ports, parse_redis_ports
+from pycluster.supervisor.configuration.settings import EXAMPLE_VALUES, normalize_units
 from pycluster.supervisor.errors import InputError, file_error
-from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
-from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
-from pycluster.supervisor.settings.redis_cache_ports import parse_cache_ports, parse_redis_ports
-from pycluster.supervisor.settings.settings import EXAMPLE_VALUES, normalize_units
 from pycluster.supervisor.wording import did_you_mean_suffix
 
 INCLUDES_DEPTH_MAX = 16

@@ -9,22 +9,22 @@ import attrs
 import click
 
 from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
-from pycluster.supervisor.connections import control
-from pycluster.supervisor.description.duties import describe_scope, follower_with, scope_of
-from pycluster.supervisor.description.last_start import StartFacts, outdated_warning
-from pycluster.supervisor.description.saved_duties import (
+from pycluster.supervisor.changes.change_messages import print_notes
+from pycluster.supervisor.changes.description.duties import describe_scope, follower_with, scope_of
+from pycluster.supervisor.changes.description.last_start import StartFacts, outdated_warning
+from pycluster.supervisor.changes.description.saved_duties import (
     dismissed_duties,
     review_duties,
     review_own_duty,
     saved_duties,
 )
+from pycluster.supervisor.configuration.facts import Facts
 from pycluster.supervisor.directory.duties import FOLLOWER
-from pycluster.supervisor.directory.facts import Facts
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.duties.follower_settings import FollowerSettings, store_settings
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.following.settings import FollowerSettings, store_settings
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.startup.change_messages import print_notes
+from pycluster.supervisor.monitoring.connections import control
 
 F = TypeVar("F", bound=Callable[..., Any])
 

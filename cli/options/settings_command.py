@@ -15,8 +15,8 @@ from pycluster.cli.options.parser import (
 )
 from pycluster.runtime.secret_settings import is_secret_file_option, read_secret_option
 from pycluster.runtime.user_lines import USERS, user_line
+from pycluster.supervisor.configuration.settings import check_names, known_names
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.settings import check_names, known_names
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

@@ -6,17 +6,17 @@ import attrs
 
 from pycluster.cli.options.common import settings_from_options
 from pycluster.cli.options.follow import FollowOptions
-from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
-from pycluster.supervisor.provisioning.placement_options import PlacementOptions
-from pycluster.supervisor.provisioning.ports import parse_console_port
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports, split_closed_ports
-from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
-from pycluster.supervisor.settings.redis_cache_ports import parse_cache_ports, parse_redis_ports
-from pycluster.supervisor.settings.settings import normalize_units
-from pycluster.supervisor.settings.tls_settings import with_absolute_paths
-from pycluster.supervisor.startup.backup_options import BackupOptions
+from pycluster.supervisor.changes.checks.ports import parse_console_port
+from pycluster.supervisor.changes.options.backup_options import BackupOptions
+from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret
+from pycluster.supervisor.changes.options.placement_options import PlacementOptions
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.configuration.memory import parse_cache_size, parse_plain_ports, split_closed_ports
+from pycluster.supervisor.configuration.proxy_ports import parse_proxy_ports
+from pycluster.supervisor.configuration.redis_cache_ports import parse_cache_ports, parse_redis_ports
+from pycluster.supervisor.configuration.settings import normalize_units
+from pycluster.supervisor.configuration.tls_settings import with_absolute_paths
 
 _UNPARSED_OPTIONS = (
     "nodes",

@@ -15,7 +15,7 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 
 if TYPE_CHECKING:
     from pycluster.cli.shell.session import Session
-    from pycluster.supervisor.directory.cluster_config import ClusterConfig
+    from pycluster.supervisor.configuration.cluster_config import ClusterConfig
     from pycluster.supervisor.directory.layout import ClusterDirectory
     from pycluster.transfer.endpoints import Endpoint
 
@@ -120,7 +120,7 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
 
 def _client_limit_error(host: str, port: int) -> str:
     """Return the refusal of a full server, which the client's pipelined handshake loses; or empty."""
-    from pycluster.supervisor.connections.probe import Target, execute
+    from pycluster.supervisor.monitoring.connections.probe import Target, execute
 
     try:
         [reply] = execute(Target(host, port), [("PING",)])
@@ -164,8 +164,8 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
     This bypasses the client, which cannot connect while a node answers CLUSTER SLOTS with BUSY.
     """
-    from pycluster.supervisor.connections import probe
     from pycluster.supervisor.directory.opening import open_running_cluster
+    from pycluster.supervisor.monitoring.connections import probe
 
     _directory, config = open_running_cluster(path)
     proxied = config.find_proxy_port(port or 0)
@@ -189,8 +189,8 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
 def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str, int] | None]:
     """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
-    from pycluster.supervisor.connections.probe import Target
     from pycluster.supervisor.directory.opening import open_running_cluster
+    from pycluster.supervisor.monitoring.connections.probe import Target
     from pycluster.transfer.endpoints import endpoints_by_port
 
     directory, config = open_running_cluster(path)
@@ -217,8 +217,8 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str
 def _proxy_password(directory: "ClusterDirectory", config: "ClusterConfig", port: int) -> str | None:
     """Return the password for a local proxy port: REDISCLI_AUTH if it is set, otherwise the stored one."""
     from pycluster.runtime.secret_settings import client_password
+    from pycluster.supervisor.configuration.users import accepts_password, find_default_user_line
     from pycluster.supervisor.directory.adoption import running_supervisor
-    from pycluster.supervisor.settings.users import accepts_password, find_default_user_line
 
     password, stored = client_password(None), config.settings.get("requirepass")
     if password is not None or not stored:

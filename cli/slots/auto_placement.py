@@ -15,9 +15,9 @@ from pycluster.cluster.placement.preview import Preview, preview_plan
 from pycluster.cluster.placement.steps import MoveSlots, Step
 from pycluster.runtime import clock
 from pycluster.runtime.reporting.escaping import escape_line
-from pycluster.supervisor.connections.placement_requests import PlacementClient
 from pycluster.supervisor.diagnostics.auto_placement import report_of
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient
 from pycluster.supervisor.progress import LINE_INTERVAL_MS
 from pycluster.supervisor.wording import pluralize
 

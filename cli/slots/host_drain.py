@@ -10,8 +10,8 @@ from pycluster.cluster.map.voters import ZONES_MIN, desired_voter_count
 from pycluster.cluster.placement.assessment import lost_redundancy
 from pycluster.cluster.placement.messages import DrainHosts, PlacementState
 from pycluster.cluster.placement.preview import Preview, preview_plan, with_shared_port_replicas
-from pycluster.supervisor.connections.placement_requests import PlacementClient
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient
 
 
 def preview_drain(

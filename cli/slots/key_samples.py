@@ -6,8 +6,8 @@ from itertools import accumulate
 
 from pycluster.cli.slots.slot_costs import key_count
 from pycluster.cluster.slots import SlotRange, key_slot
-from pycluster.supervisor.connections.probe import reply_to_dict
 from pycluster.supervisor.diagnostics.shards import Shard, query_primary
+from pycluster.supervisor.monitoring.connections.probe import reply_to_dict
 
 DOCUMENT_SAMPLE_KEYS = 1_000
 _INDEXED_TYPES = {"HASH": "hash", "JSON": "ReJSON-RL"}

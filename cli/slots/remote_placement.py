@@ -6,8 +6,8 @@ from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.requests.forwarding import RequestOrigin
 from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
 from pycluster.runtime import clock
-from pycluster.supervisor.connections.placement_requests import PlacementClient, PlacementRequest
-from pycluster.supervisor.provisioning.joining import JoinTarget, query_remote_bus
+from pycluster.supervisor.changes.joining import JoinTarget, query_remote_bus
+from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient, PlacementRequest
 
 
 def remote_client(target: JoinTarget) -> PlacementClient:

@@ -5,8 +5,8 @@ from pycluster.cli.slots.auto_placement import complete_state
 from pycluster.cluster.placement.assessment import describe_weaknesses
 from pycluster.cluster.placement.layout import Layout
 from pycluster.cluster.placement.preview import preview_plan
-from pycluster.supervisor.connections.placement_requests import PlacementClient
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient
 from pycluster.supervisor.wording import join_truncated
 
 

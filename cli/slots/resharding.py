@@ -20,10 +20,10 @@ from pycluster.cli.slots.slot_costs import (
 from pycluster.cli.slots.unevictable_memory import required_memory
 from pycluster.cluster.map.rebalancing import Transfer, WeightedShard
 from pycluster.cluster.view import ShardId
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.confirmation import Impact, confirm_impact
 from pycluster.supervisor.diagnostics.shards import Shard, count_keys, query_shards
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError

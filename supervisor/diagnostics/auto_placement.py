@@ -12,13 +12,13 @@ from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.placement.assessment import describe_weaknesses
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.cluster.placement.progress import slots_to_move
-from pycluster.supervisor.connections.placement_requests import local_client
+from pycluster.supervisor.diagnostics.checks.remedies import CommandFormatter
 from pycluster.supervisor.diagnostics.fault_tolerance import weakness_note
 from pycluster.supervisor.diagnostics.hosts import recover_subcommand
-from pycluster.supervisor.diagnostics.remedies import CommandFormatter
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import program_name
-from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.monitoring.connections.placement_requests import local_client
+from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.wording import join_truncated, pluralize
 
 QUERY_TIMEOUT_S = 3.0

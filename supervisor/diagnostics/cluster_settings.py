@@ -18,16 +18,16 @@ from pycluster.runtime.user_lines import (
     user_name,
     users_in_setting_names,
 )
-from pycluster.supervisor.connections.exchange import Query
-from pycluster.supervisor.connections.probe import reply_to_dict
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.port_entries import is_port_entry
+from pycluster.supervisor.configuration.settings import trial_engine
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import settings_at_startup
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.settings.port_entries import is_port_entry
-from pycluster.supervisor.settings.settings import trial_engine
-from pycluster.supervisor.state.collector import query_nodes
-from pycluster.supervisor.state.sample import locate_node
+from pycluster.supervisor.monitoring.collector import query_nodes
+from pycluster.supervisor.monitoring.connections.exchange import Query
+from pycluster.supervisor.monitoring.connections.probe import reply_to_dict
+from pycluster.supervisor.monitoring.sample import locate_node
 
 REDACTED_VALUE = "(hidden)"
 

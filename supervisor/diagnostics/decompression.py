@@ -9,9 +9,11 @@ import attrs
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.redis_conf import ConfigFileError
-from pycluster.supervisor.connections.exchange import Query
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.configuration.memory import NOEVICTION, total_memory_bytes
+from pycluster.supervisor.configuration.port_entries import names_at_port
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import (
     effective_settings,
@@ -20,13 +22,11 @@ from pycluster.supervisor.directory.node_settings import (
     settings_at_startup,
 )
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.report.limits import describe_ports
-from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
-from pycluster.supervisor.settings.memory import NOEVICTION, total_memory_bytes
-from pycluster.supervisor.settings.port_entries import names_at_port
-from pycluster.supervisor.state.collector import query_nodes
-from pycluster.supervisor.state.node_info import NodeInfo
-from pycluster.supervisor.state.sample import local_nodes
+from pycluster.supervisor.monitoring.collector import query_nodes
+from pycluster.supervisor.monitoring.connections.exchange import Query
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.monitoring.report.limits import describe_ports
+from pycluster.supervisor.monitoring.sample import local_nodes
 from pycluster.supervisor.wording import format_mib
 
 FILE_EXPANSION_MAX = 100

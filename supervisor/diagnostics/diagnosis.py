@@ -12,27 +12,34 @@ import attrs
 from pycluster.cluster.messages.findings import Finding, Remedy, format_findings
 from pycluster.cluster.view import ClusterView, NodeRecord
 from pycluster.runtime.reporting.escaping import escape_line
-from pycluster.supervisor.connections.exchange import Query
-from pycluster.supervisor.diagnostics.cluster_checks import check_indexes, check_shards
-from pycluster.supervisor.diagnostics.context import CheckContext
-from pycluster.supervisor.diagnostics.duty_checks import check_backups, check_duties, check_followers
-from pycluster.supervisor.diagnostics.file_checks import check_files, read_cluster_files
-from pycluster.supervisor.diagnostics.host_checks import check_hosts, check_membership
-from pycluster.supervisor.diagnostics.process_checks import check_exits, check_processes, check_supervisor
-from pycluster.supervisor.diagnostics.proxy_checks import check_proxy_ports
-from pycluster.supervisor.diagnostics.remedies import CommandFormatter
-from pycluster.supervisor.diagnostics.replication_checks import check_replication
-from pycluster.supervisor.diagnostics.resource_checks import check_disk_and_certificate, check_resources
-from pycluster.supervisor.diagnostics.setting_checks import check_settings_lag
+from pycluster.supervisor.configuration.cgroups import usable_cores_count
+from pycluster.supervisor.diagnostics.checks.cluster_checks import check_indexes, check_shards
+from pycluster.supervisor.diagnostics.checks.context import CheckContext
+from pycluster.supervisor.diagnostics.checks.duty_checks import check_backups, check_duties, check_followers
+from pycluster.supervisor.diagnostics.checks.file_checks import check_files, read_cluster_files
+from pycluster.supervisor.diagnostics.checks.host_checks import check_hosts, check_membership
+from pycluster.supervisor.diagnostics.checks.process_checks import (
+    check_exits,
+    check_processes,
+    check_supervisor,
+)
+from pycluster.supervisor.diagnostics.checks.proxy_checks import check_proxy_ports
+from pycluster.supervisor.diagnostics.checks.remedies import CommandFormatter
+from pycluster.supervisor.diagnostics.checks.replication_checks import check_replication
+from pycluster.supervisor.diagnostics.checks.resource_checks import (
+    check_disk_and_certificate,
+    check_resources,
+)
+from pycluster.supervisor.diagnostics.checks.setting_checks import check_settings_lag
+from pycluster.supervisor.duties.follower_lag import followed_databases
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.following.lag import followed_databases
-from pycluster.supervisor.report.report import ClusterReport
-from pycluster.supervisor.settings.cgroups import usable_cores_count
-from pycluster.supervisor.state.collector import query_nodes
-from pycluster.supervisor.state.host import HostState
-from pycluster.supervisor.state.node_info import NodeInfo
-from pycluster.supervisor.state.queries import HEALTH_QUERY
-from pycluster.supervisor.state.sample import locate_node
+from pycluster.supervisor.monitoring.collector import query_nodes
+from pycluster.supervisor.monitoring.connections.exchange import Query
+from pycluster.supervisor.monitoring.host import HostState
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.monitoring.queries import HEALTH_QUERY
+from pycluster.supervisor.monitoring.report.report import ClusterReport
+from pycluster.supervisor.monitoring.sample import locate_node
 
 _CAUSES_FIRST = (
     *("state", "disk", "slow-disk", "secret", "certificate", "second-cluster", "replaced", "supervisor"),

@@ -17,7 +17,6 @@ from pycluster.shared_state.history import (
 )
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME, parse_hangs, parse_restarts
-from pycluster.supervisor.backups.schedule import Failure, Schedule
 from pycluster.supervisor.diagnostics.events import (
     ClusterEvent,
     events_between,
@@ -29,6 +28,7 @@ from pycluster.supervisor.diagnostics.events import (
 from pycluster.supervisor.diagnostics.history import query_other_hosts
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.duties.backup_schedule import Failure, Schedule
 from pycluster.supervisor.errors import InputError, SupervisorError
 
 TAIL_BYTES_MAX = 64 * 1024

@@ -13,7 +13,7 @@ from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.diagnostics.hosts import lease_problem, recover_subcommand
 from pycluster.supervisor.hints import program_name
-from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.wording import join_truncated
 
 HOSTS_SHOWN_MAX = 5

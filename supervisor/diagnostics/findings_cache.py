@@ -9,7 +9,7 @@ from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.supervisor.diagnostics.diagnosis import diagnose
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.monitoring.host import HostState
 
 log = logging.getLogger(__name__)
 

@@ -20,12 +20,12 @@ from pycluster.shared_state.history import (
     read_history,
 )
 from pycluster.shared_state.legacy_history import read_side_files, without_legacy_noise
-from pycluster.supervisor.connections.bus_watchdog import query_hosts
 from pycluster.supervisor.directory.adoption import running_bus
 from pycluster.supervisor.directory.bus_state import load_persistent_state, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.monitoring.connections.bus_watchdog import query_hosts
+from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.wording import pluralize
 
 HISTORY_BYTES_MAX = 1024 * 1024

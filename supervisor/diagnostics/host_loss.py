@@ -10,10 +10,10 @@ from pycluster.cluster.map.replacement import replaced_hosts
 from pycluster.cluster.slots import compress_to_ranges
 from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
-from pycluster.supervisor.connections.probe import Target, execute
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.monitoring.connections.probe import Target, execute
 
 QUERY_TIMEOUT_S = 10.0
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, spec_fields_from_settings
 from pycluster.node.leftover_files import loadable_files
 from pycluster.runtime.bind import is_loopback
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state, multi_host_state
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import save_points_hint
@@ -16,7 +16,7 @@ from pycluster.supervisor.wording import pluralize
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import ClusterMap
-    from pycluster.supervisor.state.host import HostState
+    from pycluster.supervisor.monitoring.host import HostState
 
 REMOVED_PROBLEM = "has been removed from the cluster and serves no data"
 REMOVED_REMEDY = "stop it with `down` if it is running, and delete its directory; it can then join again"

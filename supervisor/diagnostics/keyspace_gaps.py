@@ -6,8 +6,8 @@ from typing import Protocol, Self
 import attrs
 
 from pycluster.cluster.slots import SlotRange, normalize_ranges
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.wording import join_with_and
 
 

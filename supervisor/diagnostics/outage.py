@@ -17,10 +17,17 @@ from pycluster.supervisor.diagnostics.hosts import (
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
 from pycluster.supervisor.hints import program_name
-from pycluster.supervisor.report.report import CUT_OFF, REMOVED, SERVING, UNKNOWN, ClusterReport, NodeReport
+from pycluster.supervisor.monitoring.report.report import (
+    CUT_OFF,
+    REMOVED,
+    SERVING,
+    UNKNOWN,
+    ClusterReport,
+    NodeReport,
+)
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.state.host import HostState
+    from pycluster.supervisor.monitoring.host import HostState
 
 RENEWAL_GRACE_MS = 2_000
 """How long after its expiry a lease may still be renewed, as it is after a stall or a restart of the bus."""

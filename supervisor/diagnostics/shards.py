@@ -8,9 +8,9 @@ import hiredis
 
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import NodeId, ShardId
-from pycluster.supervisor.connections.probe import Target, execute, reply_to_dict
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.wording import join_truncated
 
 REPLY_TIMEOUT_S = 10.0

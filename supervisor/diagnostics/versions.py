@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.bus_state import state_file_problem
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
@@ -16,7 +16,7 @@ from pycluster.supervisor.hints import down_warning, format_command
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
-    from pycluster.supervisor.state.host import HostState
+    from pycluster.supervisor.monitoring.host import HostState
 
 SUPERVISOR, BUS = "supervisor", "bus"
 PREVIOUS_RELEASE = (0, 6)
@@ -95,7 +95,7 @@ def check_host_versions(versions: Mapping[str, str]) -> None:
 
 def check_port_purposes_supported(directory: ClusterDirectory, config: ClusterConfig) -> None:
     """Raise `InputError` if a running process or another host is too old for Redis ports and cache ports."""
-    from pycluster.supervisor.state.host import HostState
+    from pycluster.supervisor.monitoring.host import HostState
 
     versions = known_versions(HostState(directory, config))
     # A starting process has not recorded its version yet.

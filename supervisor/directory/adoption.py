@@ -12,7 +12,7 @@ import attrs
 from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.zones import zone_of
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
 from pycluster.supervisor.directory.records import lock_holder as lock_holder

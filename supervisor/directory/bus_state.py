@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError, file_error
 from pycluster.supervisor.hints import format_command

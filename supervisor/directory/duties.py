@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.supervisor.directory.facts import Facts, committed_facts
+from pycluster.supervisor.configuration.facts import Facts, committed_facts
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import program_name
 

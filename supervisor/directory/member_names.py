@@ -1,7 +1,7 @@
 """Display names of nodes: the port for local nodes, and `HOST:PORT` for remote ones."""
 
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 
 

@@ -4,11 +4,9 @@ import math
 from collections.abc import Mapping
 
 from pycluster.node.settings.layers import Resolved, Source, resolve_node
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.facts import CACHE_POLICY, is_redis_shard, received_facts
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.memory import (
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.facts import CACHE_POLICY, is_redis_shard, received_facts
+from pycluster.supervisor.configuration.memory import (
     NOEVICTION,
     POLICY_SETTING,
     SHARE_BYTES_MIN,
@@ -17,8 +15,10 @@ from pycluster.supervisor.settings.memory import (
     parse_size,
     safe_cache_bytes,
 )
-from pycluster.supervisor.settings.port_entries import port_entries
-from pycluster.supervisor.settings.resolver import resolve_shard
+from pycluster.supervisor.configuration.port_entries import port_entries
+from pycluster.supervisor.configuration.resolver import resolve_shard
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError
 
 _MIB = 1 << 20
 

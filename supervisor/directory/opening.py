@@ -8,7 +8,7 @@ from pycluster.supervisor.hints import format_command
 
 # Imported only for types: commands without a cluster, such as `node`, do not load its modules.
 if TYPE_CHECKING:
-    from pycluster.supervisor.directory.cluster_config import ClusterConfig
+    from pycluster.supervisor.configuration.cluster_config import ClusterConfig
     from pycluster.supervisor.directory.layout import ClusterDirectory
 
 

@@ -1,7 +1,7 @@
 """Generates a host's certificate before its processes start. The bus renews it afterwards."""
 
 from pycluster.runtime import clock
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import file_error
 

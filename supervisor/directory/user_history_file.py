@@ -8,10 +8,10 @@ import json
 import attrs
 
 from pycluster.runtime.files import replace_file
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.user_history import UserHistory, declarations
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, file_error
-from pycluster.supervisor.settings.user_history import UserHistory, declarations
 
 
 def load_user_history(directory: ClusterDirectory, config: ClusterConfig) -> UserHistory:

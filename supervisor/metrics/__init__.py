@@ -1,1 +1,1 @@
-"""The metrics process, which serves `/metrics` for all nodes of a host in Prometheus format."""
+"""Measurements over time, for `top` and `usage`, and the process that serves `/metrics` and the console."""

@@ -15,10 +15,10 @@ from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.exposition import Series
-from pycluster.supervisor.report.report import unavailable_shards
-from pycluster.supervisor.state.host import HostState
-from pycluster.supervisor.state.node_info import NodeInfo
-from pycluster.supervisor.state.sample import Sample
+from pycluster.supervisor.monitoring.host import HostState
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.monitoring.report.report import unavailable_shards
+from pycluster.supervisor.monitoring.sample import Sample
 
 FAILOVER_REASONS = ("exited", "handed over", "hung", "not heard", "stopped", "unreachable")
 """The reasons for a failover. Each counter is exported from 0, because Prometheus sees no increase in a

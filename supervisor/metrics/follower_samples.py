@@ -4,13 +4,13 @@ from collections.abc import Iterable
 
 import trio
 
-from pycluster.supervisor.following.lag import UNKNOWN, FollowedDatabase, followed_databases
-from pycluster.supervisor.following.reports import EXISTS_QUERY, report_holders
+from pycluster.supervisor.duties.follower_lag import UNKNOWN, FollowedDatabase, followed_databases
+from pycluster.supervisor.duties.follower_reports import EXISTS_QUERY, report_holders
 from pycluster.supervisor.metrics.exposition import Series
-from pycluster.supervisor.state.collector import Collector
-from pycluster.supervisor.state.host import HostState
-from pycluster.supervisor.state.node_info import NodeInfo
-from pycluster.supervisor.state.sample import Sample
+from pycluster.supervisor.monitoring.collector import Collector
+from pycluster.supervisor.monitoring.host import HostState
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.monitoring.sample import Sample
 
 
 async def collect_databases(

@@ -9,8 +9,8 @@ from pycluster.runtime.parsing.backfills import parse_backfills
 from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
 from pycluster.supervisor.metrics.exposition import Series, escape, is_number
-from pycluster.supervisor.state.node_info import Histogram, NodeInfo
-from pycluster.supervisor.state.node_problems import parse_pairs
+from pycluster.supervisor.monitoring.node_info import Histogram, NodeInfo
+from pycluster.supervisor.monitoring.node_problems import parse_pairs
 
 COMMANDS_MAX = 150
 """Limit on the commands exported per node; the most frequently called ones are kept."""

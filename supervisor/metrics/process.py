@@ -19,13 +19,12 @@ from pycluster.runtime.limited_log import LimitedLog
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.sockets.trio_listeners import listen_at
-from pycluster.supervisor.console.monitor import ClusterMonitor
-from pycluster.supervisor.console.site import ConsoleSite
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.diagnostics.checks.host_checks import check_addresses
 from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
-from pycluster.supervisor.diagnostics.host_checks import check_addresses
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.metrics.basic_auth import AuthResult, BasicAuth
 from pycluster.supervisor.metrics.certificate import CertificateExpiry
 from pycluster.supervisor.metrics.cluster_samples import (
     FailoverCounters,
@@ -33,17 +32,18 @@ from pycluster.supervisor.metrics.cluster_samples import (
     add_host_metrics,
     instance_label,
 )
+from pycluster.supervisor.metrics.console.monitor import ClusterMonitor
+from pycluster.supervisor.metrics.console.site import ConsoleSite
 from pycluster.supervisor.metrics.exposition import CONTENT_TYPE, MetricsPage
 from pycluster.supervisor.metrics.follower_samples import add_follower_metrics, collect_databases
+from pycluster.supervisor.metrics.http_server import Request, Response
+from pycluster.supervisor.metrics.listener import HttpListener
 from pycluster.supervisor.metrics.node_samples import add_node_metrics
 from pycluster.supervisor.metrics.proxy_samples import add_proxy_metrics
 from pycluster.supervisor.metrics.readiness import Readiness
-from pycluster.supervisor.state.collector import Collector
-from pycluster.supervisor.state.host import HostState
-from pycluster.supervisor.state.queries import METRICS_QUERY
-from pycluster.supervisor.web.basic_auth import AuthResult, BasicAuth
-from pycluster.supervisor.web.http_server import Request, Response
-from pycluster.supervisor.web.listener import HttpListener
+from pycluster.supervisor.monitoring.collector import Collector
+from pycluster.supervisor.monitoring.host import HostState
+from pycluster.supervisor.monitoring.queries import METRICS_QUERY
 
 log = logging.getLogger(__name__)
 

@@ -2,8 +2,8 @@
 
 from pycluster.supervisor.metrics.cluster_samples import instance_label
 from pycluster.supervisor.metrics.exposition import MetricsPage
-from pycluster.supervisor.state.node_info import NodeInfo
-from pycluster.supervisor.state.sample import Sample
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.monitoring.sample import Sample
 
 GAUGES = {
     "connected_clients": "Number of clients connected to the proxy port",

@@ -18,7 +18,7 @@ from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.errors import file_error
-from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.monitoring.host import HostState
 
 CACHE_TTL_MS = 200
 """How long a result is cached. The endpoint is unauthenticated, so this limits the load on the bus."""

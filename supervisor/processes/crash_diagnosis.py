@@ -3,9 +3,9 @@
 import signal
 from pathlib import Path
 
+from pycluster.supervisor.configuration.cgroups import oom_kill_count
 from pycluster.supervisor.processes.log_tail import last_log_message
 from pycluster.supervisor.processes.process import describe_exit_status
-from pycluster.supervisor.settings.cgroups import oom_kill_count
 
 CRASH_LOOP_THRESHOLD = 3
 """This many consecutive crashes without a stable period count as a crash loop."""

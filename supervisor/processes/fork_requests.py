@@ -6,8 +6,8 @@ from typing import Any
 from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.runtime.zones import zone_of
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.processes.cpu_affinity import candidate_cores, core_claims_are_shared

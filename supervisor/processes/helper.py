@@ -13,8 +13,8 @@ from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.backoff import Backoff

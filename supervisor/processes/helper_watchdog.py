@@ -9,7 +9,11 @@ import trio
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.polling import next_tick_s
-from pycluster.supervisor.connections.hang_detection import CHECK_INTERVAL_MS, HangDetector, HealthChecker
+from pycluster.supervisor.monitoring.connections.hang_detection import (
+    CHECK_INTERVAL_MS,
+    HangDetector,
+    HealthChecker,
+)
 
 log = logging.getLogger(__name__)
 

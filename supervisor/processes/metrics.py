@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.hints import BIND_DEFAULT
 from pycluster.supervisor.processes.forker import Forker

@@ -16,7 +16,7 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.sockets.client_sockets import listen_unix, port_of, set_socket_permissions
 from pycluster.runtime.sockets.listeners import open_listeners
 from pycluster.runtime.sockets.shared_sockets import UnresponsiveHolderError, fetch_sockets
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.errors import InputError, port_error

@@ -23,17 +23,17 @@ from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.member_login import secrets_of
-from pycluster.supervisor.connections.hang_detection import CHECK_INTERVAL_MS
-from pycluster.supervisor.connections.proxy_control import configure_proxy, is_proxy_hung
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cgroups import usable_cores_count
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.directory.records import lock_holder, read_record
 from pycluster.supervisor.errors import NoAnswerError, StartError
+from pycluster.supervisor.monitoring.connections.hang_detection import CHECK_INTERVAL_MS
+from pycluster.supervisor.monitoring.connections.proxy_control import configure_proxy, is_proxy_hung
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
-from pycluster.supervisor.settings.cgroups import usable_cores_count
 
 log = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ import trio
 import pycluster.node
 from pycluster.bus.plain.relay import CONTROL_SOCKET_NAME
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.processes.forker import Forker

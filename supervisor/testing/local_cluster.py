@@ -15,13 +15,13 @@ from typing import Literal, Self
 
 import anyio.to_thread
 
-from pycluster.supervisor.connections import control
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.hints import plain_port_url, url_host
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.report.report import ClusterReport, NodeReport
 from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.report.report import ClusterReport, NodeReport
 from pycluster.supervisor.testing.port_retries import PortRetries
 
 # Longer than the supervisor's own startup timeout for any number of nodes, so that the supervisor's error is
@@ -368,7 +368,7 @@ def _port_args(option: str, port: int | None, suffix: str = "") -> tuple[str, ..
 
 
 def _stop_cluster_processes(directory: ClusterDirectory) -> None:
-    from pycluster.supervisor.shutdown.host import stop_cluster
+    from pycluster.supervisor.processes.shutdown.host import stop_cluster
 
     config = directory.load_config()
     if config is not None:

@@ -11,8 +11,8 @@ from types import TracebackType
 from typing import Self
 from urllib.parse import quote
 
-from pycluster.supervisor.connections.exchange import pack_command
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
+from pycluster.supervisor.monitoring.connections.exchange import pack_command
 from pycluster.supervisor.processes.lifeline import start_with_lifeline
 from pycluster.supervisor.testing.port_retries import PortRetries
 

@@ -11,7 +11,7 @@ from support.command_line import CommandLine
 from support.forked_clusters import fork_with_lifeline
 from support.tiers import RUN_ALL
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.testing import local_cluster
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 

@@ -14,7 +14,7 @@ from support.waiting import wait_until
 
 from pycluster.client import Cluster
 from pycluster.cluster.slots import SlotRange
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 pytestmark = pytest.mark.extended("the unit tests check which remedy each fault gets")
 

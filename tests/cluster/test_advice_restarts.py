@@ -14,8 +14,8 @@ from support.programs import require_program
 from support.waiting import wait_until
 
 from pycluster.node.proxy.spec import CONTROL_SOCKET_NAME
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.processes.process import kill_all
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 pytestmark = pytest.mark.extended("the sampled runbooks run the same commands for other faults")
 

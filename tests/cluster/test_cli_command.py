@@ -18,8 +18,8 @@ from pycluster.cli.shell.input import split_line
 from pycluster.cli.shell.output import decode_text_reply, format_readable
 from pycluster.cli.shell.session import Session
 from pycluster.client import Cluster, ClusterError, DeadlineExceededError
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 PASSWORD = "s3cret"
 

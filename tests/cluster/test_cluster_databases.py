@@ -20,7 +20,7 @@ from support.waiting import wait_until
 
 from pycluster.client import Cluster
 from pycluster.client.errors import NoNodeReachableError
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 DATABASES = (0, 1, 15)

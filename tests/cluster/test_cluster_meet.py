@@ -17,7 +17,7 @@ from support.tiers import RUN_ALL
 from support.waiting import wait_until
 
 from pycluster.runtime.member_login import INTERNAL_USER
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 PASSWORD = "a password"
 

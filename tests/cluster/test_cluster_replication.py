@@ -14,8 +14,8 @@ from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 KEYS = [f"key:{number}" for number in range(300)]

@@ -17,7 +17,7 @@ from support.privileges import can_raise_hard_limits
 from support.retries import NO_RETRY
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 Up = Callable[..., int]
 MIB = 2**20

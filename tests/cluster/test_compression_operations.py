@@ -18,7 +18,7 @@ from support.processes import running
 from support.server_program import COMMAND, EXIT_TIMEOUT_S, running_server
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 SETTING = "value-compression"
 LIMIT = "16mb"

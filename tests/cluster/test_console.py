@@ -17,9 +17,9 @@ from support.waiting import wait_until
 
 from pycluster.shared_state.history import read_last_lines
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME, SPARED, parse_hangs
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 HTML_KEY = "<img src=x onerror=alert(1)>"
 

@@ -10,7 +10,7 @@ from support.forked_commands import ForkedCommand
 from support.ports import free_port
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 MIB = 1 << 20
 PROMPT = "Continue? [y/N]"

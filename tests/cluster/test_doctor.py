@@ -17,10 +17,10 @@ from support.waiting import wait_until
 
 from pycluster.cluster.messages.findings import Finding
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
-from pycluster.supervisor.diagnostics.checks import run_checks
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.diagnostics.doctor import run_checks
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 
 def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(

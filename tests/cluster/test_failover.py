@@ -22,12 +22,12 @@ from pycluster.cluster.history.record import FailoverRecord
 from pycluster.shared_state.history import HISTORY_FILE_NAME, read_history
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import saved_map_version
-from pycluster.supervisor.connections.bus_watchdog import query_bus_status
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.monitoring.connections.bus_watchdog import query_bus_status
+from pycluster.supervisor.monitoring.report.report import ClusterReport, NodeReport
 from pycluster.supervisor.processes.process import kill_all
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.report.report import ClusterReport, NodeReport
 
 Up = Callable[..., int]
 

@@ -7,7 +7,7 @@ from support.cluster_state import suspended_cluster
 from support.command_line import CommandLine, pycluster
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 
 def test_sockets_and_data_are_inaccessible_to_other_users(command_line: CommandLine) -> None:

@@ -7,7 +7,7 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 
 @pytest.fixture(scope="module")

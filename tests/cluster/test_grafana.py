@@ -16,7 +16,7 @@ import yaml
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 FOLDER = Path(__file__).parents[2] / "deploy" / "grafana"
 RULES = FOLDER / "alerts.yml"

@@ -13,12 +13,12 @@ from support.processes import running
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor import LocalCluster
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.processes.process import wait_for_exit
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.provisioning.up_options import UpOptions
 
 pytest_plugins = ["pytester"]
 
@@ -120,7 +120,7 @@ def test_fixtures_share_one_cluster_of_the_configured_size(pytester: pytest.Pyte
     # Keep the subprocess away from the ports that other workers have chosen but not bound yet.
     first = find_free_port_range(16)
     pytester.makeconftest(
-        "from pycluster.supervisor.provisioning import ports\n"
+        "from pycluster.supervisor.changes.checks import ports\n"
         f"ports.AUTO_PORT_RANGE = range({first}, {first + 16})"
     )
     pytester.makepyfile(

@@ -14,7 +14,7 @@ from packages.memcached_server import MemcachedCluster
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.wording import pluralize
 
 

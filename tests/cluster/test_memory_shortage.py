@@ -18,7 +18,7 @@ from support.slow_client import start_request
 from support.value_sizes import changing_size
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 READERS_COUNT = 6
 REQUEST = encode([b"MGET", *[b"report"] * 2_000])

@@ -21,8 +21,8 @@ from support.command_line import CommandLine
 from support.next_version import make_next_version
 from support.waiting import attempts_until_timeout, wait_until
 
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 EXPORTER_SERIES = Path(__file__).parents[1] / "data" / "redis_exporter.txt"
 """The series, with label names, that redis_exporter 1.99 exports for Valkey 9.1 in cluster mode."""

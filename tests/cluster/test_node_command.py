@@ -17,7 +17,7 @@ from support.server_program import COMMAND
 from support.waiting import wait_until
 
 from pycluster.node.spec import STATUS_UNSAVED
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from support.command_line import CommandLine, pycluster
 from support.processes import running
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 CONTAINER = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
 

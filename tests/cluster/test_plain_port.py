@@ -22,7 +22,7 @@ from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, attempts_until_timeout, wait_until
 
 from pycluster.bus.plain.loading_responder import GRACE_PERIOD_S, LOADING_REPLY
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 

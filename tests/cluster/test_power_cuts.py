@@ -13,7 +13,7 @@ from support.cluster_state import suspended_cluster
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 KEYS = 100
 DATA = {f"{{b}}{number}": "v" for number in range(KEYS)}

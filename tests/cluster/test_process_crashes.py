@@ -13,8 +13,8 @@ from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.processes.process import wait_for_exit
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 

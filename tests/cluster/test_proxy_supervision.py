@@ -21,11 +21,11 @@ from support.waiting import wait_until
 
 from pycluster.node.proxy.spec import default_workers
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections.proxy_control import is_proxy_hung
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.configuration.cgroups import usable_cores_count
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.monitoring.connections.proxy_control import is_proxy_hung
 from pycluster.supervisor.processes.process import kill_all
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.settings.cgroups import usable_cores_count
 
 TIMEOUT_S = 60
 NO_WATCHDOG = ("--cluster-node-timeout", "240000")

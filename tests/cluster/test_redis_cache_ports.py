@@ -7,7 +7,7 @@ import pytest
 import redis
 from support.command_line import CommandLine
 
-from pycluster.supervisor.provisioning.ports import bind_errno, find_free_port_range
+from pycluster.supervisor.changes.checks.ports import bind_errno, find_free_port_range
 from pycluster.supervisor.testing.local_server import LocalServer
 
 TIMEOUT = "timeout=60"

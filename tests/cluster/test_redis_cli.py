@@ -19,7 +19,7 @@ from support.tiers import LOAD_PAUSE_S
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 KEYS = 2_000
 

@@ -9,7 +9,7 @@ from support.ports import free_port
 from support.slow_client import LARGE_POP_REPLY, LARGE_VALUE, read_while_sending, start_request
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 HOST = "127.0.0.1"
 

@@ -13,11 +13,11 @@ import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 
+from pycluster.supervisor.changes import ownership
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.startup import ownership
-from pycluster.supervisor.startup.ownership import StartNeeds, switch_to_owner
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 

@@ -20,7 +20,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster
 from pycluster.cluster.slots import SLOT_COUNT, key_slot
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 Up = Callable[..., int]
 

@@ -13,10 +13,10 @@ from support.waiting import wait_until
 
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.records import read_record
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.provisioning.up_options import UpOptions
 
 Up = Callable[..., int]
 

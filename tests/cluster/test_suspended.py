@@ -12,10 +12,10 @@ from support.command_line import CommandLine
 from support.processes import running
 from support.waiting import attempts_until_timeout
 
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.report.report import SILENT
-from pycluster.supervisor.shutdown.host import stop_cluster
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.report.report import SILENT
+from pycluster.supervisor.processes.shutdown.host import stop_cluster
 
 Up = Callable[..., int]
 

@@ -14,9 +14,9 @@ import pytest
 from support.command_line import COMMAND_TIMEOUT_S, pycluster
 from support.waiting import wait_until
 
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.provisioning.up_options import UpOptions
 
 HEADLINE = b" is down "
 MAIN_SCREEN, VISIBLE_CURSOR = b"\x1b[?1049l", b"\x1b[?25h"

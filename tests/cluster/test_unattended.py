@@ -16,8 +16,8 @@ from support.processes import running
 from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections import control
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.monitoring.connections import control
 
 Up = Callable[..., int]
 

@@ -11,7 +11,7 @@ from support.command_line import CommandLine
 from support.forked_commands import run_command
 from support.waiting import attempts_until_timeout, wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 HOSTILE = "\x1b]0;title\x07\x9b2J\u202e[/x]"
 ESCAPED = r"\x1b]0;title\x07\u009b2J\u202e[/x]"

@@ -13,12 +13,12 @@ from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.processes import running
 from support.waiting import attempts_until_timeout, wait_until
 
-from pycluster.supervisor.connections import control
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.rolling_restart.reexec import ReexecCommand
-from pycluster.supervisor.rolling_restart.replacement import replace_supervisor
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.runner.rolling_restart.reexec import ReexecCommand
+from pycluster.supervisor.runner.rolling_restart.replacement import replace_supervisor
 
 Up = Callable[..., int]
 

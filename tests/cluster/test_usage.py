@@ -24,11 +24,11 @@ from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.bench.browser import launch_browser
 from pycluster.client import Cluster
-from pycluster.supervisor.connections.bus_watchdog import query_bus_status
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.usage.node_sampler import NodeSample, NodeSampler
-from pycluster.supervisor.usage.port_sampler import Budget
-from pycluster.supervisor.usage.report import PortUsage, collect_usage
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.metrics.usage.node_sampler import NodeSample, NodeSampler
+from pycluster.supervisor.metrics.usage.port_sampler import Budget
+from pycluster.supervisor.metrics.usage.report import PortUsage, collect_usage
+from pycluster.supervisor.monitoring.connections.bus_watchdog import query_bus_status
 
 TOLERANCE = 0.03
 UNHURRIED = ("--time", "100")

@@ -12,7 +12,7 @@ from support.command_line import CommandLine
 from support.retries import NO_RETRY
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 Up = Callable[..., int]
 

@@ -16,7 +16,7 @@ from support.waiting import POLL_INTERVAL_S_MAX, WAIT_TIMEOUT_S
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.monitoring.host import HostState
 
 METRICS_PORT = 9121
 Findings = list[dict[str, str]]

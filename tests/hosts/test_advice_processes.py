@@ -15,8 +15,8 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.sockets.client_sockets import socket_path
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME
-from pycluster.supervisor.backups.schedule import SCHEDULE_FILE_NAME
-from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.duties.backup_schedule import SCHEDULE_FILE_NAME
+from pycluster.supervisor.monitoring.host import HostState
 
 
 def _processes(host: Host) -> dict[str, ProcessIdentity]:

@@ -6,8 +6,8 @@ from contextlib import closing
 from hosts.machines import Host, connect, wait_for_placement, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
-from pycluster.supervisor.backups.schedule import Schedule
 from pycluster.supervisor.directory.node_settings import eviction_policy
+from pycluster.supervisor.duties.backup_schedule import Schedule
 
 NODE = ("--nodes", "1", "--replicas", "0")
 

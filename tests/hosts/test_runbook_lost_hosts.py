@@ -11,8 +11,8 @@ from support.waiting import wait_until
 
 from pycluster.cluster.map.lost_hosts import lost_shards
 from pycluster.cluster.slots import key_slot, to_bitset
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.monitoring.connections import control
 
 PLAIN_PORT = 6381
 LIBRARY = "#!lua name=library\nredis.register_function('answer', function() return 42 end)"

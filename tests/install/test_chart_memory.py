@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from support.chart import CHART
 
-from pycluster.supervisor.settings.memory import recommended_budget_bytes
+from pycluster.supervisor.configuration.memory import recommended_budget_bytes
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ import pytest
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 # A command takes minutes if cargo has anything left to compile.
@@ -131,7 +131,7 @@ def test_wheel_contains_only_the_packages(wheel: Path) -> None:
         "pycluster/client/protocol/accelerator/_native.abi3.so",
         "pycluster/node/_engine.abi3.so",
         "pycluster/node/pycluster-relay",
-        "pycluster/supervisor/console/page.html",
+        "pycluster/supervisor/metrics/console/page.html",
     }
     assert {"pycluster/__main__.py", "pycluster/py.typed", *others} < set(names)
     suffixes = {Path(name).suffix for name in names if "dist-info" not in name and name not in others}

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from proxy.clusters import HOST, ProxiedCluster, proxied_cluster
 from support.waiting import WAIT_TIMEOUT_S
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 REFUSED_COMMANDS = [
     "RENAME a b",

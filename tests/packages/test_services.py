@@ -13,7 +13,7 @@ from starlette.testclient import TestClient
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, ClusterError
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 NODES = 4

@@ -20,9 +20,9 @@ from support.command_line import CommandLine
 from pycluster.chaos.workload import client_factory
 from pycluster.cluster.slots import key_slot
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import wait_for_exit
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 TIMEOUT_S = 60
 SPARE_PORTS = 6

@@ -18,7 +18,7 @@ from pycluster.cdc.dsn import Dsn
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.cli.commands import follow
 from pycluster.client.patterns.freshness import subscription
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 PASSWORD = "s3cret"
 

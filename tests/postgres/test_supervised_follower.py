@@ -21,8 +21,8 @@ from support.waiting import wait_until
 
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory.records import lock_holder
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 PASSWORD = "s3cret-of-postgres"
 

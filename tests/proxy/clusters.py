@@ -18,9 +18,9 @@ from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import key_slot
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory.bus_state import load_cluster_map
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 HOST = "127.0.0.1"

@@ -21,9 +21,9 @@ from support.privileges import can_raise_hard_limits
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.runtime.sockets.client_sockets import socket_path
-from pycluster.supervisor.connections.probe import Target, execute
-from pycluster.supervisor.connections.proxy_control import query_proxy_stats
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.monitoring.connections.probe import Target, execute
+from pycluster.supervisor.monitoring.connections.proxy_control import query_proxy_stats
 
 pytestmark = pytest.mark.skipif(can_raise_hard_limits(), reason="the processes would raise their limits")
 

@@ -15,7 +15,7 @@ from proxy.comparison import commands
 from support.certificates import Authority
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 JOBS = 20_000
 

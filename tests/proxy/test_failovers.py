@@ -14,7 +14,7 @@ from support.tiers import RUN_ALL
 from support.waiting import WAIT_TIMEOUT_S, attempts_until_timeout, wait_until
 
 from pycluster.client import key_slot
-from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.monitoring.report.report import NodeReport
 
 Fault = Callable[[ProxiedCluster, str], None]
 """Takes the slot of a key away from its current primary."""

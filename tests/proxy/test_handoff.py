@@ -25,9 +25,9 @@ from pycluster.node.proxy.takeover import SUCCESSOR_RECORD_NAME
 from pycluster.runtime.frames import encode_frame
 from pycluster.runtime.sockets.client_sockets import socket_directory
 from pycluster.runtime.sockets.shared_sockets import DESCRIPTORS_MAX
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.processes.proxy import HANDOFF_FIELD
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 LARGE_VALUE = bytes(range(256)) * 2_000
 UNREAD_VALUE = bytes(range(256)) * 40_000

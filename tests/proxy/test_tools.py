@@ -14,7 +14,7 @@ from support.programs import require_program
 from support.real_server import server
 
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.report.report import SILENT
+from pycluster.supervisor.monitoring.report.report import SILENT
 from pycluster.transfer.backup.target_state import fetch_target_state
 from pycluster.transfer.endpoints import connect_endpoint
 

@@ -9,7 +9,7 @@ from replication.servers import StartPeer, wait_in_sync
 from support.waiting import wait_until
 
 from pycluster.node._engine import check_aof, rdb_position
-from pycluster.supervisor.state.node_problems import find_problems
+from pycluster.supervisor.monitoring.node_problems import find_problems
 
 MANIFEST = "appendonlydir/appendonly.aof.manifest"
 

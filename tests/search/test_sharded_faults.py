@@ -23,8 +23,8 @@ from search.sharded import (
 from support.waiting import wait_until
 
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.report.report import NodeReport
-from pycluster.supervisor.state.backfills import query_backfills, wait_for_backfills
+from pycluster.supervisor.monitoring.backfills import query_backfills, wait_for_backfills
+from pycluster.supervisor.monitoring.report.report import NodeReport
 
 FIRST_SLOT_KEY = "3560"
 """A key in slot 0, whose primary coordinates the proxy's searches and applies all index changes."""

@@ -15,7 +15,7 @@ from support.server_program import COMMAND, EXIT_TIMEOUT_S, READY, executable, r
 from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 pytest_plugins = ["pytester"]
 

@@ -7,7 +7,7 @@ from sketches.transcripts import check, send
 from support.single_node import single_node_cluster
 from support.waiting import wait_until
 
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 WRONG_TYPE = "-WRONGTYPE Operation against a key holding the wrong kind of value"
 

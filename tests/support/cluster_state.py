@@ -8,11 +8,11 @@ from pathlib import Path
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.report.report import SILENT, ClusterReport
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.report.report import SILENT, ClusterReport
 
 
 def complete_report(path: Path) -> ClusterReport:

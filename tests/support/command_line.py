@@ -15,11 +15,11 @@ from support.forked_commands import run_command
 from support.waiting import attempts_until_timeout
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.monitoring.report.report import SILENT
 from pycluster.supervisor.processes.process import wait_for_exit
-from pycluster.supervisor.report.report import SILENT
 
 # Longer than any command's own timeout.
 COMMAND_TIMEOUT_S = 150

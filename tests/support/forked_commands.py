@@ -24,12 +24,12 @@ from pycluster.supervisor.nursery import PRELOADED_MODULES
 # The fork server preloads all command modules, and these modules that commands import lazily or that
 # a cluster's own fork server preloads.
 LAZY_IMPORTS = (
-    "pycluster.supervisor.supervision.run",
-    "pycluster.supervisor.supervision.display",
+    "pycluster.supervisor.runner.run",
+    "pycluster.supervisor.runner.display",
     "pycluster.node.standalone.main",
     "pycluster.node.member.preparation",
     "pycluster.cli.shell.session",
-    "pycluster.supervisor.provisioning.cluster_wide_change",
+    "pycluster.supervisor.changes.cluster_wide_change",
     "pycluster.transfer.backup.restore_run",
     "pycluster.transfer.backup.writer",
     "pycluster.transfer.run",

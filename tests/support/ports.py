@@ -2,7 +2,7 @@
 
 import os
 
-from pycluster.supervisor.provisioning import ports
+from pycluster.supervisor.changes.checks import ports
 
 WORKER_PORT_RANGE = range(10_000, 20_000)
 """Below the product's own range, from which the programs that tests start choose their ports."""

@@ -21,10 +21,10 @@ from upgrade.programs import VenvCommandLine, builds_of_nodes
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.workload import client_factory
-from pycluster.supervisor.backups.schedule import Schedule
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory.node_settings import eviction_policy
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.duties.backup_schedule import Schedule
 
 NODES, REPLICAS = 4, 1
 PASSWORD = "a password"

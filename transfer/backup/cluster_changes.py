@@ -6,17 +6,17 @@ from pathlib import Path
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
-from pycluster.supervisor.connections import control
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.provisioning.cluster_wide_change import change_cluster_settings
-from pycluster.supervisor.provisioning.eviction_policies import (
+from pycluster.supervisor.changes.checks.eviction_policies import (
     check_no_new_eviction,
 )
-from pycluster.supervisor.provisioning.settings_validation import check_nodes
-from pycluster.supervisor.settings.user_rules import apply_user_rules
-from pycluster.supervisor.startup.checks import check_running_nodes, plan_change
-from pycluster.supervisor.startup.claim import claim_directory
+from pycluster.supervisor.changes.checks.settings_validation import check_nodes
+from pycluster.supervisor.changes.checks.up_checks import check_running_nodes, plan_change
+from pycluster.supervisor.changes.claim import claim_directory
+from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.monitoring.connections import control
 from pycluster.transfer.backup.saved_settings import Settings
 
 

@@ -6,9 +6,9 @@ import attrs
 
 from pycluster.client import Cluster
 from pycluster.runtime.parsing.text import split_on_spaces
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.compression import COMPRESSION_SETTING
 from pycluster.supervisor.wording import join_truncated, join_with_and
 from pycluster.transfer.backup.cluster_changes import (
     apply_settings,

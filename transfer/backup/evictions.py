@@ -1,9 +1,9 @@
 """Checks whether a backup's settings would expose the target's keys to eviction. No I/O."""
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.eviction import EVICTION_SETTINGS, PROTECT_SETTING
+from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
 from pycluster.supervisor.directory.node_settings import eviction_policy, shard_settings
-from pycluster.supervisor.settings.eviction import EVICTION_SETTINGS, PROTECT_SETTING
-from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
 
 
 def eviction_exposure_error(

@@ -6,10 +6,10 @@ from functools import partial
 import attrs
 
 from pycluster.cluster.slots import compress_to_ranges, key_slot, to_bitset
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.configuration.memory import NOEVICTION
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
-from pycluster.supervisor.settings.memory import NOEVICTION
 from pycluster.transfer.backup.availability import check_writable
 from pycluster.transfer.backup.functions_and_users import describe_user_changes
 from pycluster.transfer.backup.key_restorer import KeyRestorer, RestoreOptions

@@ -6,11 +6,11 @@ import attrs
 
 from pycluster.node.settings.layers import Source
 from pycluster.runtime.setting_scopes import PER_HOST_SETTINGS, PER_NODE_SETTINGS, SECRET_SETTINGS
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
-from pycluster.supervisor.settings.memory import NOEVICTION, POLICY_SETTING
-from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
+from pycluster.supervisor.configuration.settings import STOP_WRITES_SETTING
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 
 

@@ -14,7 +14,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.runtime.polling import poll
 from pycluster.runtime.setting_scopes import BACKED_UP_SETTINGS
-from pycluster.supervisor.settings.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.databases import database_client
 from pycluster.transfer.errors import SourceError

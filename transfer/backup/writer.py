@@ -14,8 +14,8 @@ from typing import IO, BinaryIO, Protocol, cast
 import attrs
 
 from pycluster.runtime.files import sync_directory
-from pycluster.supervisor.backups.folders import ForeignDirectoryError, LockedDirectory
-from pycluster.supervisor.backups.schedule import PARTIAL_SUFFIX
+from pycluster.supervisor.duties.backup_folders import ForeignDirectoryError, LockedDirectory
+from pycluster.supervisor.duties.backup_schedule import PARTIAL_SUFFIX
 from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manifest
 
 CHECKSUM_FILE_NAME = "SHA256SUMS"

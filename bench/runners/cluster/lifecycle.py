@@ -19,7 +19,7 @@ from pycluster.bench.servers import (
 )
 from pycluster.bench.wire import execute
 from pycluster.client import Address, Cluster
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 PRIMARIES = 3

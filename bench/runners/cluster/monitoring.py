@@ -10,9 +10,9 @@ import attrs
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.lifecycle import InstalledCluster
 from pycluster.bench.servers import ServerKind, wait_for
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 TIMEOUT_S = 20.0
 

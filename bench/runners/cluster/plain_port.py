@@ -25,7 +25,7 @@ from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import Server, ServerKind, info, server_pid, wait_for
 from pycluster.runtime.threads import in_background
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 OBSERVATION_PERIOD_S = 0.7

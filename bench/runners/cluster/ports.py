@@ -38,7 +38,7 @@ from pycluster.bench.servers import (
     wait_for,
 )
 from pycluster.bench.wire import Connection, encode, execute
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 SHARDED_NODES, NODES_PER_PORT = 6, 2
 LEAD_IN_S = 0.5

@@ -18,7 +18,7 @@ from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import pycluster_command, wait_for
 from pycluster.bench.wire import Connection, encode
 from pycluster.runtime.threads import in_background
-from pycluster.supervisor.report.report import NodeReport
+from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 REPLICAS = 2

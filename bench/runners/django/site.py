@@ -32,7 +32,7 @@ from pycluster.bench.servers import (
     server_kind,
     temporary_directory,
 )
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 _DJANGO_BACKENDS = "django.core.cache.backends"
 # The environment of another commit has no Django or gunicorn. Its own packages take precedence.

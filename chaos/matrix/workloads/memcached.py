@@ -6,7 +6,7 @@ from pycluster.chaos.connections import MemcachedConnection
 from pycluster.chaos.matrix.invariants import CounterBounds, Register, ViolationError
 from pycluster.chaos.matrix.ports import MEMCACHED_PORTS
 from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
-from pycluster.supervisor.connections.probe import Target
+from pycluster.supervisor.monitoring.connections.probe import Target
 
 ITEMS = 6
 TIMEOUT_S = 10.0

@@ -6,7 +6,7 @@ from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError
 from pycluster.chaos.planned_steps import send
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.monitoring.node_info import NodeInfo
 
 VALUE_BYTES = (28_000, 4_000, 16_000)
 """The sizes, which change after each `BATCH` of keys."""

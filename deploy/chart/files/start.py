@@ -190,7 +190,7 @@ def budget_mib(limit_mib: int, nodes: int, version: str, *, evicts: bool) -> int
     """
     release = tuple(map(int, version.split(".")[:2]))
     if evicts and release >= (0, 7):
-        from pycluster.supervisor.settings.memory import SHARE_BYTES_MIN, recommended_budget_bytes
+        from pycluster.supervisor.configuration.memory import SHARE_BYTES_MIN, recommended_budget_bytes
 
         if (safe_bytes := recommended_budget_bytes(limit_mib << 20, nodes)) >= nodes * 2 * SHARE_BYTES_MIN:
             return safe_bytes >> 20

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from memory_bench.servers import wait_until
-from pycluster.supervisor.settings.cgroups import memory_cgroup_directories
+from pycluster.supervisor.configuration.cgroups import memory_cgroup_directories
 
 
 class MemoryCgroup:

@@ -18,8 +18,8 @@ from typing import Any
 import redis
 
 from memory_bench.servers import force_full_sync, info, wait_for_full_sync, write_random_keys
-from pycluster.supervisor.provisioning.ports import find_free_port_range
-from pycluster.supervisor.settings.memory import cache_bytes
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.configuration.memory import cache_bytes
 
 AVAILABLE_BYTES_MIN = 10**9
 SAMPLE_INTERVAL_S = 0.05

@@ -19,7 +19,7 @@ from memory_bench.servers import info, wait_until
 from pycluster.bench.servers import REPOSITORY_ROOT, ServerKind, running_server, server_kind
 from pycluster.bench.wire import Connection, encode
 from pycluster.runtime.parsing.info import parse_info_fields
-from pycluster.supervisor.settings.memory import CACHE_POLICY_DEFAULT
+from pycluster.supervisor.configuration.memory import CACHE_POLICY_DEFAULT
 
 MAIN_ROWS = ("80kb:4kb", "20kb:1.5kb", "1.5kb:80kb", "hashes:4kb", "lists:4kb", "4kb:streams")
 ALL_ROWS = tuple(

@@ -28,7 +28,7 @@ from memory_bench.soak_load import Writer
 from pycluster.bench.errors import BenchError
 from pycluster.bench.wire import Connection, encode, execute
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 SAMPLE_INTERVAL_S = 0.05
 TIMEOUT_S = 300

@@ -12,7 +12,7 @@ import attrs
 from pycluster.bench.errors import BenchError
 from pycluster.bench.servers import pycluster_command, temporary_directory
 from pycluster.client import Cluster, ClusterError
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from search_bench.node import Command
 
 PAUSE_S = 0.05

@@ -12,8 +12,8 @@ from pycluster.chaos import scenarios
 from pycluster.chaos.scenarios import ScenarioContext, SkippedError, UnexpectedBehaviorError, disk_full
 from pycluster.client import ClusterError
 from pycluster.cluster.slots import key_slot
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 class FakeClient:

@@ -26,8 +26,8 @@ from pycluster.bus.peers.tls import (
     TlsStream,
 )
 from pycluster.runtime.frames import encode_frame
+from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget
 
 SECRET = "of all hosts"
 CLIENT, SERVER = (PeerIdentity(host_id=digit * 40) for digit in "ab")

@@ -32,8 +32,8 @@ from pycluster.shared_state.join_files import end_probation, read_probation, wri
 from pycluster.shared_state.lease_page import read_page
 from pycluster.shared_state.state_file import StateFile, load
 from pycluster.shared_state.state_format import to_persistent_state
-from pycluster.supervisor.connections.bus_watchdog import query_bus
-from pycluster.supervisor.provisioning.ports import find_free_port_range
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.monitoring.connections.bus_watchdog import query_bus
 
 SECRET = "of all hosts"
 NO_TLS = HostTls({})

@@ -5,9 +5,9 @@ from typing import TypeVar
 import attrs
 import pytest
 
-from pycluster.supervisor.connections.exchange import Query
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.state.sample import Sample, local_nodes
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.monitoring.connections.exchange import Query
+from pycluster.supervisor.monitoring.sample import Sample, local_nodes
 
 R = TypeVar("R")
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.provisioning.up_options import UpOptions
 
 CONFIG = UpOptions(nodes=1, replicas=0).new_config()
 (NODE,) = CONFIG.nodes

@@ -10,8 +10,8 @@ from pycluster.bus.requests.query_handler import OLDER_VERSION_ERROR
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.host_requests import RestartHost, RestartStatus, RestartStatusRequest
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.rolling_restart import all_hosts
-from pycluster.supervisor.rolling_restart.all_hosts import other_hosts_in_restart_order, restart_hosts
+from pycluster.supervisor.runner.rolling_restart import all_hosts
+from pycluster.supervisor.runner.rolling_restart.all_hosts import other_hosts_in_restart_order, restart_hosts
 
 SECOND, THIRD = (HostRecord(host_id=digit * 40, bus_host=f"10.0.0.{digit}", bus_port=17000) for digit in "23")
 

@@ -14,13 +14,13 @@ from pycluster.cluster.placement.assessment import describe_weaknesses, missing_
 from pycluster.cluster.placement.layout import Layout, Shard
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.cluster.placement.steps import MoveSlots
+from pycluster.supervisor.changes.options.host_options import HostOptions
+from pycluster.supervisor.changes.options.placement_options import PlacementOptions
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.diagnostics.auto_placement import PlacementReport, check_replica_counts
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.host_options import HostOptions
-from pycluster.supervisor.provisioning.placement_options import PlacementOptions
-from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 def state_of(layout: Layout) -> PlacementState:

@@ -10,10 +10,10 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from pycluster.runtime import clock
-from pycluster.supervisor.backups.schedule import Schedule, backup_name, last_backup_error, list_backups
-from pycluster.supervisor.backups.scheduler import BackupScheduler
 from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.duties.backup_schedule import Schedule, backup_name, last_backup_error, list_backups
+from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
 from pycluster.supervisor.errors import InputError
 
 CLUSTER = "0123456789" * 4

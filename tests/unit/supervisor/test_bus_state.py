@@ -11,6 +11,7 @@ from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.state_file import load
 from pycluster.shared_state.view_file import save_view
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.bus_state import (
     load_cluster_map,
     nodes_missing_from_config,
@@ -19,7 +20,6 @@ from pycluster.supervisor.directory.bus_state import (
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.provisioning.up_options import UpOptions
 
 CONFIG = UpOptions(nodes=2, replicas=1).new_config()
 

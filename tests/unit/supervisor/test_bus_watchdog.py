@@ -17,23 +17,23 @@ from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections import bus_watchdog, hang_detection
-from pycluster.supervisor.connections.bus_watchdog import (
+from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
+from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.monitoring.connections import bus_watchdog, hang_detection
+from pycluster.supervisor.monitoring.connections.bus_watchdog import (
     SUSPENDED_MS_MAX,
     UNRESPONSIVE_MS_MAX,
     BusUnresponsiveError,
     query_bus,
     watch_bus,
 )
-from pycluster.supervisor.connections.hang_detection import (
+from pycluster.supervisor.monitoring.connections.hang_detection import (
     CHECK_INTERVAL_MS,
     STARTING_MS_MAX,
     HangDetector,
     HealthChecker,
     StarvationMeter,
 )
-from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
-from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.processes import helper_watchdog
 
 

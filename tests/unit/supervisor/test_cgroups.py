@@ -9,11 +9,11 @@ import pytest
 from unit.supervisor.test_memory_shares import make_config
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.configuration import cgroups
+from pycluster.supervisor.configuration.memory import total_memory_bytes
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import maxmemory_share
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.settings import cgroups
-from pycluster.supervisor.settings.memory import total_memory_bytes
 
 MIB = 1 << 20
 V1_UNLIMITED = 9223372036854771712

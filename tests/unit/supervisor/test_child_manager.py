@@ -9,15 +9,15 @@ import attrs
 import pytest
 import trio
 
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.supervision import child_manager
-from pycluster.supervisor.supervision.child_manager import (
+from pycluster.supervisor.runner import child_manager
+from pycluster.supervisor.runner.child_manager import (
     FAILOVER_HEAD_START_MS,
     REJOIN_HEAD_START_MS,
     ChildManager,
 )
-from pycluster.supervisor.supervision.children import Child
+from pycluster.supervisor.runner.children import Child
 
 ACKNOWLEDGED = {"consistency": "acknowledged"}
 

@@ -12,17 +12,17 @@ from pycluster.cluster.messages.local import BusStatus, ReplicationStall, ShardW
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ClusterView, OpenSlot, SlotImport
 from pycluster.runtime import clock
-from pycluster.supervisor.diagnostics.cluster_checks import (
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.diagnostics.checks.cluster_checks import (
     check_open_slots,
     check_replies,
     check_shards,
     check_users,
 )
-from pycluster.supervisor.diagnostics.context import CheckContext, Users
-from pycluster.supervisor.diagnostics.replication_checks import check_replication
+from pycluster.supervisor.diagnostics.checks.context import CheckContext, Users
+from pycluster.supervisor.diagnostics.checks.replication_checks import check_replication
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.state.node_info import ClusterNodesEntry, NodeInfo
+from pycluster.supervisor.monitoring.node_info import ClusterNodesEntry, NodeInfo
 
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
 HOST = clock.new_node_id()

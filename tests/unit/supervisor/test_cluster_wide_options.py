@@ -10,15 +10,15 @@ import pytest
 
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import ChangeSettings
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.provisioning import cluster_wide_options
-from pycluster.supervisor.provisioning.cluster_wide_change import (
+from pycluster.supervisor.changes.cluster_wide_change import (
     PartiallyAppliedError,
     UnresponsiveHostsError,
 )
-from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.changes.options import cluster_wide_options
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, ClusterWideValue
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, SupervisorError
 
 
 @pytest.fixture

@@ -2,9 +2,9 @@
 
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.directory.node_settings import effective_settings
-from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 def _cluster_wide(**values: str) -> ClusterSettings:

@@ -10,7 +10,7 @@ import pytest
 
 from pycluster.cli.completion import COMPLETION_ENV_VAR, SHELLS
 from pycluster.cli.main import COMMANDS, cli, main
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 

@@ -8,27 +8,27 @@ import attrs
 import pytest
 from unit.supervisor.samples import sample_of
 
-from pycluster.supervisor.console.keyspaces import Keyspace, keyspaces
-from pycluster.supervisor.console.lists import (
+from pycluster.supervisor.changes.checks.ports import parse_console_port
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.diagnostics.events import ClusterEvent
+from pycluster.supervisor.duties.follower_reports import EXISTS_QUERY
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.metrics.console.keyspaces import Keyspace, keyspaces
+from pycluster.supervisor.metrics.console.lists import (
     TOP_LISTS_QUERY,
     NodeTopLists,
     big_keys,
     hot_keys,
     slowlog_entries,
 )
-from pycluster.supervisor.console.monitor import event_fields
-from pycluster.supervisor.console.site import content_security_policy, is_allowed_host_header
-from pycluster.supervisor.console.timeline import POINTS_MAX, Point, Timeline, point_between
-from pycluster.supervisor.diagnostics.events import ClusterEvent
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.following.reports import EXISTS_QUERY
-from pycluster.supervisor.provisioning.ports import parse_console_port
-from pycluster.supervisor.state.node_info import Histogram, NodeInfo
-from pycluster.supervisor.state.queries import METRICS_QUERY, STATUS_QUERY
-from pycluster.supervisor.state.sample import Sample
-from pycluster.supervisor.stats.overview import NodeRow
-from pycluster.supervisor.stats.rates import Rates
+from pycluster.supervisor.metrics.console.monitor import event_fields
+from pycluster.supervisor.metrics.console.site import content_security_policy, is_allowed_host_header
+from pycluster.supervisor.metrics.console.timeline import POINTS_MAX, Point, Timeline, point_between
+from pycluster.supervisor.metrics.stats.overview import NodeRow
+from pycluster.supervisor.metrics.stats.rates import Rates
+from pycluster.supervisor.monitoring.node_info import Histogram, NodeInfo
+from pycluster.supervisor.monitoring.queries import METRICS_QUERY, STATUS_QUERY
+from pycluster.supervisor.monitoring.sample import Sample
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PAGE_BYTES_MAX = 60_000
@@ -132,7 +132,11 @@ def test_events_contain_no_log_excerpts(kind: str, reason: str, expected: str) -
 
 
 def test_the_page_is_small_and_runs_only_its_own_script() -> None:
-    page = resources.files("pycluster.supervisor.console").joinpath("page.html").read_text(encoding="utf-8")
+    page = (
+        resources.files("pycluster.supervisor.metrics.console")
+        .joinpath("page.html")
+        .read_text(encoding="utf-8")
+    )
     assert len(page.encode()) < PAGE_BYTES_MAX
     # The page never interprets text as HTML and loads no external resources.
     assert not re.search(r"innerHTML|outerHTML|insertAdjacent|document\.write|\bon\w+=|style=|@import", page)

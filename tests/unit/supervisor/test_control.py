@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.supervisor.connections import control
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.monitoring.connections import control
 
 
 def test_supervisor_exit_mid_request_is_distinguished_from_no_supervisor(tmp_path: Path) -> None:

@@ -14,10 +14,10 @@ from pycluster.cluster.messages.local import BusStatus, NodeReport
 from pycluster.cluster.view import Health, Role
 from pycluster.runtime import clock
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.state import convergence
-from pycluster.supervisor.supervision import run
+from pycluster.supervisor.monitoring import convergence
+from pycluster.supervisor.runner import run
 
 CONFIG = UpOptions(nodes=1, replicas=0, port=7000).new_config()
 

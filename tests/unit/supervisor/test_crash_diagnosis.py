@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from pycluster.supervisor.configuration import cgroups
 from pycluster.supervisor.processes.crash_diagnosis import CrashDiagnoser
-from pycluster.supervisor.settings import cgroups
 
 
 def test_crash_loop_is_reported_with_last_log_message(tmp_path: Path) -> None:

@@ -4,8 +4,8 @@ import pytest
 
 from pycluster.cli.commands.status import describe_database
 from pycluster.runtime import clock
-from pycluster.supervisor.state.meters import CommandRateMeter
-from pycluster.supervisor.state.node_info import DatabaseState, NodeInfo
+from pycluster.supervisor.monitoring.meters import CommandRateMeter
+from pycluster.supervisor.monitoring.node_info import DatabaseState, NodeInfo
 
 
 def test_databases_are_parsed_with_or_without_keys() -> None:

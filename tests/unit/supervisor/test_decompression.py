@@ -3,11 +3,11 @@
 import pytest
 
 from pycluster.cli.slots.slot_costs import MemoryUsage
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.confirmation import Impact, confirm_impact
 from pycluster.supervisor.diagnostics.decompression import NodeGrowth, describe_growth, nodes_switching_off
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.state.node_problems import find_problems
+from pycluster.supervisor.monitoring.node_problems import find_problems
 
 MIB = 1 << 20
 CONFIG = UpOptions(nodes=2, replicas=0, port=7000, plain_ports=(6379,)).new_config()

@@ -9,29 +9,29 @@ from unit.cluster.test_recovery import LOST, two_host_cluster_map
 
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.setting_changes import ChangeSettings
-from pycluster.supervisor.backups.schedule import Schedule
-from pycluster.supervisor.description.duties import (
+from pycluster.supervisor.changes.description.duties import (
     BACKUP_COUNT,
     BACKUP_INTERVAL,
     describe_duties,
     describe_scope,
 )
-from pycluster.supervisor.description.last_start import LastStart, StartFacts
-from pycluster.supervisor.description.migration import resolve_disagreements
-from pycluster.supervisor.description.ports import conflicting_ports, describe_ports, with_port_facts
-from pycluster.supervisor.description.reconciliation import facts_to_commit
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.changes.description.last_start import LastStart, StartFacts
+from pycluster.supervisor.changes.description.migration import resolve_disagreements
+from pycluster.supervisor.changes.description.reconciliation import facts_to_commit
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.facts import CACHE_POLICY, Facts, as_entries, differences
+from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.configuration.port_entries import port_entries
+from pycluster.supervisor.configuration.port_facts import conflicting_ports, describe_ports, with_port_facts
+from pycluster.supervisor.configuration.proxy_ports import ProxyPortOptions, parse_proxy_ports
+from pycluster.supervisor.configuration.redis_cache_ports import parse_cache_ports, parse_redis_ports
 from pycluster.supervisor.directory.duties import check_duties_continue, ended_duties
-from pycluster.supervisor.directory.facts import CACHE_POLICY, Facts, as_entries, differences
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
+from pycluster.supervisor.duties.backup_schedule import Schedule
+from pycluster.supervisor.duties.follower_settings import FollowerSettings
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.following.settings import FollowerSettings
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.settings.port_entries import port_entries
-from pycluster.supervisor.settings.proxy_ports import ProxyPortOptions, parse_proxy_ports
-from pycluster.supervisor.settings.redis_cache_ports import parse_cache_ports, parse_redis_ports
 
 LRU = {"maxmemory-policy": "allkeys-lru"}
 POLICY = "port 6379 setting maxmemory-policy"

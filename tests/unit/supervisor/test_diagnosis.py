@@ -22,18 +22,21 @@ from pycluster.cluster.messages.findings import Finding, FindingsReply, Remedy, 
 from pycluster.cluster.messages.local import ShardWait, decode, encode
 from pycluster.cluster.messages.settings import SettingsReply
 from pycluster.cluster.view import Health
-from pycluster.supervisor.diagnostics import host_checks, resource_checks
-from pycluster.supervisor.diagnostics.context import CheckContext
+from pycluster.supervisor.diagnostics.checks import host_checks, resource_checks
+from pycluster.supervisor.diagnostics.checks.context import CheckContext
+from pycluster.supervisor.diagnostics.checks.host_checks import check_hosts
+from pycluster.supervisor.diagnostics.checks.process_checks import check_exits, check_processes
+from pycluster.supervisor.diagnostics.checks.proxy_checks import check_proxy_ports
+from pycluster.supervisor.diagnostics.checks.replication_checks import check_replication
+from pycluster.supervisor.diagnostics.checks.resource_checks import (
+    check_disk_and_certificate,
+    check_resources,
+)
+from pycluster.supervisor.diagnostics.checks.setting_checks import check_settings_lag
 from pycluster.supervisor.diagnostics.diagnosis import rank
-from pycluster.supervisor.diagnostics.host_checks import check_hosts
 from pycluster.supervisor.diagnostics.outage import BUS_DOWN
-from pycluster.supervisor.diagnostics.process_checks import check_exits, check_processes
-from pycluster.supervisor.diagnostics.proxy_checks import check_proxy_ports
-from pycluster.supervisor.diagnostics.replication_checks import check_replication
-from pycluster.supervisor.diagnostics.resource_checks import check_disk_and_certificate, check_resources
-from pycluster.supervisor.diagnostics.setting_checks import check_settings_lag
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.monitoring.node_info import NodeInfo
 
 PEER = CLUSTER_MAP.hosts[0]
 SUSPENDED = Finding("silent", "7000", "suspended", Remedy("resume it", "kill"), explains=(FIRST.node_id,))

@@ -8,14 +8,14 @@ import pytest
 from unit.supervisor.test_table import PRIMARY
 
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
+from pycluster.supervisor.changes.checks.open_files import ClientCapacity
+from pycluster.supervisor.configuration.cluster_config import NodePlan
 from pycluster.supervisor.diagnostics.hosts import lease_problem
-from pycluster.supervisor.directory.cluster_config import NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.open_files import ClientCapacity
-from pycluster.supervisor.report.connection_help import Credentials, connection_instructions
-from pycluster.supervisor.report.report import ClusterReport, ProcessReport
-from pycluster.supervisor.supervision.children import Child, ChildEvent
-from pycluster.supervisor.supervision.display import DisplayOptions, PlainDisplay, describe_event
+from pycluster.supervisor.monitoring.report.connection_help import Credentials, connection_instructions
+from pycluster.supervisor.monitoring.report.report import ClusterReport, ProcessReport
+from pycluster.supervisor.runner.children import Child, ChildEvent
+from pycluster.supervisor.runner.display import DisplayOptions, PlainDisplay, describe_event
 
 DISPLAY_OPTIONS = DisplayOptions(started_ms=0, status_command="look", stop_command="stop", is_foreground=True)
 REPORT = ClusterReport(

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 from support.waiting import wait_until
 
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.shutdown import host
-from pycluster.supervisor.shutdown.host import stop_cluster
+from pycluster.supervisor.processes.shutdown import host
+from pycluster.supervisor.processes.shutdown.host import stop_cluster
 
 
 def test_second_down_command_waits_for_the_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,13 +8,13 @@ import hiredis
 import pytest
 
 from pycluster.cluster.map.cluster_map import Incarnation
-from pycluster.supervisor.connections.probe import Target
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.bus_state import load_cluster_map, write_initial_state
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.formats import pid_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.shutdown import restart
-from pycluster.supervisor.shutdown.restart import runs_other_version, switch_over_early
+from pycluster.supervisor.monitoring.connections.probe import Target
+from pycluster.supervisor.processes.shutdown import restart
+from pycluster.supervisor.processes.shutdown.restart import runs_other_version, switch_over_early
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PRIMARY, REPLICA = CONFIG.nodes

@@ -9,17 +9,17 @@ from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.join import ClusterInfoReply
 from pycluster.runtime import clock
+from pycluster.supervisor.changes.checks import eviction_policies
+from pycluster.supervisor.changes.checks.settings_validation import check_change
+from pycluster.supervisor.changes.checks.up_checks import plan_change
+from pycluster.supervisor.changes.description.start import adopt_description
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.memory import POLICY_SETTING
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning import eviction_policies
-from pycluster.supervisor.provisioning.settings_validation import check_change
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.memory import POLICY_SETTING
-from pycluster.supervisor.startup.checks import plan_change
-from pycluster.supervisor.startup.description import adopt_description
 from pycluster.transfer.backup import cluster_changes
 from pycluster.transfer.backup.saved_settings import Settings
 

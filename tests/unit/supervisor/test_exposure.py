@@ -6,15 +6,15 @@ import attrs
 import pytest
 
 from pycluster.cli.commands.node import node
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.exposure import (
+from pycluster.supervisor.changes.checks.exposure import (
     exposure_warnings,
     memcached_auth_notes,
     password_warnings,
 )
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.settings.open_users import passwordless_users
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.configuration.open_users import passwordless_users
+from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
 @pytest.mark.parametrize(

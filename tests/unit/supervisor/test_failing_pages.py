@@ -6,14 +6,14 @@ import pytest
 import trio
 from trio.testing import MockClock, memory_stream_pair
 
-from pycluster.supervisor.connections.exchange import ProbeError
-from pycluster.supervisor.connections.node_connection import NodeConnection
-from pycluster.supervisor.console.monitor import ClusterMonitor
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.metrics.console.monitor import ClusterMonitor
+from pycluster.supervisor.metrics.http_server import HttpServer, Request, Response
 from pycluster.supervisor.metrics.process import MetricsHandler
-from pycluster.supervisor.web.http_server import HttpServer, Request, Response
+from pycluster.supervisor.monitoring.connections.exchange import ProbeError
+from pycluster.supervisor.monitoring.connections.node_connection import NodeConnection
 
 
 async def test_handler_exception_returns_500_and_connection_survives() -> None:

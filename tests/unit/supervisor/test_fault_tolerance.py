@@ -26,7 +26,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.metrics.cluster_samples import add_host_metrics
 from pycluster.supervisor.metrics.exposition import MetricsPage
-from pycluster.supervisor.state import host
+from pycluster.supervisor.monitoring import host
 
 
 def zoned_map(

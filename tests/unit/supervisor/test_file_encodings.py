@@ -13,11 +13,11 @@ from pycluster.node._engine import Engine
 from pycluster.node.acl_file import load_acl_file
 from pycluster.runtime.redis_conf import ConfigFileError, decode, parse, settings_of
 from pycluster.runtime.secret_settings import SecretFileError, read_password
+from pycluster.supervisor.changes.options.host_options import read_secret
+from pycluster.supervisor.configuration.open_users import passwordless_users
+from pycluster.supervisor.configuration.settings import check_settings
+from pycluster.supervisor.configuration.users import find_default_user_line
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.host_options import read_secret
-from pycluster.supervisor.settings.open_users import passwordless_users
-from pycluster.supervisor.settings.settings import check_settings
-from pycluster.supervisor.settings.users import find_default_user_line
 
 Save = Callable[[str], Path]
 ENCODINGS = [

@@ -10,14 +10,14 @@ from pycluster.cli.commands.doctor import persistent_findings, repair
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME
-from pycluster.supervisor.diagnostics.checks import run_checks
-from pycluster.supervisor.diagnostics.file_checks import ClusterFiles, check_files, read_cluster_files
-from pycluster.supervisor.diagnostics.remedies import redis_cli_command
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.diagnostics.checks.file_checks import ClusterFiles, check_files, read_cluster_files
+from pycluster.supervisor.diagnostics.checks.remedies import redis_cli_command
+from pycluster.supervisor.diagnostics.doctor import run_checks
 from pycluster.supervisor.directory.bus_state import write_initial_state
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.state.host import HostState
+from pycluster.supervisor.monitoring.host import HostState
 
 CONFIG = UpOptions(nodes=4, replicas=1, port=7000).new_config()
 

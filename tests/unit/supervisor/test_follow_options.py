@@ -7,13 +7,13 @@ from unit.cluster.test_recovery import LOST
 from unit.supervisor.test_description import follower, map_with
 
 from pycluster.cli.options.follow import FollowOptions
-from pycluster.supervisor.backups.schedule import Schedule
-from pycluster.supervisor.description import saved_duties
-from pycluster.supervisor.description.duties import describe_duties, describe_scope
-from pycluster.supervisor.description.last_start import LastStart, StartFacts
+from pycluster.supervisor.changes.description import saved_duties
+from pycluster.supervisor.changes.description.duties import describe_duties, describe_scope
+from pycluster.supervisor.changes.description.last_start import LastStart, StartFacts
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.duties.backup_schedule import Schedule
+from pycluster.supervisor.duties.follower_settings import FollowerSettings
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.following.settings import FollowerSettings
 
 DSN = "postgresql://db/shop"
 

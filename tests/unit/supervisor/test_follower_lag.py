@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from pycluster.runtime.secret_settings import redact_args
-from pycluster.supervisor.following.lag import DATABASES_MAX, summarize
-from pycluster.supervisor.following.reports import DETAIL_CHARS_MAX, FollowerReport, parse_report
+from pycluster.supervisor.duties.follower_lag import DATABASES_MAX, summarize
+from pycluster.supervisor.duties.follower_reports import DETAIL_CHARS_MAX, FollowerReport, parse_report
 
 NOW_MS = 1_000_000
 

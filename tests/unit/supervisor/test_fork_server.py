@@ -8,7 +8,7 @@ import pytest
 FORBIDDEN_MODULES = {
     *("_ssl", "cryptography", "spake2", "idna.core", "asyncio", "anyio", "click", "rich", "psutil", "h11"),
     *("importlib.metadata", "email", "zipfile", "decimal", "bz2", "lzma"),
-    *("pycluster.client", "pycluster.cli.main", "pycluster.supervisor.directory.cluster_config"),
+    *("pycluster.client", "pycluster.cli.main", "pycluster.supervisor.configuration.cluster_config"),
 }
 
 PROGRAM = """

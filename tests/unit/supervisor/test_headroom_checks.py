@@ -9,12 +9,12 @@ from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.messages.findings import Finding
 from pycluster.runtime import clock
-from pycluster.supervisor.diagnostics.context import CheckContext
-from pycluster.supervisor.diagnostics.resource_checks import check_full_sync_space, check_memory_budget
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.diagnostics.checks.context import CheckContext
+from pycluster.supervisor.diagnostics.checks.resource_checks import check_full_sync_space, check_memory_budget
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.monitoring.node_info import NodeInfo
 
 MIB = 1 << 20
 HOLDS_100_MIB = {"db0": "keys=1,expires=0", "used_memory_dataset": str(100 * MIB)}

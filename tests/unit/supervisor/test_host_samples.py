@@ -10,7 +10,7 @@ from pycluster.shared_state import lease_page
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.cluster_samples import add_host_metrics
 from pycluster.supervisor.metrics.exposition import MetricsPage
-from pycluster.supervisor.state import host
+from pycluster.supervisor.monitoring import host
 
 UP, DOWN = "a" * 40, "b" * 40
 

@@ -7,10 +7,10 @@ import pytest
 from unit.supervisor.samples import sample_of
 
 from pycluster.cli.commands.hotkeys import format_table
-from pycluster.supervisor.connections.exchange import ProbeError
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.report.key_names import format_key
-from pycluster.supervisor.stats.hot_keys import ClusterKey, HotKey, merge_hot_keys, parse_hot_keys
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.metrics.stats.hot_keys import ClusterKey, HotKey, merge_hot_keys, parse_hot_keys
+from pycluster.supervisor.monitoring.connections.exchange import ProbeError
+from pycluster.supervisor.monitoring.report.key_names import format_key
 
 
 def reply(name: str, reads: int, writes: int = 0, size: int = 50) -> list[Any]:

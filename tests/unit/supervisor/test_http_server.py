@@ -7,7 +7,7 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
-from pycluster.supervisor.web.http_server import (
+from pycluster.supervisor.metrics.http_server import (
     CONNECTIONS_MAX,
     HEAD_BYTES_MAX,
     IDLE_TIMEOUT_S,

@@ -15,12 +15,12 @@ from pycluster.client import Address, ClientOptions, Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.node.replication.handshake import HandshakeError, ReplicaInfo
 from pycluster.node.replication.primary_link import PrimaryAddress, connect
-from pycluster.supervisor.connections.exchange import ProbeError
-from pycluster.supervisor.connections.probe import Target, client_options, execute, query_blocking
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.state import collector
-from pycluster.supervisor.state.collector import probe_node
-from pycluster.supervisor.state.queries import STATUS_QUERY
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.monitoring import collector
+from pycluster.supervisor.monitoring.collector import probe_node
+from pycluster.supervisor.monitoring.connections.exchange import ProbeError
+from pycluster.supervisor.monitoring.connections.probe import Target, client_options, execute, query_blocking
+from pycluster.supervisor.monitoring.queries import STATUS_QUERY
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
 from pycluster.transfer.errors import SourceError
 

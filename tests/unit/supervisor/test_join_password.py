@@ -5,7 +5,7 @@ from hashlib import sha256
 import pytest
 
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.supervision.join_password import (
+from pycluster.supervisor.runner.join_password import (
     PASSWORD_REQUIRED_ERROR,
     PROTECTED_MODE_ERROR,
     derive_join_password,

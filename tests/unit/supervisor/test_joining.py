@@ -12,17 +12,17 @@ from pycluster.bus.runner.runner import NO_QUORUM_ERROR
 from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.join import ClusterInfoReply, JoinReply, JoinRequest
-from pycluster.supervisor.diagnostics.hosts import format_host_lines, is_needed_for_quorum
-from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning import host_options
-from pycluster.supervisor.provisioning.host_options import HostOptions, read_secret
-from pycluster.supervisor.provisioning.joining import (
+from pycluster.supervisor.changes.joining import (
     JoiningHost,
     JoinTarget,
     UndecidedError,
     UnreachableError,
 )
-from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.changes.options import host_options
+from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.diagnostics.hosts import format_host_lines, is_needed_for_quorum
+from pycluster.supervisor.errors import InputError
 
 SECRET = "known to all of them"
 SETTINGS = {"maxmemory": "100mb", "aclfile": "/etc/users.acl", "consistency": "acknowledged"}
@@ -30,7 +30,7 @@ SETTINGS = {"maxmemory": "100mb", "aclfile": "/etc/users.acl", "consistency": "a
 
 @pytest.fixture(autouse=True)
 def no_retry_delay(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.RETRY_DELAY_MIN_S", 0.0)
+    monkeypatch.setattr("pycluster.supervisor.changes.joining.RETRY_DELAY_MIN_S", 0.0)
 
 
 def joining_host() -> JoiningHost:
@@ -216,7 +216,7 @@ def test_join_retries_at_new_coordinator_if_old_one_is_unreachable(
             return JoinReply(cluster_map=joiner.cluster.cluster_map), None, ""
         return attrs.evolve(joiner.cluster, coordinator=other), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.query_remote_bus", fake_query_bus)
+    monkeypatch.setattr("pycluster.supervisor.changes.joining.query_remote_bus", fake_query_bus)
     joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
     assert requests == [
         ("10.0.0.9", "JoinRequest"),
@@ -254,7 +254,7 @@ def test_join_retries_at_new_coordinator_after_no_quorum(
             return JoinReply(cluster_map=joiner.cluster.cluster_map), None, ""
         return JoinReply(problem=NO_QUORUM_ERROR), None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.query_remote_bus", fake_query_bus)
+    monkeypatch.setattr("pycluster.supervisor.changes.joining.query_remote_bus", fake_query_bus)
     joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
     assert requests == ["10.0.0.1", "10.0.0.3"]
 
@@ -273,7 +273,7 @@ def script_join_replies(
             raise outcome
         return outcome, None, ""
 
-    monkeypatch.setattr("pycluster.supervisor.provisioning.joining.query_remote_bus", fake_query_bus)
+    monkeypatch.setattr("pycluster.supervisor.changes.joining.query_remote_bus", fake_query_bus)
     return requests
 
 

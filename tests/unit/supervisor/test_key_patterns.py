@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from pycluster.supervisor.usage.patterns import PatternMatcher, find_patterns
+from pycluster.supervisor.metrics.usage.patterns import PatternMatcher, find_patterns
 
 
 def text(rng: random.Random, alphabet: str = string.ascii_lowercase, length: int = 7) -> str:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock, read_record
 from pycluster.supervisor.errors import InputError, SupervisorError

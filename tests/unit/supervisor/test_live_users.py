@@ -8,16 +8,16 @@ import pytest
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning import live_settings
-from pycluster.supervisor.provisioning.live_settings import (
+from pycluster.supervisor.changes import live_settings
+from pycluster.supervisor.changes.live_settings import (
     acl_user_commands,
     apply_to_running_nodes,
     changed_settings,
 )
-from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
 def _all_running(_directory: ClusterDirectory, config: ClusterConfig) -> dict[str, adoption.RunningNode]:

@@ -4,7 +4,7 @@ import pytest
 from unit.supervisor.test_display import REPORT
 
 from pycluster.supervisor.errors import InputError, StartError
-from pycluster.supervisor.report.report import ClusterReport
+from pycluster.supervisor.monitoring.report.report import ClusterReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 

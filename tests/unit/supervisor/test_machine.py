@@ -8,9 +8,9 @@ import attrs
 import pytest
 
 from pycluster.cli.options.common import ClusterPath
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.changes.checks import machine
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning import machine
 
 
 def config(maxmemory: str | None) -> ClusterConfig:

@@ -9,14 +9,14 @@ from unit.supervisor.samples import run_query, sample_of
 
 from pycluster.client.commands import info as client_info
 from pycluster.runtime.parsing.info import parse_info_fields
-from pycluster.supervisor.connections.exchange import ProbeError
-from pycluster.supervisor.console.timeline import Timeline, point_between
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.metrics.console.timeline import Timeline, point_between
 from pycluster.supervisor.metrics.exposition import MetricsPage
 from pycluster.supervisor.metrics.node_samples import add_node_metrics
-from pycluster.supervisor.state.node_info import NodeInfo
-from pycluster.supervisor.state.queries import STATUS_QUERY
-from pycluster.supervisor.stats.overview import build_overview
+from pycluster.supervisor.metrics.stats.overview import build_overview
+from pycluster.supervisor.monitoring.connections.exchange import ProbeError
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.monitoring.queries import STATUS_QUERY
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=1, replicas=0, settings={}, log_format="text")
 END = ",port=7001,state=online,offset=5,lag=0,type=replica"

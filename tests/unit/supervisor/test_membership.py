@@ -21,16 +21,16 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.state_file import load
 from pycluster.shared_state.state_format import to_persistent_state
-from pycluster.supervisor.connections.probe import Target
+from pycluster.supervisor.changes.checks.ports import bind_errno, find_free_port_range
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.bus_state import write_initial_state
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.monitoring.connections.probe import Target
+from pycluster.supervisor.monitoring.node_info import ClusterNodesEntry, NodeInfo
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
-from pycluster.supervisor.provisioning.ports import bind_errno, find_free_port_range
-from pycluster.supervisor.state.node_info import ClusterNodesEntry, NodeInfo
-from pycluster.supervisor.supervision import child_manager, membership, process_tree
-from pycluster.supervisor.supervision.membership import Membership, RefusedError
+from pycluster.supervisor.runner import child_manager, membership, process_tree
+from pycluster.supervisor.runner.membership import Membership, RefusedError
 
 
 class SleepingForker:

@@ -5,12 +5,12 @@ import json
 import attrs
 import pytest
 
+from pycluster.supervisor.changes.live_settings import changed_settings
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.configuration.memcached_ports import MemcachedPort, parse_memcached_ports
 from pycluster.supervisor.directory import node_settings
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.live_settings import changed_settings
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.memcached_ports import MemcachedPort, parse_memcached_ports
 
 DEDICATED_PORT = MemcachedPort(port=11211, plain_port=11211)
 MAPPED_PORT = MemcachedPort(port=11212, plain_port=6379, database=1)

@@ -7,21 +7,21 @@ import pytest
 
 from pycluster.cli.options.parser import parse_options
 from pycluster.runtime import redis_conf
-from pycluster.supervisor.diagnostics.setting_checks import check_cache_overrides
-from pycluster.supervisor.directory import adoption, node_settings
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning import settings_validation
-from pycluster.supervisor.provisioning.live_settings import changed_settings
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings import memory
-from pycluster.supervisor.settings.memory import (
+from pycluster.supervisor.changes.checks import settings_validation
+from pycluster.supervisor.changes.live_settings import changed_settings
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration import memory
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.configuration.memory import (
     cache_bytes,
     parse_cache_size,
     parse_plain_ports,
     split_closed_ports,
 )
+from pycluster.supervisor.diagnostics.checks.setting_checks import check_cache_overrides
+from pycluster.supervisor.directory import adoption, node_settings
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError
 
 
 def make_config(*, cache: str | None = None, ports: str = "", **settings: str) -> ClusterConfig:

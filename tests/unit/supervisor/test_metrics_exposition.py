@@ -13,7 +13,7 @@ from pycluster.supervisor.metrics.node_samples import (
     ERRORS_MAX,
     add_node_metrics,
 )
-from pycluster.supervisor.state.node_info import Histogram, NodeInfo
+from pycluster.supervisor.monitoring.node_info import Histogram, NodeInfo
 
 
 def parse_page(page: MetricsPage) -> dict[str, list[tuple[dict[str, str], float]]]:

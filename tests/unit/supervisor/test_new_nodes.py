@@ -6,10 +6,10 @@ import attrs
 import pytest
 from unit.supervisor.test_node_removal import cluster_map_of
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.changes.new_nodes import AddNodesOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.new_nodes import AddNodesOptions
-from pycluster.supervisor.provisioning.ports import find_free_port_range
 
 
 def cluster(**settings: str) -> ClusterConfig:

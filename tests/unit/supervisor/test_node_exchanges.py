@@ -14,12 +14,12 @@ from support.certificates import Authority
 
 from pycluster.chaos.connections import IndeterminateError, MemcachedConnection, RespConnection
 from pycluster.runtime.certificates import TlsFiles
-from pycluster.supervisor.connections import probe
-from pycluster.supervisor.connections.exchange import ProbeError, Query
-from pycluster.supervisor.connections.node_connection import NodeConnection
-from pycluster.supervisor.connections.probe import Target, execute, query_blocking
-from pycluster.supervisor.state.collector import probe_node
-from pycluster.supervisor.state.queries import STATUS_QUERY
+from pycluster.supervisor.monitoring.collector import probe_node
+from pycluster.supervisor.monitoring.connections import probe
+from pycluster.supervisor.monitoring.connections.exchange import ProbeError, Query
+from pycluster.supervisor.monitoring.connections.node_connection import NodeConnection
+from pycluster.supervisor.monitoring.connections.probe import Target, execute, query_blocking
+from pycluster.supervisor.monitoring.queries import STATUS_QUERY
 
 TIMEOUT_S = 60
 INFO = b"node_id:a\r\nrole:master\r\nmaster_repl_offset:4\r\n"

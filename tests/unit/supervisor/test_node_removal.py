@@ -6,10 +6,10 @@ from unit.cluster.plans import shard_ids
 
 from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.supervisor.changes.node_removal import node_names, plan_removal
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.node_removal import node_names, plan_removal
 
 
 def cluster(*, primaries: int = 3, replicas: int = 1, more: str = "", **settings: str) -> ClusterConfig:

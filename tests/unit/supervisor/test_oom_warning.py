@@ -2,9 +2,9 @@
 
 import pytest
 
+from pycluster.supervisor.changes.checks.up_checks import confirm_data_loss
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.startup.checks import confirm_data_loss
 
 
 @pytest.mark.parametrize(("limit", "warns"), [("14mb", True), ("32mb", False)])

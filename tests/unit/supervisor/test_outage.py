@@ -18,18 +18,18 @@ from pycluster.cli.commands.status import status_text
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.runtime import clock, polling
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
+from pycluster.supervisor.changes.checks.up_checks import check_membership
+from pycluster.supervisor.changes.options.host_options import HostOptions
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.diagnostics import hosts
 from pycluster.supervisor.diagnostics.outage import BUS_DOWN, REMOVAL, RENEWAL_GRACE_MS, Outage, find_outage
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
-from pycluster.supervisor.provisioning.host_options import HostOptions
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.startup.checks import check_membership
-from pycluster.supervisor.state.sample import Sample, all_nodes
-from pycluster.supervisor.stats.overview import NodeRow, Overview, with_outage
-from pycluster.supervisor.supervision import startup_monitor
-from pycluster.supervisor.supervision.children import Child, ChildEvent
-from pycluster.supervisor.supervision.display import PlainDisplay
+from pycluster.supervisor.metrics.stats.overview import NodeRow, Overview, with_outage
+from pycluster.supervisor.monitoring.sample import Sample, all_nodes
+from pycluster.supervisor.runner import startup_monitor
+from pycluster.supervisor.runner.children import Child, ChildEvent
+from pycluster.supervisor.runner.display import PlainDisplay
 
 CONFIG = UpOptions(nodes=1, replicas=0, hosts=HostOptions(bus_port=17000)).new_config()
 HEALTHY = attrs.evolve(

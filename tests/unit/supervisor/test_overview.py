@@ -3,16 +3,16 @@
 import pytest
 from unit.supervisor.samples import sample_of
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.state.node_info import Histogram, NodeInfo
-from pycluster.supervisor.stats.overview import (
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.metrics.stats.overview import (
     NodeRow,
     Overview,
     build_overview,
     format_latency,
     format_number,
 )
-from pycluster.supervisor.stats.rates import Rates, percentile
+from pycluster.supervisor.metrics.stats.rates import Rates, percentile
+from pycluster.supervisor.monitoring.node_info import Histogram, NodeInfo
 
 
 def node_stats(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int = 0) -> NodeInfo:

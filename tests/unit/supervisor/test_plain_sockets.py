@@ -10,10 +10,10 @@ import attrs
 import pytest
 
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets, socket_path
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
-from pycluster.supervisor.provisioning.up_options import UpOptions
 
 
 def test_listening_socket_picks_up_changed_mode_and_group(tmp_path: Path) -> None:

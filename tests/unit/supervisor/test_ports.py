@@ -5,9 +5,9 @@ import socket
 
 import pytest
 
+from pycluster.supervisor.changes.checks import ports
 from pycluster.supervisor.directory.port_owner import port_owner_suffix
 from pycluster.supervisor.errors import StartError
-from pycluster.supervisor.provisioning import ports
 
 
 def test_ports_are_not_reused_until_range_is_exhausted(monkeypatch):

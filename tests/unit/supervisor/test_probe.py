@@ -3,10 +3,10 @@
 import pytest
 from unit.supervisor.samples import run_query
 
-from pycluster.supervisor.connections.exchange import ProbeError
-from pycluster.supervisor.state.node_info import NodeInfo
-from pycluster.supervisor.state.node_problems import memory_advice
-from pycluster.supervisor.state.queries import STATUS_QUERY
+from pycluster.supervisor.monitoring.connections.exchange import ProbeError
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.monitoring.node_problems import memory_advice
+from pycluster.supervisor.monitoring.queries import STATUS_QUERY
 
 A, B = "a" * 40, "b" * 40
 NODES = (

@@ -4,7 +4,7 @@ import pytest
 from unit.supervisor.test_cluster_checks import cluster_with
 
 from pycluster.node.proxy.spec import default_workers
-from pycluster.supervisor.diagnostics.proxy_checks import check_proxy_ports
+from pycluster.supervisor.diagnostics.checks.proxy_checks import check_proxy_ports
 
 
 def test_default_workers_are_half_of_the_cores_within_limits() -> None:

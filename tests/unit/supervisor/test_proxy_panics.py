@@ -3,7 +3,7 @@
 import pytest
 from unit.supervisor.test_cluster_checks import cluster_with
 
-from pycluster.supervisor.diagnostics.proxy_checks import check_proxy_ports
+from pycluster.supervisor.diagnostics.checks.proxy_checks import check_proxy_ports
 
 
 @pytest.mark.parametrize("stats", [{"panics": 0}, {}], ids=["no panic", "earlier release"])

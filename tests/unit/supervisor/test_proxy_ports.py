@@ -8,14 +8,14 @@ import pytest
 
 from pycluster.node.proxy.spec import ProxyConfig, ProxyPort
 from pycluster.runtime.frames import HEADER_BYTES, decode_body, encode_frame
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.configuration.proxy_ports import parse_proxy_ports
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.metrics.stats.proxy_rows import proxy_rows
+from pycluster.supervisor.monitoring.sample import Sample
 from pycluster.supervisor.processes.proxy import proxy_config
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
-from pycluster.supervisor.state.sample import Sample
-from pycluster.supervisor.stats.proxy_rows import proxy_rows
 
 
 def options(proxy: str = "", memcached: str = "", **more: Any) -> UpOptions:

@@ -11,20 +11,20 @@ from unit.cluster.plans import HOST_ID, planned_cluster_map
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.cluster.messages.join import ClusterInfoReply
 from pycluster.node.proxy.spec import ProxyPort
+from pycluster.supervisor.changes.checks.up_checks import plan_change
+from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
+from pycluster.supervisor.changes.options.proxy_ports import cache_database_warnings
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
+from pycluster.supervisor.configuration.memory import parse_plain_ports, split_closed_ports
+from pycluster.supervisor.configuration.proxy_ports import parse_proxy_ports
+from pycluster.supervisor.configuration.redis_cache_ports import parse_cache_ports, parse_redis_ports
 from pycluster.supervisor.diagnostics import versions
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, from_plain, to_plain
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.processes.proxy import proxy_config
-from pycluster.supervisor.provisioning.joining import JoiningHost, JoinTarget
-from pycluster.supervisor.provisioning.proxy_ports import cache_database_warnings
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.settings.memory import parse_plain_ports, split_closed_ports
-from pycluster.supervisor.settings.proxy_ports import parse_proxy_ports
-from pycluster.supervisor.settings.redis_cache_ports import parse_cache_ports, parse_redis_ports
-from pycluster.supervisor.startup.checks import plan_change
 from pycluster.transfer.backup.saved_settings import port_settings_of
 
 Change = Callable[[str], ClusterConfig]

@@ -4,13 +4,13 @@ import attrs
 from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run_id
 
 from pycluster.cluster.map.cluster_map import HostRecord
-from pycluster.supervisor.report.redundancy import (
+from pycluster.supervisor.monitoring.report.redundancy import (
     ClusterState,
     unready_components,
     unreplicated_primaries,
     unsynced_peers,
 )
-from pycluster.supervisor.report.report import ClusterReport, NodeReport, ProcessReport
+from pycluster.supervisor.monitoring.report.report import ClusterReport, NodeReport, ProcessReport
 
 REMOTE_HOST_ID = "f" * 40
 

@@ -7,7 +7,7 @@ from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import Health, NodeRecord
-from pycluster.supervisor.report.report import (
+from pycluster.supervisor.monitoring.report.report import (
     CUT_OFF,
     SERVING,
     STOPPED,
@@ -16,7 +16,7 @@ from pycluster.supervisor.report.report import (
     ProcessReport,
     UnavailableShardReport,
 )
-from pycluster.supervisor.state.report_builder import with_remote_nodes
+from pycluster.supervisor.monitoring.report_builder import with_remote_nodes
 
 
 def _node(index: int, role: str, primary: str | None, plain_port: int) -> NodeReport:

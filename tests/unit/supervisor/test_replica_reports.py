@@ -11,12 +11,12 @@ from pycluster.cli.slots.replica_rebuild import describe_rebuild
 from pycluster.cluster.map.changes import SetHostFenced, apply_changes
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.placement.messages import PlacementState
-from pycluster.supervisor.connections.placement_requests import PlacementClient
+from pycluster.supervisor.changes.options.host_options import HostOptions
+from pycluster.supervisor.changes.options.placement_options import PlacementOptions
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.provisioning.host_options import HostOptions
-from pycluster.supervisor.provisioning.placement_options import PlacementOptions
-from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient
 
 
 def rebuild_lines(fill: float, cluster_map=None) -> list[str]:

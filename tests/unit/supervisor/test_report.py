@@ -12,8 +12,10 @@ from pycluster.cli.commands.status import (
     status_text,
 )
 from pycluster.cluster.messages.findings import Finding, Remedy
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.report.report import (
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.monitoring.meters import UsageMeter
+from pycluster.supervisor.monitoring.node_info import ClusterNodesEntry, NodeInfo
+from pycluster.supervisor.monitoring.report.report import (
     CUT_OFF,
     SERVING,
     SILENT,
@@ -21,9 +23,7 @@ from pycluster.supervisor.report.report import (
     ClusterReport,
     ProcessReport,
 )
-from pycluster.supervisor.state.meters import UsageMeter
-from pycluster.supervisor.state.node_info import ClusterNodesEntry, NodeInfo
-from pycluster.supervisor.state.report_builder import build_report
+from pycluster.supervisor.monitoring.report_builder import build_report
 
 CONFIG = ClusterConfig.new(host="127.0.0.1", port=7000, nodes=2, replicas=1, settings={}, log_format="text")
 PRIMARY, REPLICA = (plan.node_id for plan in CONFIG.nodes)

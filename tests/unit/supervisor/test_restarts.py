@@ -11,15 +11,15 @@ from unit.supervisor.test_redundancy import CLUSTER_MAP, STATE, node
 
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.runtime import clock
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.report.redundancy import ClusterState
-from pycluster.supervisor.state import convergence
-from pycluster.supervisor.supervision import restarts
-from pycluster.supervisor.supervision.children import Child
-from pycluster.supervisor.supervision.process_tree import ProcessTree
-from pycluster.supervisor.supervision.restarts import NodeRestarter
+from pycluster.supervisor.monitoring import convergence
+from pycluster.supervisor.monitoring.report.redundancy import ClusterState
+from pycluster.supervisor.runner import restarts
+from pycluster.supervisor.runner.children import Child
+from pycluster.supervisor.runner.process_tree import ProcessTree
+from pycluster.supervisor.runner.restarts import NodeRestarter
 
 PLANS = [
     attrs.evolve(plan, node_id=node_id(index))

@@ -5,9 +5,9 @@ import pytest
 from unit.supervisor.test_redundancy import STATE, node
 
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.report.redundancy import ClusterState
-from pycluster.supervisor.report.report import NodeReport
-from pycluster.supervisor.rolling_restart import nodes as rolling
+from pycluster.supervisor.monitoring.report.redundancy import ClusterState
+from pycluster.supervisor.monitoring.report.report import NodeReport
+from pycluster.supervisor.runner.rolling_restart import nodes as rolling
 
 
 def state_of(*nodes: NodeReport) -> ClusterState:

@@ -9,16 +9,16 @@ from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.controller.view_builder import build_view
 from pycluster.cluster.messages.findings import Finding
 from pycluster.runtime import clock
-from pycluster.supervisor.diagnostics.context import CheckContext
-from pycluster.supervisor.diagnostics.resource_checks import check_memory_budget, check_node_memory
+from pycluster.supervisor.changes.checks.machine import budget_notes, memory_warnings
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration import memory
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.memory import recommended_budget_bytes
+from pycluster.supervisor.diagnostics.checks.context import CheckContext
+from pycluster.supervisor.diagnostics.checks.resource_checks import check_memory_budget, check_node_memory
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes
-from pycluster.supervisor.provisioning.machine import budget_notes, memory_warnings
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings import memory
-from pycluster.supervisor.settings.memory import recommended_budget_bytes
-from pycluster.supervisor.state.node_info import NodeInfo
+from pycluster.supervisor.monitoring.node_info import NodeInfo
 
 MIB = 1 << 20
 TOTAL = 2_048 * MIB

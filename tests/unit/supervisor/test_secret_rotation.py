@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pycluster.supervisor.provisioning.secrets import Secrets, choose_secrets
+from pycluster.supervisor.changes.secrets import Secrets, choose_secrets
 
 BEFORE = Secrets("before", "before")
 

@@ -3,8 +3,8 @@
 import pytest
 
 from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS
+from pycluster.supervisor.changes.checks.settings_validation import cluster_wide_restriction
 from pycluster.supervisor.diagnostics.cluster_settings import REDACTED_VALUE, redact
-from pycluster.supervisor.provisioning.settings_validation import cluster_wide_restriction
 
 
 @pytest.mark.parametrize("name", PASSWORD_SETTINGS)

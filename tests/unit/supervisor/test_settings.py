@@ -3,8 +3,12 @@
 import pytest
 
 from pycluster.cli.options.parser import parse_options
+from pycluster.supervisor.configuration.settings import (
+    describe_changes,
+    merge_partial_settings,
+    normalize_units,
+)
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.settings import describe_changes, merge_partial_settings, normalize_units
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ from pycluster.node.member.engine_setup import create_member_engine
 from pycluster.node.settings.layers import Source, resolve_node
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.own_certificate import passing_certificate
+from pycluster.supervisor.configuration.resolver import resolve_host, resolve_shard
 from pycluster.supervisor.diagnostics.cluster_settings import explain_node
-from pycluster.supervisor.settings.resolver import resolve_host, resolve_shard
 
 POLICY, STOP_WRITES, PROTECT = "maxmemory-policy", "stop-writes-on-bgsave-error", "eviction-protect"
 NAMES = ("maxmemory", POLICY, STOP_WRITES, PROTECT, "save", "hz")

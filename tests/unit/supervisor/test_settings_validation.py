@@ -12,18 +12,18 @@ from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.messages.settings import SettingsReply
 from pycluster.runtime import clock
-from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
-from pycluster.supervisor.diagnostics.setting_checks import check_database_counts, check_setting_drift
-from pycluster.supervisor.directory.bus_state import to_planned_nodes
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.provisioning.cluster_wide_change import validation_error
-from pycluster.supervisor.provisioning.open_files import max_clients_for_fd_limit
-from pycluster.supervisor.provisioning.settings_validation import (
+from pycluster.supervisor.changes.checks.open_files import max_clients_for_fd_limit
+from pycluster.supervisor.changes.checks.settings_validation import (
     check_change,
     cluster_wide_restriction,
 )
-from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.changes.cluster_wide_change import validation_error
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.diagnostics.checks.setting_checks import check_database_counts, check_setting_drift
+from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
+from pycluster.supervisor.directory.bus_state import to_planned_nodes
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, SupervisorError
 
 UNREACHABLE = SettingsReply(problem="Connection refused", is_unreachable=True)
 ACCEPTED = SettingsReply()

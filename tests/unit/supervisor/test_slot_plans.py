@@ -15,10 +15,10 @@ from pycluster.cli.slots.slot_costs import (
 )
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, compress_to_ranges
-from pycluster.supervisor.connections.probe import Target
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.shards import Shard, ShardNode, shard_of
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.monitoring.connections.probe import Target
 
 A, B, C = (letter * 40 for letter in "abc")
 

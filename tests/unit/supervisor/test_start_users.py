@@ -5,22 +5,22 @@ from pathlib import Path
 import attrs
 import pytest
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig, ClusterWideValue
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.user_history_file import load_user_history, store_user_history
-from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.provisioning.start_users import join_user_notes, plan_start_users, user_version
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.settings.user_history import (
+from pycluster.supervisor.changes.options.start_users import join_user_notes, plan_start_users, user_version
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, ClusterWideValue
+from pycluster.supervisor.configuration.user_history import (
     SUPERSEDED_RULES_MAX,
     UserHistory,
     declarations,
     effective_users,
     resolve,
 )
-from pycluster.supervisor.settings.user_rules import apply_user_rules
-from pycluster.supervisor.supervision import declared_users
-from pycluster.supervisor.supervision.declared_users import DeclaredUsers
+from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.user_history_file import load_user_history, store_user_history
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.runner import declared_users
+from pycluster.supervisor.runner.declared_users import DeclaredUsers
 
 BOB, CY = "bob on >b ~* +@all", "cy on >c ~* +@all"
 

@@ -6,12 +6,17 @@ from unit.supervisor.test_table import PRIMARY, REPLICA
 from pycluster.cli.commands.status import status_text
 from pycluster.cluster.history.record import FailoverRecord
 from pycluster.runtime import clock
+from pycluster.supervisor.changes.options.host_options import HostOptions
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.diagnostics.history import with_history
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
 from pycluster.supervisor.hints import ack_replicas_warnings
-from pycluster.supervisor.provisioning.host_options import HostOptions
-from pycluster.supervisor.provisioning.up_options import UpOptions
-from pycluster.supervisor.report.report import SERVING, ClusterReport, ProcessReport, UnavailableShardReport
+from pycluster.supervisor.monitoring.report.report import (
+    SERVING,
+    ClusterReport,
+    ProcessReport,
+    UnavailableShardReport,
+)
 
 STARTED = FailoverRecord(
     unix_ms=1_000,

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.connections.probe import Target
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.shutdown import nodes as stopping
+from pycluster.supervisor.monitoring.connections.probe import Target
+from pycluster.supervisor.processes.shutdown import nodes as stopping
 
 
 @pytest.fixture

@@ -2,8 +2,13 @@
 
 import attrs
 
-from pycluster.supervisor.report.report import SERVING, NodeReport
-from pycluster.supervisor.report.table import COLUMNS, REPLICATION_COLUMNS, USAGE_COLUMNS, table_lines
+from pycluster.supervisor.monitoring.report.report import SERVING, NodeReport
+from pycluster.supervisor.monitoring.report.table import (
+    COLUMNS,
+    REPLICATION_COLUMNS,
+    USAGE_COLUMNS,
+    table_lines,
+)
 
 PRIMARY = NodeReport(
     name="7000",

@@ -5,8 +5,12 @@ from pathlib import Path
 import pytest
 from support.certificates import Authority
 
+from pycluster.supervisor.configuration.tls_settings import (
+    certificate_warnings,
+    check_tls,
+    with_absolute_paths,
+)
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.tls_settings import certificate_warnings, check_tls, with_absolute_paths
 
 
 @pytest.fixture(scope="module")

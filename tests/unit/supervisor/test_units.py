@@ -9,10 +9,10 @@ from pycluster.cli.options.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.cli.redis_server.configuration import Configuration
 from pycluster.node._engine import read_setting
 from pycluster.node.setting_facts import facts_by_name
-from pycluster.supervisor.backups.schedule import Schedule
+from pycluster.supervisor.configuration.memory import parse_cache_size, parse_plain_ports
+from pycluster.supervisor.configuration.settings import normalize_units
+from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.memory import parse_cache_size, parse_plain_ports
-from pycluster.supervisor.settings.settings import normalize_units
 
 
 @pytest.mark.parametrize(

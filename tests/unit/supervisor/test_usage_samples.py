@@ -3,10 +3,10 @@
 import pytest
 import trio
 
-from pycluster.supervisor.connections.exchange import ProbeError
-from pycluster.supervisor.connections.probe import Target
-from pycluster.supervisor.usage.estimates import PortSamples, WeightedRows, estimate_usage
-from pycluster.supervisor.usage.node_sampler import NodeSampler, Row
+from pycluster.supervisor.metrics.usage.estimates import PortSamples, WeightedRows, estimate_usage
+from pycluster.supervisor.metrics.usage.node_sampler import NodeSampler, Row
+from pycluster.supervisor.monitoring.connections.exchange import ProbeError
+from pycluster.supervisor.monitoring.connections.probe import Target
 
 
 def rows(prefix: str, count: int, amount: float, flag: int) -> list[Row]:

@@ -2,8 +2,8 @@
 
 import pytest
 
+from pycluster.supervisor.configuration.user_rules import apply_user_rules, split_user_args
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.user_rules import apply_user_rules, split_user_args
 
 
 def test_rules_are_appended_to_existing_rules() -> None:

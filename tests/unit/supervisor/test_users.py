@@ -5,10 +5,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from pycluster.supervisor.configuration.settings import describe_changes
+from pycluster.supervisor.configuration.users import accepts_password, check_password, with_users
 from pycluster.supervisor.diagnostics import cluster_settings
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.settings.settings import describe_changes
-from pycluster.supervisor.settings.users import accepts_password, check_password, with_users
 
 DEFAULT_DISABLED = "default off\nada on #aa ~* +@all"
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.versions import (
     check_host_versions,
     check_upgrade,
@@ -13,7 +14,6 @@ from pycluster.supervisor.diagnostics.versions import (
     running_versions,
 )
 from pycluster.supervisor.directory.bus_state import write_initial_state
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE, RDB_VERSION, pid_record
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock

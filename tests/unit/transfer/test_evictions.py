@@ -2,7 +2,7 @@
 
 import pytest
 
-from pycluster.supervisor.provisioning.up_options import UpOptions
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.transfer.backup.evictions import eviction_exposure_error
 
 POLICY, PROTECT = "maxmemory-policy", "eviction-protect"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pycluster.supervisor.directory.cluster_config import ClusterConfig
-from pycluster.supervisor.settings.settings import STOP_WRITES_SETTING
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.settings import STOP_WRITES_SETTING
 from pycluster.transfer.backup.early_settings import split_early_settings
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 from pycluster.transfer.backup.saved_settings import (

@@ -1,0 +1,1 @@
+"""Plans, checks and commits the changes that commands make to a cluster."""

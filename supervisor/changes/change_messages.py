@@ -1,0 +1,186 @@
+"""The messages in which `up` reports applied changes and ignored options."""
+
+from collections.abc import Collection, Mapping, Sequence
+
+import click
+
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.supervisor.changes.checks.databases import cluster_databases_count
+from pycluster.supervisor.changes.checks.eviction_policies import describe_policies
+from pycluster.supervisor.changes.checks.ports import console_url
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.port_entries import PortEntry, port_entries
+from pycluster.supervisor.configuration.settings import describe_changes, setting_default
+from pycluster.supervisor.configuration.tls_settings import client_files
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import has_other_hosts
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import describe_share_change, effective_settings
+from pycluster.supervisor.hints import (
+    format_command,
+    memcached_address,
+    plain_port_url,
+    program_name,
+    proxy_address,
+)
+from pycluster.supervisor.monitoring.collector import probe_nodes
+from pycluster.supervisor.monitoring.report.capacity import describe_memory
+from pycluster.supervisor.monitoring.report.connection_help import Credentials
+from pycluster.supervisor.monitoring.report.report import SERVING, ProcessReport
+from pycluster.supervisor.monitoring.report_builder import build_report
+
+
+def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    served, closed = plain_port_addresses(after), plain_port_addresses(before)
+    removed_ports = [port for port in closed if port not in served]
+    port_prefixes = tuple(f"port {port}: " for port in removed_ports)
+    old, new = (
+        {name: value for name, value in _options_by_name(each).items() if not name.startswith(port_prefixes)}
+        for each in (before, after)
+    )
+    # TLS settings are only removed when a cluster stops generating its own certificates.
+    removed_settings = {
+        name: setting_default(name) if name.startswith("tls-") else "" for name in old if name not in new
+    }
+    new = removed_settings | _reverted_port_settings(before, after) | new
+    added = [f"now serving {address}" for port, address in served.items() if closed.get(port) != address]
+    if (console := console_url(after)) not in ("", console_url(before)):
+        added.append(f"now serving the console at {console}")
+    closed_lines = [
+        f"closed port {port}{' and deleted its data' if port in before.plain_ports else ''}"
+        for port in removed_ports
+    ]
+    return [
+        *describe_changes(old, new),
+        *describe_policies(before, after),
+        *added,
+        *closed_lines,
+        *describe_share_change(before, after),
+    ]
+
+
+def describe_running_limits(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Query this host's nodes, and describe each port's memory limit, eviction policy and capacity."""
+    plans = config.active_nodes
+    replies = zip(plans, probe_nodes(config, plans), strict=True)
+    process = ProcessReport(pid=None, state=SERVING)
+    report = build_report(
+        directory.path,
+        config,
+        supervisor_pid=None,
+        bus=process,
+        processes={plan.node_id: process for plan in plans},
+        node_replies={plan.node_id: reply for plan, reply in replies if reply and reply.myself},
+    )
+    return describe_memory(report)
+
+
+def client_credentials(config: ClusterConfig) -> Credentials:
+    """Return what the connection instructions must include for this cluster."""
+    return Credentials(
+        needs_password=bool(config.settings.get("requirepass")),
+        tls_files=client_files(config.settings),
+        metrics_port=config.metrics_port,
+    )
+
+
+def plain_port_addresses(config: ClusterConfig) -> dict[int, str]:
+    """Map each plain, memcached or proxy port to the address that non-cluster clients connect to."""
+    has_tls = "tls-cert-file" in config.settings
+    memcached = {each.port: memcached_address(config.host, each) for each in config.open_memcached_ports}
+    plain = {port: plain_port_url(config.host, port, tls=has_tls) for port in config.open_plain_ports}
+    open_proxy_ports = (each for each in config.proxy_ports if each.port not in config.closing_ports)
+    proxy = {each.port: proxy_address(config.host, each, tls=has_tls) for each in open_proxy_ports}
+    return plain | memcached | proxy
+
+
+def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    """Return warnings if this change can make this host's failover settings or memory budget differ from
+    those of the other hosts.
+    """
+    old, new = (
+        (spec_fields_from_settings(each.settings), cluster_databases_count(each.settings))
+        for each in (before, after)
+    )
+    advice = []
+    if after.cache not in ("", before.cache):
+        advice.append(
+            "--cache applies only to this host; set it on the other hosts too, because a shard has the limit "
+            "of its smallest node"
+        )
+    if old != new:
+        advice.append(
+            "apply the same settings on all hosts: a primary uses its own host's settings, and a failover "
+            "can move it to another host"
+        )
+    return advice if advice and has_other_hosts(directory) else []
+
+
+def describe_overridden_options(
+    config: ClusterConfig, up_options: UpOptions, replaced: Collection[PortEntry]
+) -> list[str]:
+    """Return a line for each option that is ignored because a cluster-wide setting overrides it.
+
+    `replaced` lists the port entries that this `up` is about to remove.
+    """
+    given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
+    cluster_values = {name: config.common[name].value for name in given if name in config.common}
+    kept_at_ports = [
+        f"{each.setting} of {each.scope} keeps its value from CONFIG SET; remove that override with "
+        f"`{program_name()} config unset {each.setting}`"
+        for each in port_entries(config.common)
+        if each not in replaced
+        and (each.setting in given or each.setting in up_options.port_settings.get(each.port, {}))
+    ]
+    kept_settings = [
+        f"{name} remains {value}, because it is set cluster-wide; remove that override with "
+        f"`{program_name()} config unset {name}`"
+        for name, value in cluster_values.items()
+        if value != given[name]
+    ]
+    return [*kept_at_ports, *kept_settings]
+
+
+def describe_dropped_overrides(names: Mapping[str, str]) -> list[str]:
+    return [f"removed the per-node override of {name} on {nodes}" for name, nodes in names.items()]
+
+
+def already_running_message(directory: ClusterDirectory) -> str:
+    supervisor = adoption.running_supervisor(directory)
+    pid_note = f" (supervisor pid {supervisor.pid})" if supervisor else ""
+    status_command, stop = (format_command(command, directory.path) for command in ("status", "down"))
+    return (
+        f"this cluster is already running{pid_note}; inspect it with `{status_command}` or stop it with "
+        f"`{stop}`"
+    )
+
+
+def print_notes(lines: Sequence[str]) -> None:
+    for line in lines:
+        click.echo(line, err=True)
+
+
+def _options_by_name(config: ClusterConfig) -> dict[str, str]:
+    """Return every value that a later `up` can change, keyed by option name."""
+    addresses = {"bind": config.bind, "announce-host": config.announce_host}
+    ports = {"bus-port": config.bus_port, "metrics-port": config.metrics_port}
+    ports["console-port"] = config.console_port
+    named = {name: str(port) if port else "" for name, port in ports.items()}
+    named["proxy-workers"] = str(config.proxy_workers or "the default")
+    addresses["tls-name"] = " ".join(config.tls_names)
+    memory = {"cache": config.cache}
+    for port, settings in config.port_settings.items():
+        memory |= {f"port {port}: {name}": value for name, value in settings.items()}
+    return {**config.settings, **memory, "log-format": config.log_format, **addresses, **named}
+
+
+def _reverted_port_settings(before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:
+    """For each removed per-port setting, return the fallback value that the plain port's nodes now use."""
+    values = {}
+    for plan in after.active_nodes:
+        port, settings = plan.plain_port, effective_settings(after, plan)
+        for name in before.port_settings.get(port, {}).keys() - after.port_settings.get(port, {}).keys():
+            value = settings.get(name) or setting_default(name)
+            values[f"port {port}: {name}"] = "" if (name, value) == ("maxmemory", "0") else value
+    return values

@@ -1,0 +1,288 @@
+"""Predicts the data that a configuration change evicts (lower memory limits) or deletes (closed ports)."""
+
+import math
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+import attrs
+
+from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
+from pycluster.cluster.view import WILDCARD_HOSTS
+from pycluster.runtime.parsing.info import PARSE_ERRORS, parse_info_fields
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.memory import NOEVICTION
+from pycluster.supervisor.confirmation import Impact
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes, port_overrides
+from pycluster.supervisor.monitoring.connections.probe import CONCURRENT_PROBES_MAX, Target, execute
+from pycluster.supervisor.monitoring.report.limits import describe_limit, describe_ports
+from pycluster.supervisor.wording import format_mib, join_truncated, pluralize
+
+QUERY_TIMEOUT_S = 2.0
+_RDB_HEADER_BYTES = 512
+# The `used-mem` field of an RDB header: an integer of 1, 2 or 4 bytes, or a length and decimal digits.
+_RDB_USED_MEM_PATTERN = re.compile(
+    rb"\xfa\x08used-mem(?:\xc0(.)|\xc1(..)|\xc2(....)|[\x01-\x14]([0-9]+))", re.DOTALL
+)
+
+
+@attrs.frozen(kw_only=True)
+class _Node:
+    """A node that the change affects; `target` is None if the node is stopped."""
+
+    name: str
+    plan: NodePlan
+    target: Target | None
+
+
+@attrs.frozen(kw_only=True)
+class _MemoryUsage:
+    """A node's memory use. `used_bytes` counts towards `maxmemory`; `keys` is None for a stopped node.
+
+    The nodes of a shard have the same `shard`.
+    """
+
+    is_primary: bool
+    shard: str = ""
+    used_bytes: int
+    data_bytes: int
+    keys: int | None
+    allowance_bytes: int = 0
+    evicts: bool = False
+    limit_bytes: float = math.inf
+
+    def without_allowance(self) -> "_MemoryUsage":
+        """Return the usage under a lower limit, which revokes the allowance of value compression."""
+        return attrs.evolve(self, used_bytes=self.used_bytes + self.allowance_bytes, allowance_bytes=0)
+
+
+def predict_impact(
+    directory: ClusterDirectory,
+    before: ClusterConfig,
+    after: ClusterConfig,
+    *,
+    all_hosts: ClusterMap | None = None,
+    warns_of_oom: bool = False,
+) -> Impact:
+    """Describe the effect of changing this host from `before` to `after`; blocks while it queries nodes.
+
+    Pass the cluster map as `all_hosts` if the change sets the cluster-wide `maxmemory`. The result then
+    includes evictions on the other hosts. Pass `warns_of_oom` if nothing else checks that the data of
+    `noeviction` nodes fits.
+    """
+    existing = {plan.node_id for plan in before.active_nodes}
+    plans = [plan for plan in after.nodes if plan.node_id in existing]
+    # All nodes of a port have the same settings.
+    ports = {plan.plain_port for plan in plans if not plan.is_leaving}
+    limits = {port: (maxmemory_bytes(before, port), maxmemory_bytes(after, port)) for port in ports}
+    changed = {port for port, (old, new) in limits.items() if new not in (0, old)}
+    closed = {plan.plain_port for plan in plans if plan.plain_port} - ports
+    nodes = [
+        _local_node(directory, before, plan) for plan in plans if plan.plain_port in changed | closed
+    ] + ([] if all_hosts is None else _remote_nodes(after, all_hosts))
+    if not nodes:
+        return Impact()
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        usage = dict(
+            zip(nodes, pool.map(lambda node: _measure_memory(directory, before, node), nodes), strict=True)
+        )
+
+    notes, losses = [], []
+    for port in sorted({node.plan.plain_port for node in nodes}):
+        port_usage = {node: usage[node] for node in nodes if node.plan.plain_port == port}
+        label = describe_ports([node.name for node in port_usage], before.client_ports(port))
+        if port in closed:
+            losses += _describe_deletion(label, list(port_usage.values()))
+            continue
+        limit = maxmemory_bytes(after, port)
+        old = limits[port][0] if port in limits else 0
+        is_lower = not 0 < old <= limit
+        if is_lower:
+            port_usage = {node: each and each.without_allowance() for node, each in port_usage.items()}
+        if eviction_policy(after, port) == NOEVICTION:
+            # Other hosts may have another policy.
+            remote = (each for node, each in port_usage.items() if node.plan.node_id not in existing)
+            evictions = _describe_evictions(label, limit, (each for each in remote if each and each.evicts))
+            local = {node.name: each for node, each in port_usage.items() if node.plan.node_id in existing}
+            notes += _describe_oom(limit, local) if is_lower and warns_of_oom else []
+        else:
+            evictions = _describe_evictions(label, limit, port_usage.values())
+            if is_lower and (unknown := [node.name for node, each in port_usage.items() if each is None]):
+                evictions.append(
+                    f"cannot measure {join_truncated(unknown)}: any data above the limit will be evicted"
+                )
+        losses += evictions
+        # With `--cache`, a lower limit is a side effect that the user did not specify.
+        if is_lower and (evictions or after.cache):
+            notes.append(f"{label}: maxmemory will be {describe_limit(limit)}, was {describe_limit(old)}")
+    return Impact(notes=notes, losses=losses)
+
+
+def predict_new_replicas(
+    directory: ClusterDirectory, config: ClusterConfig, plans: Iterable[NodePlan], cluster_map: ClusterMap
+) -> Impact:
+    """Describe the effect on other hosts' shards of adding `plans`, which `config` already includes.
+
+    A replica with a smaller limit lowers that of its shard. Blocks while it queries the primaries.
+    """
+    local, limits = {plan.node_id for plan in config.nodes}, {}
+    for plan in plans:
+        if (member := cluster_map.members_by_id.get(plan.replica_of or "")) is None:
+            continue
+        primary = cluster_map.members_by_id[cluster_map.shards_by_id[member.shard_id].primary_id]
+        limit = maxmemory_bytes(config, plan.plain_port)
+        if primary.node_id not in local and 0 < limit < (primary.maxmemory_bytes or math.inf):
+            limits[_remote_node(config, primary, plan.plain_port)] = limit
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        usages = list(pool.map(lambda node: _measure_memory(directory, config, node), limits))
+    losses = []
+    for (node, limit), usage in zip(limits.items(), usages, strict=True):
+        shard = f"port {node.plan.plain_port}" if node.plan.plain_port else f"the shard of {node.name}"
+        label = f"{shard} will be limited to {describe_limit(limit)}, the maxmemory of its new replica"
+        if usage is None:
+            losses.append(f"{label}, and cannot be measured: above that, it evicts keys or refuses writes")
+        elif limit >= min(usage.used_bytes, usage.limit_bytes):
+            continue
+        elif usage.evicts:
+            losses += _describe_evictions(label, limit, [usage])
+        else:
+            losses.append(f"{label}, but holds {format_mib(usage.used_bytes)}: writes will fail with OOM")
+    return Impact(losses=losses, remedy="To avoid that, give this host a larger --cache or --maxmemory.")
+
+
+def describe_replica_overflow(
+    directory: ClusterDirectory, config: ClusterConfig, primary: MemberRecord, plain_port: int
+) -> str:
+    """Describe why a port's data would not fit a new replica in `config`; blocks while it queries `primary`.
+
+    The result is empty if the data fits, if the primary can evict it, or if the primary does not respond.
+    """
+    limit_bytes = maxmemory_bytes(config, plain_port)
+    usage = _measure_memory(directory, config, _remote_node(config, primary, plain_port))
+    if usage is None or usage.evicts or not 0 < limit_bytes < min(usage.used_bytes, usage.limit_bytes):
+        return ""
+    return (
+        f"the port holds {format_mib(usage.used_bytes)} and cannot evict, but a replica's maxmemory would "
+        f"be {format_mib(limit_bytes)}"
+    )
+
+
+def _describe_oom(limit_bytes: int, usage: Mapping[str, _MemoryUsage | None]) -> list[str]:
+    """Warn about the nodes, by name, that would exceed a limit at which they evict nothing."""
+    full = [name for name, each in usage.items() if each is not None and each.used_bytes > limit_bytes]
+    problem = (
+        f"more than {describe_limit(limit_bytes)} in use and eviction is off, so writes will fail with OOM"
+    )
+    return [f"warning: {join_truncated(full)}: {problem}"] if full else []
+
+
+def _describe_evictions(label: str, limit_bytes: int, usage: Iterable[_MemoryUsage | None]) -> list[str]:
+    # Each shard counts once. A replica stands in for a primary on another host, which enforces its limit.
+    measured = [each for each in usage if each is not None and each.keys != 0]
+    primaries = [each for each in measured if each.is_primary]
+    counted = {each.shard for each in primaries}
+    primaries += {each.shard: each for each in measured if each.shard not in counted}.values()
+    excess = sum(min(max(each.used_bytes - limit_bytes, 0), each.data_bytes) for each in primaries)
+    total = sum(each.data_bytes for each in primaries)
+    return (
+        [f"{label}: up to {format_mib(excess)} of {format_mib(total)} of data will be evicted"]
+        if excess
+        else []
+    )
+
+
+def _describe_deletion(label: str, usage: Sequence[_MemoryUsage | None]) -> list[str]:
+    known = [each for each in usage if each is not None]
+    if keys := max((each.keys or 0 for each in known), default=0):
+        return [f"closing {label} deletes {pluralize(keys, 'key')}"]
+    is_primary_empty = any(each.is_primary and each.keys == 0 for each in known)
+    if not is_primary_empty and any(each is None or each.keys is None for each in usage):
+        return [f"closing {label} deletes any data that it holds"]
+    return []
+
+
+def _local_node(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> _Node:
+    is_running = adoption.running_node(directory, plan) is not None
+    return _Node(
+        name=plan.name, plan=plan, target=Target.for_local_node(config, plan) if is_running else None
+    )
+
+
+def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]:
+    """Return the primaries on other hosts to which the cluster-wide `maxmemory` applies."""
+    local = {plan.node_id for plan in config.nodes}
+    nodes = []
+    for shard in cluster_map.shards:
+        primary = cluster_map.members_by_id.get(shard.primary_id)
+        if primary is None or primary.node_id in local or shard.plain_port in config.memcached_only_ports:
+            continue
+        node = _remote_node(config, primary, shard.plain_port)
+        if "maxmemory" not in port_overrides(config, node.plan) and maxmemory_bytes(config, shard.plain_port):
+            nodes.append(node)
+    return nodes
+
+
+def _remote_node(config: ClusterConfig, member: MemberRecord, plain_port: int) -> _Node:
+    host = member.bus_host if member.host in WILDCARD_HOSTS else member.host
+    return _Node(
+        name=f"{host}:{member.port}",
+        plan=NodePlan(node_id=member.node_id, port=member.port, plain_port=plain_port),
+        target=Target.for_node(config, host, member.port, is_plain=bool(plain_port)),
+    )
+
+
+def _measure_memory(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _MemoryUsage | None:
+    """Measure a node's memory use. Return None if that is not possible, for example while it is busy or
+    loading.
+    """
+    if node.target is None:
+        return _memory_from_snapshot(directory, config, node.plan)
+    command = ("INFO", "memory", "persistence", "replication", "keyspace")
+    try:
+        [reply] = execute(node.target, [command], timeout_s=QUERY_TIMEOUT_S)
+        info = parse_info_fields(str(reply))
+        databases = (value for name, value in info.items() if re.fullmatch(r"db[0-9]+", name))
+        # Values that are still compressed after the setting was switched off are about to grow.
+        is_growing = info.get("value_compression") == "no"
+        growth_bytes = int(info["value_compression_saved_bytes"]) if is_growing else 0
+        usage = _MemoryUsage(
+            is_primary=info["role"] == "master",
+            shard=info["master_replid"],
+            used_bytes=int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) + growth_bytes,
+            allowance_bytes=int(info.get("value_compression_allowance_bytes", 0)),
+            data_bytes=int(info["used_memory_dataset"]) + growth_bytes,
+            keys=sum(int(value.partition(",")[0].removeprefix("keys=")) for value in databases),
+            evicts=info["maxmemory_policy"] != NOEVICTION,
+            limit_bytes=int(info["maxmemory"]) or math.inf,
+        )
+    except (OSError, *PARSE_ERRORS):
+        return None
+    return None if info.get("loading") == "1" else usage
+
+
+def _memory_from_snapshot(
+    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan
+) -> _MemoryUsage | None:
+    """Estimate a stopped node's memory use from the header of the snapshot that it will load."""
+    if config.settings.get("appendonly") == "yes":
+        return None
+    snapshot = directory.node_directory(plan) / config.settings.get("dbfilename", "dump.rdb")
+    try:
+        with snapshot.open("rb") as file:
+            found = _RDB_USED_MEM_PATTERN.search(file.read(_RDB_HEADER_BYTES))
+    except FileNotFoundError:
+        return _MemoryUsage(is_primary=False, used_bytes=0, data_bytes=0, keys=0)
+    except OSError:
+        return None
+    if found is None:
+        return None
+    used = int(found[4]) if found[4] else int.from_bytes(found[1] or found[2] or found[3], "little")
+    return _MemoryUsage(
+        is_primary=plan.replica_of is None,
+        shard=plan.replica_of or plan.node_id,
+        used_bytes=used,
+        data_bytes=used,
+        keys=None,
+    )

@@ -1,0 +1,82 @@
+"""Checks that `databases` or `cluster-databases` can be lowered: the removed databases must be empty."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, file_error
+
+# The engine's default, which matches Redis.
+DATABASES_DEFAULT = 16
+
+
+def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
+    """Check that no node has keys in a database that `after` removes.
+
+    Such a node could neither load its data nor replicate from a primary that has such keys. For stopped
+    nodes, the RDB files are scanned, with no time limit.
+
+    Raises:
+        InputError: a node has such keys, or cannot be checked.
+    """
+    if (count := databases_count(after.settings)) < databases_count(before.settings):
+        _check_nodes(directory, before, [plan for plan in before.nodes if plan.plain_port], count)
+    if (count := cluster_databases_count(after.settings)) < cluster_databases_count(before.settings):
+        _check_nodes(directory, before, [plan for plan in before.nodes if not plan.plain_port], count)
+
+
+def _check_nodes(
+    directory: ClusterDirectory, before: ClusterConfig, plans: Sequence[NodePlan], count: int
+) -> None:
+    # Imported lazily, which keeps the node queries out of a witness's memory.
+    from pycluster.supervisor.monitoring.collector import probe_nodes
+
+    alive = adoption.running_nodes(directory, before) if plans else {}
+    running_plans = [plan for plan in plans if plan.node_id in alive]
+    for plan, reply in zip(running_plans, probe_nodes(before, running_plans), strict=True):
+        if reply is None or reply.is_loading:
+            raise InputError(
+                f"{_option(plan)} {count}: cannot check which databases node {plan.name} uses, because it "
+                "is loading or not responding; try again later"
+            )
+        _check_keys_in_range(
+            plan, count, {number: state.keys_count for number, state in reply.databases.items()}
+        )
+    for plan in plans:
+        if plan.node_id not in alive:
+            for dump in directory.node_directory(plan).rglob("*.rdb"):
+                _check_keys_in_range(plan, count, _rdb_keys_by_database(dump))
+
+
+def databases_count(settings: Mapping[str, str]) -> int:
+    """Return the number of databases of a plain port under these settings."""
+    return int(settings.get("databases", DATABASES_DEFAULT))
+
+
+def cluster_databases_count(settings: Mapping[str, str]) -> int:
+    """Return the number of databases of the sharded nodes under these settings."""
+    return int(settings.get("cluster-databases", 1))
+
+
+def _option(plan: NodePlan) -> str:
+    return "--databases" if plan.plain_port else "--cluster-databases"
+
+
+def _rdb_keys_by_database(dump: Path) -> dict[int, int]:
+    from pycluster.node._engine import check_rdb
+
+    try:
+        return {number: keys for number, (keys, _expires) in check_rdb(dump)["databases"].items()}
+    except OSError as exc:
+        raise file_error(f"cannot read {dump}", exc) from exc
+
+
+def _check_keys_in_range(plan: NodePlan, count: int, keys: Mapping[int, int]) -> None:
+    highest = max((number for number, keys_count in keys.items() if keys_count), default=0)
+    if highest >= count:
+        raise InputError(
+            f"{_option(plan)} {count} is too low: node {plan.name} has keys in database {highest}; use "
+            f"at least {_option(plan)} {highest + 1}"
+        )

@@ -1,0 +1,120 @@
+"""Keeps `noeviction` plain ports from starting to evict as a side effect, and reports implicit policy
+changes.
+
+With `--cache`, plain ports do not inherit the general eviction policy. Without `--cache` they do, so a host
+would evict queued jobs under a policy meant for the cache, unless the port has its own `noeviction` override.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+
+from pycluster.cluster.map.cluster_map import MemberRecord
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.facts import CACHE_POLICY, as_entries
+from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
+from pycluster.supervisor.directory.node_settings import eviction_policy
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
+
+
+def ports_needing_noeviction(before: ClusterConfig, after: ClusterConfig) -> list[int]:
+    """Return the plain ports that need a `noeviction` override because `--cache` is being removed, or
+    because they were Redis ports.
+    """
+    if after.cache:
+        return []
+    ports = [
+        port
+        for port in _ports_inheriting_policy(before, after)
+        if port in after.open_plain_ports and (before.cache or port in before.redis_ports)
+    ]
+    # Another host may still use `--cache`, and later set a cluster-wide policy that is meant for its cache.
+    return [port for port in ports if after.bus_port or eviction_policy(after, port) != NOEVICTION]
+
+
+def replica_ports_needing_noeviction(
+    after: ClusterConfig, primaries: Mapping[int, MemberRecord]
+) -> list[int]:
+    """Return the new plain ports that would evict on this host although their remote `primaries` do not.
+    Blocks.
+
+    Raises:
+        InputError: a primary does not report its policy.
+    """
+    ports = (port for port in _ports_inheriting_policy(after, after) if port in primaries)
+    return [
+        port
+        for port in ports
+        if eviction_policy(after, port) != NOEVICTION
+        and _query_policy(after, port, primaries[port]) == NOEVICTION
+    ]
+
+
+def with_noeviction(
+    overrides: Mapping[int, Mapping[str, str]], ports: Iterable[int]
+) -> dict[int, Mapping[str, str]]:
+    """Return the per-port settings with a `noeviction` override added for `ports`."""
+    return {**overrides, **{port: {**overrides.get(port, {}), POLICY_SETTING: NOEVICTION} for port in ports}}
+
+
+def check_no_new_eviction(
+    before: ClusterConfig, after: ClusterConfig, *, exempt: Collection[int] = ()
+) -> None:
+    """Raise `InputError` if a `noeviction` plain port that is not in `exempt` would start to evict."""
+    for port in _ports_inheriting_policy(before, after):
+        if port not in exempt and eviction_policy(before, port) == NOEVICTION != eviction_policy(after, port):
+            raise InputError(
+                f"port {port} would start evicting keys under {eviction_policy(after, port)}; set its "
+                f"policy explicitly first with `up --plain-port {port},{POLICY_SETTING}=POLICY`"
+            )
+
+
+def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    """Return a message for each eviction policy that changes as a side effect of other settings."""
+    if before.cache and not after.cache:
+        after = after.with_cluster_wide_change(as_entries({CACHE_POLICY: ""}))
+    named = after.settings.get(POLICY_SETTING)
+    is_explicit = named is not None and named != before.settings.get(POLICY_SETTING)
+    labels = {port: f"port {port}" for port in _ports_inheriting_policy(before, after)}
+    if not is_explicit and after.sharded_nodes:
+        labels = {0: "sharded nodes", **labels}
+    return [
+        f"{label}: {POLICY_SETTING} is now {new} (was {old})"
+        for port, label in labels.items()
+        if (new := eviction_policy(after, port)) != (old := eviction_policy(before, port))
+    ]
+
+
+def describe_noeviction_overrides(ports: Iterable[int]) -> list[str]:
+    """Return a message for each port that was given a `noeviction` override."""
+    return [
+        f"port {port} keeps {NOEVICTION} as a per-port override; remove it with `--plain-port "
+        f"{port},{POLICY_SETTING}=`"
+        for port in ports
+    ]
+
+
+def _ports_inheriting_policy(before: ClusterConfig, after: ClusterConfig) -> list[int]:
+    """Return the ports that have no policy override in either config, and are plain ports in both configs or
+    are converted between a plain port and a Redis port.
+    """
+    converted = (port for port in after.redis_ports if port in before.open_plain_ports)
+    return [
+        port
+        for port in (*after.open_plain_ports, *converted)
+        if port in (*before.open_plain_ports, *before.redis_ports)
+        and not any(POLICY_SETTING in each.port_settings.get(port, {}) for each in (before, after))
+    ]
+
+
+def _query_policy(config: ClusterConfig, port: int, primary: MemberRecord) -> str:
+    target = Target.for_node(config, primary.host, primary.port, is_plain=True)
+    try:
+        [reply] = execute(target, [("CONFIG", "GET", POLICY_SETTING)])
+    except OSError:
+        reply = None
+    if (policy := reply_to_dict(reply).get(POLICY_SETTING)) is None:
+        raise InputError(
+            f"cannot get the eviction policy from the primary of port {port}; set it for this host "
+            f"with `--plain-port {port},{POLICY_SETTING}=POLICY`"
+        )
+    return str(policy)

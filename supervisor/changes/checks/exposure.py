@@ -1,0 +1,129 @@
+"""Security warnings, such as for nodes that are open to the network without a password."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from pycluster.runtime.member_login import secrets_of
+from pycluster.runtime.parsing.text import split_on_spaces
+from pycluster.runtime.redis_conf import ConfigFileError
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, user_name
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.open_users import (
+    acl_lines,
+    external_addresses,
+    open_access_warning,
+    passwordless_users,
+)
+from pycluster.supervisor.configuration.settings import hash_passwords
+from pycluster.supervisor.configuration.users import accepts_password, find_default_user_line
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import settings_at_startup
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
+from pycluster.supervisor.wording import join_truncated, join_with_and
+
+LEGACY_SECRET_WARNING = (
+    "until all nodes run this version, anyone who knows the nodes' password can "
+    "authenticate as a cluster node"
+)
+
+
+def password_warnings(config: ClusterConfig, options: Mapping[str, str]) -> list[str]:
+    """Return a warning if the `requirepass` in `options` is overridden or is for a disabled default user."""
+    password = options["requirepass"]
+    if find_default_user_line(options) and not any(
+        accepts_password(each, password) for each in (hash_passwords(options), config.settings)
+    ):
+        return ["the given password has no effect, because the `user default` line overrides it"]
+    rules = [split_on_spaces(line) for line in acl_lines(config.settings) if user_name(line) == DEFAULT_USER]
+    states = [rule for line in rules for rule in line if rule in ("on", "off")]
+    return (
+        ["the default user is disabled, so this password cannot be used to log in"]
+        if states[-1:] == ["off"]
+        else []
+    )
+
+
+def memcached_auth_notes(config: ClusterConfig) -> list[str]:
+    """Return a note on how memcached clients authenticate, if they have to."""
+    ports = [str(each.port) for each in config.open_memcached_ports]
+    ports += [str(each.port) for each in config.proxy_ports if each.is_memcached]
+    if not ports or DEFAULT_USER in passwordless_users({**config.settings, "protected-mode": "no"}):
+        return []
+    return [
+        f"memcached clients on {join_with_and(ports)} must authenticate: binary clients with SASL, and "
+        "text clients by first sending a `set` of the key `login` with the value USER PASSWORD, "
+        "such as `default secret`"
+    ]
+
+
+def exposure_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Return warnings about unintended access to the nodes or the console. Blocks."""
+    notes = [*_open_access_warnings(directory, config), *_console_warnings(directory, config)]
+    if len(secrets_of(config.secret)) > 1:
+        notes.append(LEGACY_SECRET_WARNING)
+    return notes
+
+
+def _open_access_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    addresses = external_addresses(config.bind)
+    if not addresses or not config.nodes or _requires_client_certificate(config):
+        return []
+    note = open_access_warning(
+        addresses, _passwordless_users(directory, config), _set_password_command(directory, config)
+    )
+    return [note] if note else []
+
+
+def _console_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Warn about a console that other machines can open without a password."""
+    addresses = external_addresses(config.console_bind) if config.console_port and config.console_bind else []
+    if not addresses or not config.nodes or _requires_client_certificate(config):
+        return []
+    users = _passwordless_users(directory, config)
+    if not users:
+        return []
+    remedy = f"require a password for {join_truncated(users)}"
+    if users == [DEFAULT_USER]:
+        remedy = f"set a password with {_set_password_command(directory, config)}"
+    loopback = format_command(f"up --console-port {config.console_port}", directory.path)
+    return [
+        f"the console at {join_truncated(addresses)} port {config.console_port} needs no password, "
+        f"and can show key names and command arguments: {remedy}, or bind it to loopback with "
+        f"`{loopback}`"
+    ]
+
+
+def _set_password_command(directory: ClusterDirectory, config: ClusterConfig) -> str:
+    """Return the command that sets the default user's password, in backticks."""
+    if USER_SETTING_PREFIX + DEFAULT_USER in config.common:
+        return "`" + format_command("acl set default resetpass '>PASSWORD'", directory.path) + "`"
+    return f"`{format_command('up', directory.path)} --requirepass-file FILE`"
+
+
+def _requires_client_certificate(config: ClusterConfig) -> bool:
+    settings = config.settings
+    requires_tls = bool(settings.get("tls-cert-file")) and settings.get("tls-required") != "no"
+    return requires_tls and settings.get("tls-auth-clients", "yes") == "yes"
+
+
+def _passwordless_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Return the users without a password, according to a running node or, failing that, the settings."""
+    running = next((plan for plan in config.nodes if adoption.running_node(directory, plan)), None)
+    if running is not None:
+        try:
+            settings, users = execute(
+                Target.for_local_node(config, running), [("CONFIG", "GET", "protected-mode"), ("ACL", "LIST")]
+            )
+        except OSError:
+            pass
+        else:
+            is_protected = reply_to_dict(settings).get("protected-mode") == "yes"
+            lines = [split_on_spaces(str(line)) for line in users] if isinstance(users, list) else []
+            return [] if is_protected else [rules[1] for rules in lines if {"on", "nopass"} <= {*rules[2:]}]
+
+    # The node itself reports errors in its saved settings when it starts.
+    with suppress(ConfigFileError, OSError):
+        return passwordless_users(settings_at_startup(directory, config, config.nodes[0]).values)
+    return passwordless_users(config.settings)

@@ -1,0 +1,308 @@
+"""Changes cluster-wide settings in two phases: every host validates the change, then it is committed."""
+
+import re
+import time
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from functools import partial
+from itertools import takewhile
+from typing import TypeVar
+
+import attrs
+import trio
+
+from pycluster.bus.runner.shared_lease import host_display_name
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
+from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR, NOT_COMMITTED_ERROR
+from pycluster.cluster.messages.requests import RequestDone
+from pycluster.cluster.messages.settings import (
+    AwaitSettings,
+    ChangeSettingsRequest,
+    SettingsReply,
+    SettingsRequest,
+    ValidateSettings,
+)
+from pycluster.runtime.sockets.supervisor_request import NO_SUPERVISOR_ERROR
+from pycluster.supervisor.configuration.port_entries import entries_for_settings
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
+from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.wording import group_by_problem, join_with_and
+
+T = TypeVar("T")
+
+ATTEMPTS_MAX = 5
+ATTEMPT_INTERVAL_S = 0.1
+"""Retry limits for a change that loses the race against a concurrent change and has to be recomputed."""
+REPLY_TIMEOUT_S = 10.0
+"""Timeout for this host's bus, which uses a shorter timeout for other hosts."""
+
+# The requester has checked the names, so a host that does not know one runs an older release.
+_UNKNOWN_SETTING_PATTERN = re.compile(r"unknown option --(?!port )([\w-]+)(?:; did you mean --[\w-]+\?)?")
+_OLDER_HOST_ERROR = r"runs an older version that does not support \1; upgrade it first"
+
+
+class PartiallyAppliedError(SupervisorError):
+    """The change was committed, or may still be committed, but not all nodes have applied it."""
+
+
+class UnresponsiveHostsError(SupervisorError):
+    """Some hosts are not responding and are not fenced yet. Nothing was changed."""
+
+
+class _ConcurrentChangeError(SupervisorError):
+    """The settings were changed concurrently after this change was computed."""
+
+
+def change_cluster_settings(
+    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings]
+) -> list[str]:
+    """Change the cluster-wide settings, and block until the nodes have applied them.
+
+    `build_change` computes the change from the current settings. Returns a message for each host whose nodes
+    have not applied it yet.
+
+    Raises:
+        InputError: a node cannot apply the change, or its host cannot validate it. Nothing was changed.
+        SupervisorError: the cluster could not commit the change, or nodes rejected it after the commit.
+    """
+    return _with_retries(directory, build_change, _commit_and_wait)
+
+
+def commit_cluster_settings(
+    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings], *, validates: bool
+) -> int | None:
+    """Like `change_cluster_settings`, but do not wait for the hosts to apply the change.
+
+    Without `validates`, no host is queried. Returns the settings
+    version before the change, or None if the change is empty.
+    """
+
+    async def commit(
+        directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+    ) -> int | None:
+        if not (change.given or change.taken_back):
+            return None
+        if validates:
+            await _validate(directory, cluster_map, change)
+        await _commit(directory, change)
+        return change.since
+
+    return _with_retries(directory, build_change, commit)
+
+
+def _with_retries(
+    directory: ClusterDirectory,
+    build_change: Callable[[ClusterSettings], ChangeSettings],
+    commit: Callable[[ClusterDirectory, ClusterMap, ChangeSettings], Awaitable[T]],
+) -> T:
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        cluster_map = load_cluster_map(directory)
+        change = build_change(cluster_map.settings)
+        # A cluster-wide value replaces those that clients have set at ports.
+        replaced = entries_for_settings((each.name for each in cluster_map.settings.entries), change.given)
+        replaced = [name for name in replaced if name not in change.given]
+        change = attrs.evolve(change, taken_back=tuple(dict.fromkeys((*change.taken_back, *replaced))))
+        _check_utf8(change)
+        try:
+            return trio.run(commit, directory, cluster_map, change)
+        except _ConcurrentChangeError:
+            if not attempts_left:
+                raise
+            time.sleep(ATTEMPT_INTERVAL_S)
+    raise AssertionError("the last attempt returns or raises")
+
+
+def validate_cluster_settings(
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings, *, except_host: HostId = ""
+) -> list[str]:
+    """Run the checks of `change_cluster_settings` on every host without changing anything; raises the same
+    errors.
+
+    Returns the hosts' `SettingsReply.losses`, except those of `except_host`. `change_cluster_settings`
+    assumes that they are confirmed.
+    """
+    _check_utf8(change)
+    validations = trio.run(_validate, directory, cluster_map, change)
+    return [
+        loss if len(cluster_map.hosts) == 1 else f"host {host_display_name(host)}: {loss}"
+        for host in cluster_map.hosts
+        if host.host_id in validations and host.host_id != except_host
+        for loss in validations[host.host_id].losses
+    ]
+
+
+async def unapplied_problems(directory: ClusterDirectory, since: int) -> list[str]:
+    """Return a message for each host whose nodes lack a change that is newer than settings version `since`.
+
+    Fenced hosts are skipped, because their nodes do not serve.
+    """
+    cluster_map = await trio.to_thread.run_sync(load_cluster_map, directory)
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
+    replies = await _query_hosts(
+        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=since)
+    )
+    return _problem_lines(cluster_map, replies)
+
+
+async def wait_for_hosts(
+    directory: ClusterDirectory, since: int, *, timeout_s: float, before_host: HostId = ""
+) -> list[str]:
+    """Wait until each reachable host has applied the changes after version `since`, or has failed to.
+
+    `before_host` restricts this to the hosts that precede it in the cluster map. Returns a message for each
+    host that lacks the changes.
+    """
+    deadline_s = trio.current_time() + timeout_s
+    while True:
+        cluster_map = await trio.to_thread.run_sync(load_cluster_map, directory)
+        hosts = takewhile(lambda host: host.host_id != before_host, cluster_map.hosts)
+        replies = await _query_hosts(
+            directory,
+            [host for host in hosts if not host.is_fenced],
+            lambda host: AwaitSettings(host_id=host.host_id, base_version=since),
+        )
+        is_settled = all(
+            each.is_failure or each.problem in ("", NO_SUPERVISOR_ERROR) for each in replies.values()
+        )
+        if is_settled or trio.current_time() >= deadline_s:
+            problems = (f"warning: {line}" for line in _problem_lines(cluster_map, replies))
+            return [*problems, *_fenced_notes(cluster_map)]
+        await trio.sleep(ATTEMPT_INTERVAL_S)
+
+
+def _check_utf8(change: ChangeSettings) -> None:
+    """Raise InputError for command-line bytes that cannot be stored in the cluster map, which holds only
+    text.
+    """
+    for name, value in change.given.items():
+        try:
+            (name + value).encode()
+        except UnicodeEncodeError:
+            raise InputError(f"{name}: the name or value is not valid UTF-8") from None
+
+
+async def _validate(
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+) -> dict[HostId, SettingsReply]:
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
+    validations = await _query_hosts(
+        directory, hosts, lambda host: ValidateSettings(host_id=host.host_id, change=change)
+    )
+    if (error := validation_error(cluster_map, validations)) is not None:
+        raise error
+    return validations
+
+
+async def _commit(directory: ClusterDirectory, change: ChangeSettings) -> None:
+    request = ChangeSettingsRequest(request_id=0, change=change)
+    try:
+        reply = await query_bus(directory.bus_socket, request, RequestDone, timeout_s=REPLY_TIMEOUT_S)
+    except BusUnresponsiveError as exc:
+        raise SupervisorError(f"this host's bus is not responding: {exc}") from exc
+    if reply.problem.startswith(NOT_COMMITTED_ERROR):
+        # The coordinator keeps trying to commit it.
+        raise PartiallyAppliedError(
+            f"{reply.problem}. The change may still be committed later; check the current value before "
+            "retrying"
+        )
+    if reply.problem.startswith(NOT_APPLIED_ERROR):
+        raise PartiallyAppliedError(reply.problem)
+    if reply.problem == SETTINGS_CONFLICT_ERROR:
+        raise _ConcurrentChangeError(
+            "the settings were changed concurrently by another command; check the current values and retry"
+        )
+    if reply.problem:
+        raise SupervisorError(reply.problem)
+
+
+async def _commit_and_wait(
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+) -> list[str]:
+    await _validate(directory, cluster_map, change)
+    await _commit(directory, change)
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
+    applied = await _query_hosts(
+        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=change.since)
+    )
+    if any(each.is_failure for each in applied.values()):
+        lines = "; ".join(_problem_lines(cluster_map, applied))
+        raise PartiallyAppliedError(
+            f"the change was committed on all hosts, but some nodes cannot apply it: {lines}"
+        )
+    return [*_problem_lines(cluster_map, applied), *_fenced_notes(cluster_map)]
+
+
+def _fenced_notes(cluster_map: ClusterMap) -> list[str]:
+    return [
+        f"host {host_display_name(host)} is unreachable and will apply the change when it returns"
+        for host in cluster_map.hosts
+        if host.is_fenced
+    ]
+
+
+def validation_error(
+    cluster_map: ClusterMap, validations: Mapping[HostId, SettingsReply]
+) -> SupervisorError | None:
+    """Return the error that the hosts' validation replies imply, or None if the change can proceed."""
+    if refusals := {
+        host: each for host, each in validations.items() if each.problem and not each.is_unreachable
+    }:
+        is_failure = all(each.is_failure for each in refusals.values())
+        text = "; ".join(_problem_lines(cluster_map, refusals))
+        text = _UNKNOWN_SETTING_PATTERN.sub(_OLDER_HOST_ERROR, text)
+        text = text if text.endswith("...") else text.removesuffix(".")
+        return (SupervisorError if is_failure else InputError)(f"{text}{NOTHING_CHANGED}")
+    unresponsive = [
+        host
+        for host in cluster_map.hosts
+        if host.host_id in validations and validations[host.host_id].is_unreachable
+    ]
+    if not unresponsive:
+        return None
+    names = join_with_and([f"host {host_display_name(host)}" for host in unresponsive])
+    missing = {host.host_id for host in cluster_map.hosts if host.is_fenced or host in unresponsive}
+    if 2 * len(missing.intersection(cluster_map.voters)) >= len(cluster_map.voters):
+        return UnresponsiveHostsError(f"no quorum of voting hosts: no response from {names}{NOTHING_CHANGED}")
+    return UnresponsiveHostsError(
+        f"no response from {names}{NOTHING_CHANGED}; retry in a few seconds, once the cluster "
+        "has marked the missing hosts as unreachable"
+    )
+
+
+async def _query_hosts(
+    directory: ClusterDirectory,
+    hosts: Collection[HostRecord],
+    build_request: Callable[[HostRecord], SettingsRequest],
+) -> dict[HostId, SettingsReply]:
+    """Query the hosts concurrently."""
+    replies: dict[HostId, SettingsReply] = {}
+
+    async def query_one(host: HostRecord) -> None:
+        query = partial(
+            query_bus, directory.bus_socket, build_request(host), SettingsReply, timeout_s=REPLY_TIMEOUT_S
+        )
+        try:
+            replies[host.host_id] = await query()
+        except BusUnresponsiveError as exc:
+            problem = f"this host's bus is not responding ({exc}) or runs an older version"
+            replies[host.host_id] = SettingsReply(problem=problem, is_failure=True)
+
+    async with trio.open_nursery() as tasks:
+        for host in hosts:
+            tasks.start_soon(query_one, host)
+    return replies
+
+
+def _problem_lines(cluster_map: ClusterMap, replies: Mapping[HostId, SettingsReply]) -> list[str]:
+    """Return one line per distinct problem, naming the affected hosts."""
+    found = [
+        (host_display_name(host), replies[host.host_id].problem)
+        for host in cluster_map.hosts
+        if host.host_id in replies and replies[host.host_id].problem
+    ]
+    if len(cluster_map.hosts) == 1:
+        return [problem for _name, problem in found]
+    return [f"host {line}" for line in group_by_problem(found, ": ")]

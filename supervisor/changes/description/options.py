@@ -1,0 +1,87 @@
+"""Converts the port options of `up` to facts. No I/O."""
+
+from collections.abc import Collection
+
+import attrs
+
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.facts import CACHE_POLICY, Facts, differences
+from pycluster.supervisor.configuration.port_facts import describe_ports, port_of, setting_fact
+from pycluster.supervisor.configuration.redis_cache_ports import PortRequests
+
+
+def stated_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:
+    """Return the facts that `options` state explicitly. They change `before` into `after`."""
+    old, new = describe_ports(before), describe_ports(after)
+    requests, proxied = (options.redis_ports, options.cache_ports), options.proxy_ports.ports
+    ports = [
+        *(port for each in requests for port in (*each.opened, *each.closed)),
+        *(each.port for each in proxied),
+        *(each.port for each in options.memcached_ports or ()),
+        *options.plain_ports,
+        *options.proxy_ports.closed,
+        *(port_of(name) for name in old if name not in new and name == f"port {port_of(name)}"),
+    ]
+    timed = [*(port for each in requests for port in each.timeouts_ms), *(each.port for each in proxied)]
+    names = [
+        *(f"port {port}" for port in ports),
+        *(f"port {port} timeout" for port in timed),
+        *(
+            setting_fact(port, name)
+            for port, settings in options.port_settings.items()
+            for name in settings
+            if name != "maxmemory" or setting_fact(port, name) in new
+        ),
+    ]
+    return {name: new.get(name, "") for name in names}
+
+
+def changed_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfig, cluster: Facts) -> Facts:
+    """Return the facts that `up` changes on a running host, given the `cluster`'s facts."""
+    new = describe_ports(after)
+    stated = stated_facts(options, before, after)
+    facts = {name: value for name, value in stated.items() if cluster.get(name, value) != value}
+    facts |= differences(describe_ports(before), new)
+    if (
+        CACHE_POLICY in new
+        and options.cache
+        and not cluster.get(CACHE_POLICY)
+        and after.cache != before.cache
+    ):
+        facts[CACHE_POLICY] = new[CACHE_POLICY]
+    for port in {*after.plain_ports} - after.closing_ports:
+        old_limit, limit = (each.port_settings.get(port, {}).get("maxmemory", "") for each in (before, after))
+        if limit != old_limit:
+            facts[setting_fact(port, "maxmemory")] = limit
+        if port not in before.plain_ports:
+            facts[f"port {port} replica"] = "yes"
+    return facts
+
+
+def without_port_options(options: UpOptions, ports: Collection[int]) -> UpOptions:
+    """Return `options` without the options that open or close `ports`. Per-port settings are kept."""
+    if not ports:
+        return options
+
+    def remaining(numbers: tuple[int, ...]) -> tuple[int, ...]:
+        return tuple(port for port in numbers if port not in ports)
+
+    def remaining_requests(requests: PortRequests) -> PortRequests:
+        return attrs.evolve(requests, opened=remaining(requests.opened), closed=remaining(requests.closed))
+
+    proxy = options.proxy_ports
+    return attrs.evolve(
+        options,
+        redis_ports=remaining_requests(options.redis_ports),
+        cache_ports=remaining_requests(options.cache_ports),
+        plain_ports=remaining(options.plain_ports),
+        memcached_ports=tuple(each for each in options.memcached_ports or () if each.port not in ports)
+        or None,
+        proxy_ports=attrs.evolve(
+            proxy,
+            ports=tuple(each for each in proxy.ports if each.port not in ports),
+            closed=remaining(proxy.closed),
+            closes_all=False,
+        ),
+    )

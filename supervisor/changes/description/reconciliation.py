@@ -1,0 +1,49 @@
+"""Decides what a host commits to the description, and which of the described ports it can open."""
+
+import os
+
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.supervisor.changes.checks.ports import bind_errno
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.facts import CACHE_POLICY, Facts, differences
+from pycluster.supervisor.configuration.port_facts import conflicting_ports, port_of, shard_port
+from pycluster.supervisor.directory.duties import duties_in
+
+
+def facts_to_commit(own: Facts, cluster: Facts, cluster_map: ClusterMap, host_id: str) -> dict[str, str]:
+    """Return the facts that a host commits without a command, given its `own` and the `cluster`'s facts."""
+    if len(cluster_map.hosts) == 1:
+        # The duties of hosts that have left remain, so that `status` can report them.
+        current = {name: value for name, value in cluster.items() if not name.startswith("host ")}
+        facts = {**differences(current, own), **own}
+    else:
+        # A joining or upgraded host with `--cache` must not make the other hosts evict.
+        facts = {name: value for name, value in own.items() if name not in (*cluster, CACHE_POLICY)}
+        # Find the closed ports that a host with an earlier release has reopened.
+        reopened = {
+            shard.plain_port
+            for shard in cluster_map.shards
+            if shard.plain_port and not cluster.get(f"port {shard.plain_port}")
+        }
+        facts |= {name: value for name, value in own.items() if port_of(name) in reopened}
+    duties = [*duties_in(own)]
+    for each in duties_in(cluster):
+        has_left = each.host_id not in cluster_map.hosts_by_id
+        if each.host_id == host_id or (has_left and any(duty.replaces(each) for duty in duties)):
+            facts[each.fact] = ""
+    facts |= {each.fact: each.subject for each in duties}
+    return {name: value for name, value in facts.items() if cluster.get(name) != value}
+
+
+def port_obstacles(config: ClusterConfig, facts: Facts, cluster_map: ClusterMap) -> dict[int, str]:
+    """Return why this host cannot serve a port as `facts` describe it, by port. Tries to bind new ports."""
+    obstacles = {port: f"it serves other data at port {port}" for port in conflicting_ports(config, facts)}
+    shard_ports = {0, *(shard.plain_port for shard in cluster_map.shards)}
+    for port in {*map(port_of, facts)} - {0, *config.held_ports}:
+        if not facts.get(f"port {port}"):
+            continue
+        if shard_port(facts, port) not in shard_ports:
+            obstacles[port] = f"port {port} has no shard"
+        elif (number := bind_errno(config.bind, port)) is not None:
+            obstacles[port] = f"cannot listen on port {port}: {os.strerror(number)}"
+    return obstacles

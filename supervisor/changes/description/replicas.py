@@ -1,0 +1,61 @@
+"""Plans the replica that a host starts when another host opens a port with its own shard."""
+
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.supervisor.changes.checks.data_loss import predict_impact
+from pycluster.supervisor.changes.checks.eviction_policies import replica_ports_needing_noeviction
+from pycluster.supervisor.changes.checks.settings_validation import (
+    check_maxmemory_shares,
+    check_nodes,
+    lowers_maxmemory,
+)
+from pycluster.supervisor.changes.new_nodes import AddNodesOptions
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.facts import Facts
+from pycluster.supervisor.configuration.port_facts import with_port_facts
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import check_maxmemory_share, eviction_policy
+from pycluster.supervisor.errors import InputError
+
+LIMIT_REFUSAL = "cannot apply the port's maxmemory"
+
+
+def ports_needing_replicas(before: ClusterConfig, after: ClusterConfig, facts: Facts) -> list[int]:
+    """Return the new ports for which this host starts a replica under manual placement.
+
+    Ports that were migrated from the files of release 0.5.0 get no replica, because no operator has confirmed
+    the additional memory use.
+    """
+    opened = (port for port in after.plain_ports if port not in before.plain_ports)
+    return [port for port in opened if facts.get(f"port {port} replica")]
+
+
+def predict_replica_losses(directory: ClusterDirectory, config: ClusterConfig, facts: Facts) -> list[str]:
+    """Describe the evictions that the ports' new limits and replicas would cause on this host. Blocks.
+
+    Raises:
+        InputError: a new limit leaves a node too little memory.
+    """
+    after = with_port_facts(config, facts)
+    if lowered := [plan for plan in after.active_nodes if lowers_maxmemory(config, after, plan)]:
+        try:
+            check_maxmemory_share(after)
+            check_nodes(directory, after, ["maxmemory"], only=lowered)
+        except InputError as exc:
+            raise InputError(f"{LIMIT_REFUSAL}: {exc}") from exc
+    for port in ports_needing_replicas(config, after, facts):
+        after = after.with_plain_port(port, [port])
+    return [*predict_impact(directory, config, after).losses]
+
+
+def plan_replica(
+    directory: ClusterDirectory, config: ClusterConfig, cluster_map: ClusterMap, port: int
+) -> tuple[NodePlan, ...]:
+    """Plan a replica of a port's shard. Blocks. Raises `InputError` if this host cannot hold the replica."""
+    [primary_id] = (shard.primary_id for shard in cluster_map.shards if shard.plain_port == port)
+    plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
+    after = config.with_nodes(plans)
+    check_maxmemory_share(after)
+    check_maxmemory_shares(directory, config, after)
+    if replica_ports_needing_noeviction(after, {port: cluster_map.members_by_id[primary_id]}):
+        raise InputError(f"it would evict keys under {eviction_policy(after, port)}, unlike its primary")
+    return plans

@@ -1,0 +1,275 @@
+"""Writes the initial AOF or RDB file when persistence is enabled on running nodes. `up` waits for the
+write.
+"""
+
+import abc
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import ClassVar
+
+import attrs
+
+from pycluster.runtime import clock
+from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.monitoring.connections.probe import CONCURRENT_PROBES_MAX, Target, execute
+from pycluster.supervisor.processes.shutdown.nodes import disk_problem
+from pycluster.supervisor.progress import create_progress
+
+POLL_INTERVAL_S = 0.05
+# How long a node may be unresponsive, for example while it runs a script or restarts. There is no timeout
+# while it is writing.
+UNRESPONSIVE_TIMEOUT_MS = 15_000
+
+
+def write_initial_files(
+    directory: ClusterDirectory,
+    before: ClusterConfig,
+    after: ClusterConfig,
+    *,
+    given: Collection[str] = (),
+    dropped: Collection[str] = (),
+) -> list[str] | None:
+    """Make the running nodes write the persistence files that `after` requires and `before` did not. Blocks.
+
+    `given` names the settings that were passed, even if unchanged; passing a setting again retries a failed
+    write. `dropped` names the settings whose per-node overrides were removed.
+
+    Returns a message for each node without a complete file, or None if no node had to write one.
+    """
+    files = start_initial_files(directory, before, after, dropped=dropped)
+    if not files:
+        files = _retry_incomplete(directory, after, given)
+    if not files:
+        return None
+    _wait(list(files.values()))
+    return describe_write_failures(directory, files)
+
+
+def describe_write_failures(
+    directory: ClusterDirectory, files: Mapping[NodePlan, "InitialFile"]
+) -> list[str]:
+    """Return a message for each node that failed to write its file."""
+    return [
+        f"{plan.name} {file.problem}: "
+        f"{disk_problem(directory.node_directory(plan)) or f'see {directory.node_log(plan)}'}"
+        for plan, file in files.items()
+        if file.problem
+    ]
+
+
+def start_initial_files(
+    directory: ClusterDirectory,
+    before: ClusterConfig,
+    after: ClusterConfig,
+    *,
+    dropped: Collection[str] = (),
+) -> Mapping[NodePlan, "InitialFile"]:
+    """Start the writes. Blocks until each node has replied or timed out."""
+    kind = _required_file_kind(after)
+    if kind is None or (
+        kind is _required_file_kind(before) and not {"appendonly", "save"}.intersection(dropped)
+    ):
+        return {}
+    files = _files_of_running_nodes(directory, after, kind)
+    poll_all(list(files.values()))
+    return files
+
+
+def _retry_incomplete(
+    directory: ClusterDirectory, config: ClusterConfig, given: Collection[str]
+) -> Mapping[NodePlan, "InitialFile"]:
+    """Retry on the nodes whose files are incomplete. Blocks until each node has replied or timed out."""
+    kind = _required_file_kind(config)
+    if kind is None or kind.SETTING not in given:
+        return {}
+    files = _files_of_running_nodes(directory, config, kind)
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        retried = list(pool.map(InitialFile.retry, files.values()))
+    return {
+        plan: file for (plan, file), was_retried in zip(files.items(), retried, strict=True) if was_retried
+    }
+
+
+def _files_of_running_nodes(
+    directory: ClusterDirectory, config: ClusterConfig, kind: "type[InitialFile]"
+) -> Mapping[NodePlan, "InitialFile"]:
+    alive = adoption.running_nodes(directory, config)
+    return {
+        plan: kind(target=Target.for_local_node(config, plan), last_active_ms=clock.monotonic_ms())
+        for plan in config.active_nodes
+        if plan.node_id in alive
+    }
+
+
+def _required_file_kind(config: ClusterConfig) -> "type[InitialFile] | None":
+    """Return the kind of file that a node would load after a crash."""
+    if config.settings.get("appendonly") == "yes":
+        return InitialAof
+    return InitialSnapshot if config.saves_on_shutdown else None
+
+
+@attrs.define(kw_only=True)
+class InitialFile(abc.ABC):
+    """Tracks a persistence file that a node writes for the first time.
+
+    `last_active_ms` is when the node last reported that it is writing. `keys` holds the written and total key
+    counts.
+    """
+
+    SETTING: ClassVar[str]
+    """The setting that enables this kind of file."""
+    RETRY_COMMANDS: ClassVar[Sequence[tuple[str, ...]]] = ()
+    """Commands that retry the write, if polling the progress does not trigger a retry."""
+
+    target: Target
+    last_active_ms: int
+    keys: tuple[int, int] = (0, 0)
+    is_complete: bool = False
+    problem: str = ""
+
+    def poll(self) -> None:
+        """Poll the node's progress. Blocks briefly."""
+        now_ms = clock.monotonic_ms()
+        try:
+            is_writing = self._query_progress()
+        except OSError:
+            is_writing = False
+        if is_writing:
+            self.last_active_ms = now_ms
+        elif now_ms - self.last_active_ms >= UNRESPONSIVE_TIMEOUT_MS:
+            self.problem = "did not start writing its data"
+
+    def retry(self) -> bool:
+        """Retry the write if the file is incomplete. Return True if the caller must wait for the write.
+        Blocks.
+        """
+        try:
+            [info] = execute(self.target, [("INFO", "persistence")])
+            if not isinstance(info, str) or not self.is_missing(parse_info_fields(info)):
+                return False
+            if self.RETRY_COMMANDS:
+                execute(self.target, self.RETRY_COMMANDS)
+        except OSError:
+            # The wait loop polls the node again and applies the usual timeout.
+            return True
+        return True
+
+    @staticmethod
+    @abc.abstractmethod
+    def is_missing(fields: Mapping[str, str]) -> bool:
+        """True if INFO persistence shows that the node has no complete file."""
+
+    def _query_progress(self) -> bool:
+        """True if the node is writing the file or has finished. Raises `OSError`."""
+        [info] = execute(self.target, [("INFO", "persistence")])
+        return isinstance(info, str) and self.update_from_info(parse_info_fields(info))
+
+    @abc.abstractmethod
+    def update_from_info(self, fields: Mapping[str, str]) -> bool:
+        """Update the state from INFO persistence. Return True if the node is writing the file or has
+        finished.
+        """
+
+    def _record_progress(self, fields: Mapping[str, str]) -> None:
+        """Record the node's progress."""
+        written, total = (
+            int(fields.get(f"current_save_keys_{name}", "0")) for name in ("processed", "total")
+        )
+        self.keys = (written, total) if total else self.keys
+
+    def _mark_complete(self) -> None:
+        self.keys = (self.keys[1], self.keys[1])
+        self.is_complete = True
+
+
+class InitialAof(InitialFile):
+    """An AOF, which is unusable until its first base file is complete."""
+
+    SETTING = "appendonly"
+    RETRY_COMMANDS = (("BGREWRITEAOF",),)
+
+    @staticmethod
+    def is_missing(fields: Mapping[str, str]) -> bool:
+        if fields.get("aof_enabled") != "1":
+            return False
+        is_first = fields.get("aof_base_size") == "0" and fields.get("aof_rewrite_in_progress") == "1"
+        return is_first or fields.get("aof_last_bgrewrite_status") == "err"
+
+    def update_from_info(self, fields: Mapping[str, str]) -> bool:
+        if fields.get("loading") == "1":
+            return True
+        if fields.get("aof_enabled") != "1":
+            return False
+        if fields.get("aof_last_write_status") == "err":
+            self.problem = "cannot write its append-only file"
+        elif "1" in (fields.get("aof_rewrite_in_progress"), fields.get("aof_rewrite_scheduled")):
+            self._record_progress(fields)
+        elif fields.get("aof_last_bgrewrite_status") == "err":
+            self.problem = "could not rewrite its append-only file"
+        else:
+            self._mark_complete()
+        return True
+
+
+@attrs.define(kw_only=True)
+class InitialSnapshot(InitialFile):
+    """An RDB snapshot. It must be triggered explicitly, because save points only count new changes.
+
+    `awaited_save` is the `rdb_saves` value of the awaited save, or 0 before the save is requested.
+    """
+
+    SETTING = "save"
+
+    awaited_save: int = 0
+
+    @staticmethod
+    def is_missing(fields: Mapping[str, str]) -> bool:
+        return fields.get("rdb_last_bgsave_status") == "err"
+
+    def _query_progress(self) -> bool:
+        if self.awaited_save:
+            return super()._query_progress()
+        reply, info = execute(self.target, [("BGSAVE", "SCHEDULE"), ("INFO", "persistence")])
+        fields = parse_info_fields(info) if isinstance(info, str) else {}
+        if not fields or fields.get("loading") == "1":
+            return bool(fields)
+        # An RDB save that is already running is sufficient. Any other kind of save has to finish first.
+        is_scheduled = isinstance(reply, str) and "scheduled" in reply
+        self.awaited_save = int(fields["rdb_saves"]) + is_scheduled
+        return self.update_from_info(fields)
+
+    def update_from_info(self, fields: Mapping[str, str]) -> bool:
+        if fields.get("rdb_bgsave_in_progress") == "1":
+            self._record_progress(fields)
+        elif int(fields["rdb_saves"]) < self.awaited_save:
+            return False
+        elif fields.get("rdb_last_bgsave_status") == "err":
+            self.problem = "could not save its data"
+        else:
+            self._mark_complete()
+        return True
+
+
+def _wait(files: Sequence[InitialFile]) -> None:
+    """Wait until every file is complete or has failed."""
+    with create_progress("writing") as progress:
+        while pending := pending_files(files):
+            poll_all(pending)
+            written, total = (sum(counts) for counts in zip(*(file.keys for file in files), strict=True))
+            progress.show(written, total, "keys written to disk")
+            time.sleep(POLL_INTERVAL_S)
+
+
+def pending_files(files: Iterable[InitialFile]) -> list[InitialFile]:
+    """Return the files that are still being written."""
+    return [file for file in files if not (file.is_complete or file.problem)]
+
+
+def poll_all(files: Sequence[InitialFile]) -> None:
+    """Poll all nodes concurrently, because some may hang. Blocks briefly."""
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        list(pool.map(InitialFile.poll, files))

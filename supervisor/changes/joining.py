@@ -1,0 +1,443 @@
+"""Adds this host to a cluster that runs on other hosts, for `up --join`."""
+
+import re
+import socket
+import time
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from typing import TYPE_CHECKING, Self, TypeVar
+
+import attrs
+
+from pycluster.node.proxy.spec import ProxyPort
+from pycluster.runtime import clock
+from pycluster.runtime.backoff import ExponentialBackoff, jittered
+from pycluster.runtime.bind import PORT_MAX, is_loopback, main_host
+from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.runtime.setting_scopes import (
+    PASSWORD_SETTINGS,
+    PATH_SETTINGS,
+    PER_HOST_SETTINGS,
+    PER_NODE_SETTINGS,
+    UNIFORM_SETTINGS,
+)
+from pycluster.runtime.user_lines import USERS, each_line, user_name, with_password
+from pycluster.runtime.zones import ZONE_SETTING
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, file_error
+
+if TYPE_CHECKING:
+    from pycluster.bus.peers.handshake import PeerIdentity
+    from pycluster.cluster.map.cluster_map import ClusterMap
+    from pycluster.cluster.messages.join import (
+        ClusterInfoReply,
+        ClusterSecrets,
+        JoinReply,
+        JoinRequest,
+        NodeSlots,
+    )
+
+REPLY_TIMEOUT_S = 10
+JOIN_TIMEOUT_MS = 60_000
+"""How long a join is retried while the cluster is busy or has no coordinator."""
+RETRY_DELAY_MIN_S, RETRY_DELAY_MAX_S = 0.5, 4.0
+_LOCAL_FILE_SETTINGS = {*PATH_SETTINGS, *PER_NODE_SETTINGS} | set(PASSWORD_SETTINGS) & set(PER_HOST_SETTINGS)
+"""The settings that name or decrypt local files, and so are not copied from other hosts."""
+
+T = TypeVar("T")
+
+
+class TlsRequiredError(InputError):
+    """The other hosts only accept TLS connections."""
+
+
+class TlsRejectedError(InputError):
+    """One side rejected the other side's certificate or TLS parameters."""
+
+
+class UnreachableError(InputError):
+    """The connection failed, so no request was sent."""
+
+
+class UndecidedError(InputError):
+    """A request got no reply or was not committed in time, so it may still take effect."""
+
+
+@attrs.frozen(kw_only=True)
+class JoinTarget:
+    """The address of one of the cluster's buses, and the secret needed to join.
+
+    With `uses_password`, `secret` is the nodes' password instead. `settings` are this host's own; their TLS
+    settings determine how to connect. With `makes_certificate`, the certificate is generated instead of
+    configured.
+    """
+
+    host: str
+    port: int
+    secret: str = attrs.field(repr=False)
+    uses_password: bool = False
+    settings: Mapping[str, str] = attrs.field(factory=dict, repr=False)
+    makes_certificate: bool = False
+
+    @classmethod
+    def parse(
+        cls, address: str, secret: str, settings: Mapping[str, str], *, makes_certificate: bool = False
+    ) -> Self:
+        """Parse the value of `--join`. Raises `InputError`."""
+        host, _, port = address.rpartition(":")
+        host = host.removeprefix("[").removesuffix("]")
+        if not host or not port.isdecimal() or not 0 < int(port) <= PORT_MAX:
+            raise InputError(f"--join {address!r}: expected HOST:BUSPORT")
+        if not re.fullmatch(r"(?=.{1,253}$)([\w:%-]{1,63}(\.|$))+", host, re.ASCII):
+            raise InputError(f"--join {address!r}: {host!r} is not a host name or an IP address")
+        return cls(
+            host=host,
+            port=int(port),
+            secret=secret,
+            settings=settings,
+            makes_certificate=makes_certificate,
+        )
+
+    def local_address(self) -> str:
+        """Return this machine's address on the route to the bus, or "" if there is none. Sends no packet."""
+        try:
+            [(family, kind, _, _, address), *_] = socket.getaddrinfo(
+                self.host, self.port, type=socket.SOCK_DGRAM
+            )
+            with socket.socket(family, kind) as probe:
+                probe.connect(address)
+                return str(probe.getsockname()[0])
+        except OSError:
+            # The bus keeps trying this address, and reports why it fails.
+            return ""
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.port}"
+
+
+@attrs.define
+class JoiningHost:
+    """The state of this host while it joins a cluster.
+
+    With `is_address_detected`, the address in `identity` is the local address of the connection to `target`.
+    """
+
+    target: JoinTarget
+    identity: "PeerIdentity"
+    cluster: "ClusterInfoReply"
+    is_address_detected: bool = False
+
+    @classmethod
+    def contact(cls, target: JoinTarget, *, bind_host: str, announce_host: str, bus_port: int) -> Self:
+        """Contact the cluster and fetch its description.
+
+        Raises:
+            InputError: the cluster does not respond, the secret is wrong, or its hosts could not reach this
+                host.
+        """
+        from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerIdentity
+        from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
+        from pycluster.cluster.view import WILDCARD_HOSTS
+
+        new_identity = PeerIdentity(
+            host_id=clock.new_node_id(), version=VERSION[:VERSION_CHARS_MAX], reads_hidden=True
+        )
+        query = partial(
+            query_remote_bus, identity=new_identity, request=ClusterInfoRequest(), kind=ClusterInfoReply
+        )
+        try:
+            cluster, secrets, local_host = query(target)
+        except TlsRequiredError as refusal:
+            # Retry with a generated certificate, so that the user need not know that the cluster uses
+            # `--tls`.
+            if target.settings.get("tls-cert-file") or target.uses_password:
+                raise
+            target = attrs.evolve(target, makes_certificate=True)
+            try:
+                cluster, secrets, local_host = query(target)
+            except TlsRejectedError:
+                # The cluster has its own certificate authority. Any other failure reports its own cause.
+                raise refusal from None
+        if secrets is not None:
+            cluster = attrs.evolve(cluster, secret=secrets.secret, settings=secrets.settings)
+        if not announce_host and is_loopback(bind_host) and not is_loopback(local_host):
+            raise InputError(
+                f"the cluster's other hosts cannot reach nodes that listen on {bind_host}; add "
+                f"--bind {local_host}"
+            )
+        is_detected = not announce_host and bind_host in WILDCARD_HOSTS
+        host = local_host if is_detected else announce_host or bind_host
+        return cls(target, attrs.evolve(new_identity, bus_host=host, bus_port=bus_port), cluster, is_detected)
+
+    def host_config(self, bind: str, settings: Mapping[str, str]) -> ClusterConfig:
+        """Build this host's config as a member of the cluster, without nodes. Raises `InputError`."""
+        host, bus_host = main_host(bind), self.identity.bus_host
+        return ClusterConfig(
+            cluster_id=self.cluster.cluster_map.cluster_id,
+            secret=self.cluster.secret,
+            bus_secret=self.target.secret,
+            host=host,
+            bind=bind,
+            port=0,
+            replicas=self.cluster.replicas,
+            nodes=(),
+            settings=self.merge_settings(settings),
+            bus_port=self.identity.bus_port,
+        ).with_announce_host("" if bus_host == host else bus_host, is_detected=self.is_address_detected)
+
+    def merge_settings(self, up_options: Mapping[str, str]) -> dict[str, str]:
+        """Merge the cluster's settings with this host's options. Raises `InputError` if they conflict."""
+        shared = self.cluster.settings
+        for name, default in UNIFORM_SETTINGS.items():
+            cluster_value = shared.get(name, default)
+            if up_options.get(name, cluster_value) != cluster_value:
+                raise InputError(
+                    f"--{name} must be the same on all hosts, and the cluster uses --{name} {cluster_value}"
+                )
+        local = {*_LOCAL_FILE_SETTINGS, ZONE_SETTING}
+        settings = {name: value for name, value in shared.items() if name not in local} | {**up_options}
+        if USERS in up_options:
+            # Keep the cluster's users in addition to those that this host defines.
+            named = each_line(up_options[USERS])
+            names = {user_name(line) for line in named}
+            inherited = [line for line in each_line(shared.get(USERS, "")) if user_name(line) not in names]
+            lines = "\n".join(inherited)
+            if "requirepass" in up_options:
+                lines = with_password(lines, up_options["requirepass"])
+            settings[USERS] = "\n".join([*each_line(lines), *named])
+        return settings
+
+    def with_certificate(self, config: ClusterConfig) -> ClusterConfig:
+        """Return `config` with a generated certificate enabled if the other hosts generate theirs."""
+        if not self.cluster.generates_certificates or config.settings.get("tls-cert-file"):
+            return config
+        return config.with_own_certificate(self.cluster.tls_names)
+
+    def plan_nodes(
+        self, *, port: int, nodes: int | None, primaries: int, zone: str = ""
+    ) -> tuple[NodePlan, ...]:
+        """Plan this host's nodes: new primaries without slots first, then replicas of existing primaries.
+
+        If `nodes` is None, there is one replica for each shard that can be replicated. With automatic
+        placement, all nodes start as spares, and by default there are as many as on most other hosts.
+        """
+        from pycluster.cluster.controller.replica_placement import (
+            primaries_to_replicate,
+            replicable_shard_count,
+        )
+
+        cluster_map = self.cluster.cluster_map
+        if cluster_map.placement.is_auto:
+            nodes = primaries = max(_usual_node_count(cluster_map), primaries) if nodes is None else nodes
+        count = primaries + replicable_shard_count(cluster_map) if nodes is None else nodes
+        primary_ids = primaries_to_replicate(cluster_map, self.identity.host_id, count - primaries, zone=zone)
+        plain_ports = {shard.primary_id: shard.plain_port for shard in cluster_map.shards}
+        roles = [*(None for _ in range(count - len(primary_ids))), *primary_ids]
+        return tuple(
+            NodePlan(
+                node_id=clock.new_node_id(),
+                port=port + index,
+                replica_of=primary_id,
+                plain_port=plain_ports[primary_id] if primary_id else 0,
+            )
+            for index, primary_id in enumerate(roles)
+        )
+
+    @property
+    def plain_ports(self) -> tuple[int, ...]:
+        """The cluster's plain ports, on which every host listens."""
+        return tuple(shard.plain_port for shard in self.cluster.cluster_map.shards if shard.plain_port)
+
+    @property
+    def proxy_ports(self) -> tuple[ProxyPort, ...]:
+        """The ports that the contacted host's proxy serves."""
+        redis_ports, cache_ports = self.cluster.redis_ports.items(), self.cluster.cache_ports.items()
+        return (
+            *ProxyPort.deserialize_all(self.cluster.proxy_ports),
+            *(ProxyPort.for_redis(int(port), timeout_ms) for port, timeout_ms in redis_ports),
+            *(ProxyPort.for_cache(int(port), timeout_ms) for port, timeout_ms in cache_ports),
+        )
+
+    def join(
+        self, config: ClusterConfig, slots: Iterable["NodeSlots"] = (), *, timeout_ms: int = JOIN_TIMEOUT_MS
+    ) -> tuple["ClusterMap", ClusterConfig]:
+        """Join the cluster with the nodes of `config` and the slots that they own.
+
+        Returns the first cluster map that includes this host, and the updated config. Call
+        `write_joined_state` next. The request is idempotent, and is retried for `timeout_ms`.
+
+        Raises:
+            InputError: the cluster rejected this host, or did not decide in time.
+        """
+        from pycluster.cluster.messages.join import JoinRequest
+        from pycluster.supervisor.directory.bus_state import to_planned_nodes
+
+        request = JoinRequest(nodes=tuple(to_planned_nodes(config, config.nodes)), slots=tuple(slots))
+        reply, secrets = self._send_with_retries(request, clock.monotonic_ms() + timeout_ms)
+        if reply.cluster_map is None:
+            raise InputError(f"the cluster rejected this host: {reply.problem}")
+        if secrets is not None:
+            config = attrs.evolve(config, secret=secrets.secret, bus_secret=secrets.bus_secret)
+        return reply.cluster_map, attrs.evolve(config, cluster_id=reply.cluster_map.cluster_id)
+
+    def _send_with_retries(
+        self, request: "JoinRequest", deadline_ms: int
+    ) -> tuple["JoinReply", "ClusterSecrets | None"]:
+        backoff, rng = ExponentialBackoff(RETRY_DELAY_MIN_S, RETRY_DELAY_MAX_S), clock.new_rng()
+        hint = ""
+        while True:
+            try:
+                if backoff.retries:
+                    # The coordinator may be the dead host that this host replaces, or have lost an election.
+                    self._refresh_coordinator()
+                return self._send(request)
+            except (UnreachableError, UndecidedError) as exc:
+                if isinstance(exc, UndecidedError):
+                    hint = (
+                        "; if `pycluster status` on another host lists this host, run "
+                        f"`pycluster recover --lost {self.identity.host_id:.8}` there before you retry"
+                    )
+                if clock.monotonic_ms() >= deadline_ms:
+                    raise InputError(f"{exc}{hint}") from exc
+            time.sleep(jittered(backoff.next_delay(), rng))
+
+    def _send(self, request: "JoinRequest") -> tuple["JoinReply", "ClusterSecrets | None"]:
+        from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
+        from pycluster.cluster.messages.constants import NOT_COMMITTED_ERROR
+        from pycluster.cluster.messages.join import JoinReply
+
+        peer = self._coordinator()
+        request = attrs.evolve(request, contacted_address=peer.host)
+        reply, secrets, _ = query_remote_bus(peer, self.identity, request, JoinReply)
+        if reply.problem.startswith((NOT_COMMITTED_ERROR, COORDINATOR_CHANGED_ERROR)):
+            raise UndecidedError(f"the join has not completed: {reply.problem}")
+        return reply, secrets
+
+    def _refresh_coordinator(self) -> None:
+        from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
+
+        newer, _, _ = query_remote_bus(self.target, self.identity, ClusterInfoRequest(), ClusterInfoReply)
+        self.cluster = attrs.evolve(
+            self.cluster, cluster_map=newer.cluster_map, coordinator=newer.coordinator
+        )
+
+    def _coordinator(self) -> JoinTarget:
+        """Return where to send the join request: the coordinator if it has an address, otherwise the `--join`
+        host.
+        """
+        record = self.cluster.cluster_map.hosts_by_id.get(self.cluster.coordinator)
+        if record is None or not record.bus_port:
+            return self.target
+        return attrs.evolve(self.target, host=record.bus_host, port=record.bus_port)
+
+
+def _usual_node_count(cluster_map: "ClusterMap") -> int:
+    """Return the most common number of sharded nodes on a host."""
+    sharded = (each for each in cluster_map.members if not cluster_map.shards_by_id[each.shard_id].plain_port)
+    frequencies = Counter(Counter(each.host_id for each in sharded).values())
+    return max(frequencies, key=frequencies.__getitem__, default=1)
+
+
+def write_joined_state(
+    directory: ClusterDirectory, config: ClusterConfig, cluster_map: "ClusterMap", host_id: str
+) -> None:
+    """Write the state and config files of a host that has joined. Its bus must not be running.
+
+    Raises:
+        SupervisorError: the directory cannot be written.
+    """
+    from pycluster.cluster.consensus.persistent_state import initial_state
+    from pycluster.shared_state.initial_state import STATE_FILE_NAME
+    from pycluster.shared_state.state_file import StateFile
+
+    try:
+        StateFile(directory.path / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
+    except OSError as exc:
+        raise file_error(f"cannot write to {directory.path}", exc) from exc
+    directory.write_config(config)
+
+
+def fetch_secrets(peer: JoinTarget) -> "ClusterSecrets | None":
+    """Fetch another host's secrets. Return None if it does not respond or does not support rotating them."""
+    from pycluster.bus.peers.handshake import PeerIdentity
+    from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
+
+    identity = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+    try:
+        _reply, secrets, _local_host = query_remote_bus(
+            peer, identity, ClusterInfoRequest(), ClusterInfoReply
+        )
+    except InputError:
+        return None
+    return secrets
+
+
+def query_remote_bus(
+    peer: JoinTarget, identity: "PeerIdentity", request: object, kind: type[T], *, preamble: object = None
+) -> tuple[T, "ClusterSecrets | None", str]:
+    """Send a request to a bus. Return the reply, the secrets in it, and the connection's local address.
+
+    `preamble` is a message to send first.
+
+    Raises:
+        InputError: the peer does not respond, or is not a cluster bus.
+    """
+    import ssl
+
+    import trio
+
+    from pycluster.bus.peers.handshake import InterruptedHandshakeError, PeerError
+    from pycluster.bus.peers.stream import call, call_as_guest, reason_of
+    from pycluster.bus.peers.tls import ONLY_TLS, HostTls
+    from pycluster.cluster.messages.join import ClusterSecrets
+    from pycluster.cluster.messages.local import MessageError, decode, encode
+    from pycluster.runtime.frames import FrameError
+
+    is_connected = False
+
+    async def query() -> tuple[T, ClusterSecrets | None, str]:
+        nonlocal is_connected
+        connect = call_as_guest if peer.uses_password else call
+        with trio.fail_after(REPLY_TIMEOUT_S):
+            tls = HostTls(settings)
+            async with await connect(peer.host, peer.port, identity, peer.secret, tls) as stream:
+                is_connected = True
+                if preamble is not None:
+                    await stream.send(encode(preamble))
+                await stream.send(encode(request))
+                frame = await stream.receive()
+        reply = None if frame is None else decode(frame)
+        if not isinstance(reply, kind):
+            raise PeerError("the peer closed the connection")
+        hidden = getattr(reply, "encrypted_secrets", b"")
+        secrets = ClusterSecrets.from_json(stream.decrypt(hidden)) if hidden else None
+        return reply, secrets, stream.local_host
+
+    try:
+        with _tls_settings(peer) as settings:
+            return trio.run(query)
+    except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
+        error_type = TlsRequiredError if str(exc) == ONLY_TLS else InputError
+        if isinstance(exc, PeerError) and isinstance(exc.__cause__, ssl.SSLError):
+            error_type = TlsRejectedError
+        elif isinstance(exc, InterruptedHandshakeError):
+            error_type = UnreachableError
+        elif is_connected and not isinstance(exc, FrameError | MessageError):
+            error_type = UndecidedError
+        raise error_type(f"the request to the cluster at {peer} failed: {exc}") from exc
+    except (OSError, trio.TooSlowError) as exc:
+        reason = "timed out" if isinstance(exc, trio.TooSlowError) else reason_of(exc)
+        error_type = UndecidedError if is_connected else UnreachableError
+        raise error_type(f"cannot reach a cluster bus at {peer}: {reason}") from exc
+
+
+def _tls_settings(peer: JoinTarget) -> AbstractContextManager[Mapping[str, str]]:
+    """Return a context manager that yields the TLS settings for the outgoing connection."""
+    if not peer.makes_certificate:
+        return nullcontext(peer.settings)
+    from pycluster.runtime.own_certificate import passing_certificate
+
+    return passing_certificate(peer.secret)

@@ -1,0 +1,1 @@
+"""The options of `up`, and the configuration that they describe."""

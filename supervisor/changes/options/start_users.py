@@ -1,0 +1,172 @@
+"""Decides which password and user options a starting host applies. See `settings.user_history`."""
+
+import shlex
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+
+import attrs
+
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS, with_password
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.user_history import (
+    USER_OPTIONS,
+    UserHistory,
+    declarations,
+    effective_users,
+    is_satisfied,
+    logins,
+    resolve,
+)
+from pycluster.supervisor.configuration.users import lines_by_name
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.wording import join_with_and
+
+
+@attrs.frozen(kw_only=True)
+class StartUsers:
+    """The effect of a start's options on the users.
+
+    Attributes:
+        settings: The options to store on this host, without the declarations that are outdated.
+        history: The history to store. The supervisor commits its pending declarations.
+        notes: Messages for the user.
+    """
+
+    settings: dict[str, str] = attrs.field(repr=False)
+    history: UserHistory
+    notes: Sequence[str] = ()
+
+
+def plan_start_users(
+    path: Path, before: ClusterConfig, history: UserHistory, options: Mapping[str, str], *, has_hosts: bool
+) -> StartUsers:
+    """Merge the valid `options` of a start with the users of a stopped host."""
+    declared = declarations(options, before.settings)
+    if bool(before.with_settings(options).settings.get("aclfile")) != bool(before.settings.get("aclfile")):
+        # The source of the users changes, so the history does not apply.
+        return StartUsers(settings=dict(options), history=UserHistory(declared=declared))
+    if not options.keys() & USER_OPTIONS:
+        return StartUsers(settings=dict(options), history=history)
+    remaining: list[str] = []
+    if USERS in options:
+        # An inferred list may include users that this host has inherited when it joined.
+        if not (history.is_inferred and has_hosts):
+            declared = dict.fromkeys(_deletable_users(history), "") | declared
+        omitted = (name for name in _previously_defined_users(before) if name not in declared)
+        remaining = [name for name in omitted if is_cluster_wide(before, name, has_hosts=has_hosts)]
+    history, skipped = _merge(before, history, declared, has_hosts=has_hosts)
+    keeps_list = not (USERS in options or history.is_inferred)
+    kept = {name: each for name, each in history.declared.items() if keeps_list or name == DEFAULT_USER}
+    notes = [
+        f"user {name} has changed since the previous start; applying that on all hosts"
+        for name in history.pending
+        if is_cluster_wide(before, name, has_hosts=has_hosts)
+    ]
+    if remaining:
+        note = "a start deletes only the users that this host's previous start defined"
+        notes.append(f"{note}: {_describe_remaining_users(path, remaining)}")
+    return StartUsers(
+        settings=_with_stored_users(before, options, [*skipped, *remaining], has_hosts=has_hosts),
+        history=attrs.evolve(history, declared=kept | declared, is_inferred=False),
+        notes=notes,
+    )
+
+
+def is_cluster_wide(config: ClusterConfig, name: str, *, has_hosts: bool) -> bool:
+    """Return whether a change of this user must be committed to the cluster map.
+
+    ACL files belong to one host, and individually started nodes each have their own users, as in Redis.
+    """
+    is_per_host = config.takes_guests or bool(config.settings.get("aclfile"))
+    return USER_SETTING_PREFIX + name in config.common or (has_hosts and not is_per_host)
+
+
+def user_version(config: ClusterConfig, name: str) -> int:
+    """Return the version of a user's entry in the cluster map, or 0 if there is none."""
+    entry = config.common.get(USER_SETTING_PREFIX + name)
+    return entry.version if entry else 0
+
+
+def join_user_notes(config: ClusterConfig, inherited: Mapping[str, str], history: UserHistory) -> list[str]:
+    """Warn if a joining host's options give it other users than the contacted host's `inherited` settings."""
+    current = effective_users(inherited) if history.declared else {}
+    return [
+        f"warning: user {name} has another password or other rules on this host than on the other hosts; "
+        "set it on all hosts with `acl set`"
+        for name, declaration in history.declared.items()
+        if not (user_version(config, name) or is_satisfied(declaration, current.get(name, "")))
+    ]
+
+
+def config_file_user_notes(path: Path, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
+    """Return a note if a config file defines no users although an earlier `up` defined users."""
+    names = [] if USERS in given else _previously_defined_users(config)
+    note = "a config file without `user` lines does not delete users"
+    return [f"{note}: {_describe_remaining_users(path, names)}"] if names else []
+
+
+def _merge(
+    before: ClusterConfig, history: UserHistory, declared: Mapping[str, str], *, has_hosts: bool
+) -> tuple[UserHistory, list[str]]:
+    """Return the history with a decision for each declaration, and the users that must remain unchanged."""
+    current, skipped = effective_users(before.settings), []
+    for name, declaration in declared.items():
+        rules, version = current.get(name, ""), user_version(before, name)
+        is_changed = declaration != history.declared.get(name)
+        is_in_effect = resolve(declaration, rules) == rules
+        adds_password = name == DEFAULT_USER and "nopass" in logins(rules) - logins(declaration)
+        if name in history.pending and (is_in_effect or not is_changed):
+            continue
+        if is_in_effect:
+            history = history.with_applied([name])
+        elif adds_password and not is_cluster_wide(before, name, has_hosts=has_hosts):
+            # Even an outdated password is safer than none.
+            history = history.with_pending(name, version)
+        elif not is_changed:
+            skipped.append(name)
+        elif history.would_undo_change(name, declaration, rules) or (history.is_inferred and version):
+            skipped.append(name)
+            history = history.with_refused(name)
+        else:
+            history = history.with_pending(name, version)
+    return history, skipped
+
+
+def _deletable_users(history: UserHistory) -> list[str]:
+    """Return the users that the previous start defined, or whose deletion has not taken effect."""
+    unsettled = {*history.pending, *history.refused}
+    return [
+        name
+        for name, each in history.declared.items()
+        if name != DEFAULT_USER and (each or name in unsettled)
+    ]
+
+
+def _with_stored_users(
+    before: ClusterConfig, options: Mapping[str, str], names: Collection[str], *, has_hosts: bool
+) -> dict[str, str]:
+    """Return the options with the stored definitions of these users in place of the given ones."""
+    settings = dict(options)
+    if DEFAULT_USER in names:
+        settings.pop("requirepass", None)
+    if USERS in options and (names or has_hosts):
+        stored = lines_by_name(before.given)
+        lines = [line for name, line in lines_by_name(options).items() if name not in names]
+        lines += [stored[name] for name in names if name in stored]
+        # An empty list would reset the default user.
+        default = stored.get(DEFAULT_USER, "")
+        if "requirepass" in settings:
+            default = with_password(default, settings["requirepass"])
+        settings[USERS] = "\n".join(lines) or default
+    return settings
+
+
+def _previously_defined_users(config: ClusterConfig) -> list[str]:
+    """Return the users, other than the default user, that an earlier `up` defined and that still exist."""
+    existing = lines_by_name(config.settings)
+    return [name for name in lines_by_name(config.given) if name in existing and name != DEFAULT_USER]
+
+
+def _describe_remaining_users(path: Path, names: Sequence[str]) -> str:
+    command = format_command(f"acl delete {shlex.join(names)}", path)
+    return f"{join_with_and(names)} {'stays' if len(names) == 1 else 'stay'} until you run `{command}`"

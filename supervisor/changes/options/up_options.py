@@ -1,0 +1,438 @@
+"""The options of `up`, and how they create or change a cluster config."""
+
+from collections.abc import Mapping
+from types import MappingProxyType
+
+import attrs
+
+from pycluster.cluster.plan import PlanError
+from pycluster.cluster.view import NODE_COUNT_MAX
+from pycluster.runtime.bind import main_host
+from pycluster.runtime.reporting import logs
+from pycluster.runtime.zones import zone_of
+from pycluster.supervisor.changes.checks.machine import check_socket_group
+from pycluster.supervisor.changes.checks.ports import check_port_range, with_http_ports
+from pycluster.supervisor.changes.joining import JoiningHost
+from pycluster.supervisor.changes.options.host_options import HostOptions, check_bus_port_conflict
+from pycluster.supervisor.changes.options.placement_options import (
+    PlacementOptions,
+    describe_missing_replicas,
+    describe_replicas_mismatch,
+)
+from pycluster.supervisor.changes.options.proxy_ports import (
+    check_proxy_targets,
+    with_default_databases,
+    with_proxy_ports,
+)
+from pycluster.supervisor.changes.options.redis_cache_ports import (
+    check_closed_kind,
+    check_distinct_ports,
+    with_cache_ports,
+    with_redis_ports,
+    without_proxy_ports,
+)
+from pycluster.supervisor.changes.options.shared_ports import (
+    with_memcached_ports,
+    with_plain_ports,
+    with_redis_shards,
+    without_plain_ports,
+)
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan, settings_by_port
+from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
+from pycluster.supervisor.configuration.proxy_ports import ProxyPortOptions
+from pycluster.supervisor.configuration.redis_cache_ports import PortRequests
+from pycluster.supervisor.configuration.settings import check_combination, check_settings
+from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
+from pycluster.supervisor.configuration.users import check_password, check_user_source
+from pycluster.supervisor.directory.bus_state import load_cluster_map, places_replicas, saved_placement
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import check_maxmemory_share
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.hints import BIND_DEFAULT, format_command
+
+NODES_DEFAULT = 6
+REPLICAS_DEFAULT = 1
+PORT_DEFAULT = 7000
+ACK_REPLICAS_MAX = 255
+NO_REMOTE_PRIMARIES: Mapping[int, str] = MappingProxyType({})
+LOG_FORMAT_DEFAULT: logs.LogFormat = "text"
+
+
+@attrs.frozen(kw_only=True)
+class UpOptions:
+    """The options that the user passed. An omitted option is None.
+
+    Attributes:
+        redis_ports: Redis ports to open and close. Closing one deletes its data.
+        cache_ports: Cache ports to open and close.
+        closed_ports: Plain ports to close, deleting their data.
+        memcached_ports: Memcached ports to add. An empty tuple closes all of them.
+        proxy_ports: Proxy ports to open and close, including new memcached ports that the proxy serves.
+        proxy_workers: The proxy's threads per port; 0 for the default.
+        port_settings: Setting overrides for the nodes of each plain port.
+        cache: The memory budget that the nodes share.
+        has_slots: Whether a new cluster starts with all slots assigned.
+        makes_certificates: Whether hosts generate their own TLS certificates.
+        tls_names: Additional names for the generated certificates.
+    """
+
+    nodes: int | None = None
+    replicas: int | None = None
+    placement: PlacementOptions = attrs.field(factory=PlacementOptions)
+    port: int | None = None
+    bind: str | None = None
+    log_format: logs.LogFormat | None = None
+    redis_ports: PortRequests = attrs.field(factory=PortRequests)
+    cache_ports: PortRequests = attrs.field(factory=PortRequests)
+    plain_ports: tuple[int, ...] = ()
+    closed_ports: tuple[int, ...] = ()
+    memcached_ports: tuple[MemcachedPort, ...] | None = None
+    proxy_ports: ProxyPortOptions = attrs.field(factory=ProxyPortOptions)
+    proxy_workers: int | None = None
+    port_settings: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
+    cache: str | None = None
+    settings: dict[str, str] = attrs.field(factory=dict)
+    hosts: HostOptions = attrs.field(factory=HostOptions)
+    has_slots: bool = True
+    metrics_port: int | None = None
+    console: tuple[str, int] | None = None
+    makes_certificates: bool = False
+    tls_names: tuple[str, ...] | None = None
+
+    @property
+    def opened_ports(self) -> tuple[int, ...]:
+        """The ports that these options open. Of the nodes' ports, only the lowest is included."""
+        single = (self.port, self.hosts.bus_port, self.metrics_port, self.console[1] if self.console else 0)
+        return (
+            *(port for port in single if port),
+            *self.redis_ports.opened,
+            *self.cache_ports.opened,
+            *self.plain_ports,
+            *(each.port for each in self.proxy_ports.ports),
+            *(each.port for each in self.memcached_ports or () if not each.is_close_request),
+        )
+
+    def new_config(self) -> ClusterConfig:
+        """Build the config of a new cluster from these options and the defaults. Raises `InputError` if they
+        are invalid.
+        """
+        nodes = NODES_DEFAULT if self.nodes is None else self.nodes
+        replicas = REPLICAS_DEFAULT if self.replicas is None else self.replicas
+        port = PORT_DEFAULT if self.port is None else self.port
+        check_port_range(port, nodes)
+        self._check_settings()
+        _check_consistency(self.settings, None if self.hosts.bus_port else replicas, up_options=self.settings)
+        # Automatic placement adds the missing replicas on the hosts that join.
+        awaits_hosts = self.placement.is_auto and bool(self.hosts.bus_port)
+        local_replicas = replicas
+        while awaits_hosts and local_replicas > 0 and nodes % (local_replicas + 1):
+            local_replicas -= 1
+        try:
+            config = ClusterConfig.new(
+                host=self.bind or BIND_DEFAULT,
+                port=port,
+                nodes=nodes,
+                replicas=local_replicas,
+                settings=self.settings,
+                log_format=self.log_format or LOG_FORMAT_DEFAULT,
+            )
+        except PlanError as exc:
+            hint = ", or pass --bus-port and join more hosts" if self.placement.is_auto else ""
+            raise InputError(f"{exc}: try {_suggest_layouts(nodes, replicas)}{hint}") from exc
+        except ValueError as exc:
+            raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
+        config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
+        config = with_default_databases(self._with_proxy(config))
+        port_replicas = 0 if awaits_hosts else replicas
+        config = self.with_ports(attrs.evolve(self._with_memory_settings(config), replicas=port_replicas))
+        config = self.hosts.applied_to(attrs.evolve(config, replicas=replicas))
+        check_maxmemory_share(config)
+        return with_http_ports(config, self.metrics_port, self.console)
+
+    def contact_cluster(self) -> JoiningHost | None:
+        """Contact the cluster given by `--join`, if any. Raises `InputError`."""
+        port = PORT_DEFAULT if self.port is None else self.port
+        return self.hosts.contact_cluster(
+            main_host(self.bind or BIND_DEFAULT),
+            port,
+            self.settings,
+            makes_certificate=self.makes_certificates,
+        )
+
+    def config_for_join(self, joiner: JoiningHost) -> ClusterConfig:
+        """Build the config of a host that is joining a cluster. Raises `InputError`."""
+        if (
+            (self.replicas is not None and not self.placement.is_auto)
+            or self.plain_ports
+            or self.memcached_ports
+        ):
+            raise InputError("--replicas, --plain-port and --memcached-port cannot be combined with --join")
+        if unknown := sorted({*self.redis_ports.opened} - {*joiner.plain_ports}):
+            raise InputError(
+                f"--redis-port {unknown[0]}: the cluster has no such port. A joining host inherits the "
+                "cluster's ports; add a new port after joining"
+            )
+        if self.nodes is not None and self.nodes < self.hosts.primaries:
+            raise InputError(f"--primaries {self.hosts.primaries} cannot exceed --nodes {self.nodes}")
+        self._check_settings()
+        port = PORT_DEFAULT if self.port is None else self.port
+        nodes = joiner.plan_nodes(
+            port=port, nodes=self.nodes, primaries=self.hosts.primaries, zone=zone_of(self.settings)
+        )
+        if not nodes:
+            raise InputError("--join needs at least one node")
+        check_port_range(port, len(nodes))
+        config = attrs.evolve(
+            joiner.host_config(self.bind or BIND_DEFAULT, self.settings),
+            port=port,
+            nodes=nodes,
+            log_format=self.log_format or LOG_FORMAT_DEFAULT,
+            relayed_ports=tuple(set(joiner.plain_ports) - {plan.plain_port for plan in nodes}),
+            cache="" if "maxmemory" in self.settings else joiner.cluster.cache,
+            port_settings=joiner.cluster.port_settings,
+            memcached_ports=MemcachedPort.deserialize_all(joiner.cluster.memcached_ports) or (),
+            proxy_ports=joiner.proxy_ports,
+            proxy_workers=joiner.cluster.proxy_workers,
+        )
+        entries = [each.name for each in joiner.cluster.cluster_map.settings.entries if each.value]
+        check_user_source(joiner.cluster.settings, config.settings, self.settings, entries)
+        self.placement.check(config, joiner.cluster.cluster_map.placement)
+        config = self._with_proxy(config)
+        check_proxy_targets(config)
+        config = self.with_certificate(joiner.with_certificate(self._with_memory_settings(config)))
+        check_maxmemory_share(config)
+        check_socket_group(config.settings)
+        for plan in nodes:
+            if plan.port in config.held_ports:
+                raise InputError(
+                    f"port {plan.port} is a {config.port_kind(plan.port)} port of the cluster; choose other "
+                    "node ports with --port"
+                )
+        check_bus_port_conflict(config)
+        return with_http_ports(config, self.metrics_port, self.console)
+
+    def applied_to(
+        self,
+        directory: ClusterDirectory,
+        config: ClusterConfig,
+        remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES,
+    ) -> ClusterConfig:
+        """Return the directory's config with these options applied. For `remote_primaries`, see `with_ports`.
+
+        Raises:
+            InputError: a setting is invalid, or an option differs from a value that was fixed at creation.
+        """
+        count = len(config.sharded_nodes)
+        # Accept the original node count too, so that the original command line still works after a resize.
+        if self.nodes not in (None, count, config.nodes_first):
+            command = "add-node" if (self.nodes or 0) > count else "remove-node"
+            raise InputError(
+                f"the cluster in {directory.path} has {count} nodes, not {self.nodes}; to resize "
+                f"it, run `{format_command(command, directory.path)}` while it is running"
+            )
+        fixed_values = {"replicas": config.replicas, "port": config.port}
+        placement = saved_placement(directory) if self.placement.mode or self.replicas is not None else None
+        if self.placement.is_auto or (
+            placement and placement.is_auto and self.replicas == placement.replicas
+        ):
+            del fixed_values["replicas"]
+        for name, actual in fixed_values.items():
+            requested = getattr(self, name)
+            if requested not in (None, actual):
+                if name == "replicas" and (
+                    mismatch := describe_replicas_mismatch(requested, placement, directory.path)
+                ):
+                    raise InputError(mismatch)
+                hint = " without --placement auto" if name == "replicas" else ""
+                if name == "replicas" and requested > actual:
+                    add = format_command("add-node --replica-of PORT", directory.path)
+                    hint += f"; omit --replicas, and add each replica with `{add}`"
+                raise InputError(
+                    f"the cluster in {directory.path} was created with --{name} {actual}, which "
+                    f"cannot be changed to {requested}{hint}"
+                )
+        self._check_settings()
+        changed = self.with_settings(config)
+        if self.settings:
+            check_password(changed.settings, self.settings)
+            check_combination(changed.settings)
+            entries = [name for name, each in config.common.items() if each.value]
+            check_user_source(config.settings, changed.settings, self.settings, entries)
+        self.placement.check(changed, placement)
+        replicas = (
+            None if self.hosts.bus_port or config.bus_port or self.placement.is_auto else config.replicas
+        )
+        _check_consistency(changed.settings, replicas, up_options=self.settings)
+        changed = attrs.evolve(changed, log_format=self.log_format or config.log_format)
+        if self.bind is not None:
+            changed = attrs.evolve(changed, bind=self.bind, host=main_host(self.bind))
+        changed = self.hosts.applied_to(
+            self.with_ports(changed, remote_primaries, is_placed=places_replicas(directory))
+        )
+        if self.cache or self.port_settings or self.opened_shard_ports or self.memcached_ports:
+            check_maxmemory_share(changed)
+        return with_http_ports(changed, self.metrics_port, self.console)
+
+    def replicas_warnings(self, directory: ClusterDirectory) -> list[str]:
+        """Warn if the cluster does not have the number of `--replicas`.
+
+        This is no error, because the original command line must still start the host.
+        """
+        if self.replicas is None:
+            return []
+        try:
+            cluster_map = load_cluster_map(directory)
+        except SupervisorError:
+            # The start of the bus reports an unreadable state file.
+            return []
+        if self.placement.is_auto:
+            shortage = describe_missing_replicas(self.replicas, cluster_map)
+            is_first_host = len(cluster_map.hosts) == 1 and cluster_map.placement.replicas == self.replicas
+            return (
+                [f"--replicas {self.replicas} is not met yet: {shortage}"]
+                if shortage and is_first_host
+                else []
+            )
+        if cluster_map.placement.is_auto and self.placement.mode is None:
+            mismatch = describe_replicas_mismatch(self.replicas, cluster_map.placement, directory.path)
+        elif mismatch := describe_missing_replicas(self.replicas, cluster_map):
+            change = format_command(f"up --placement auto --replicas {self.replicas}", directory.path)
+            mismatch += f"; to change the number, run `{change}`"
+        return [f"--replicas {self.replicas} has no effect: {mismatch}"] if mismatch else []
+
+    def with_ports(
+        self,
+        config: ClusterConfig,
+        remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES,
+        *,
+        is_placed: bool = False,
+    ) -> ClusterConfig:
+        """Return `config` with these client ports. `remote_primaries` maps ports to primaries on other
+        hosts. With `is_placed`, a new shard gets only its primary.
+        """
+        if is_placed:
+            changed = self.with_ports(attrs.evolve(config, replicas=0), remote_primaries)
+            return attrs.evolve(changed, replicas=config.replicas)
+        # Proxy ports come first, so that new nodes do not take their numbers.
+        config = with_plain_ports(self._with_proxy(config), self.plain_ports, remote_primaries)
+        config = with_redis_shards(config, remote_primaries)
+        config = with_memcached_ports(config, self.memcached_ports, remote_primaries)
+        config = without_plain_ports(config, self.closed_shard_ports)
+        check_proxy_targets(config)
+        return config
+
+    def _with_proxy(self, config: ClusterConfig) -> ClusterConfig:
+        """Return `config` with the changes to the ports that the proxy serves. Adds no nodes."""
+        check_distinct_ports(self._ports_by_option())
+        check_closed_kind(config, {*self.closed_ports} & {*config.redis_ports, *config.cache_ports}, "plain")
+        if self.proxy_workers is not None:
+            config = attrs.evolve(config, proxy_workers=self.proxy_workers)
+        config = without_proxy_ports(config, {*self.plain_ports} & {*config.redis_ports})
+        config = with_proxy_ports(config, self.proxy_ports, self.memcached_ports)
+        return with_cache_ports(with_redis_ports(config, self.redis_ports), self.cache_ports)
+
+    def _ports_by_option(self) -> dict[str, list[int]]:
+        proxied = self.proxy_ports.ports
+        memcached = [each.port for each in self.memcached_ports or ()]
+        return {
+            "--redis-port": [*self.redis_ports.opened, *self.redis_ports.closed],
+            "--cache-port": [*self.cache_ports.opened, *self.cache_ports.closed],
+            "--plain-port": [*self.plain_ports, *self.closed_ports],
+            "--memcached-port": [*memcached, *(each.port for each in proxied if each.is_memcached)],
+            "--proxy-port": [
+                *self.proxy_ports.closed,
+                *(each.port for each in proxied if not each.is_memcached),
+            ],
+        }
+
+    @property
+    def opened_shard_ports(self) -> tuple[int, ...]:
+        """The plain and Redis ports to open or change."""
+        return (*self.plain_ports, *self.redis_ports.opened)
+
+    @property
+    def closed_shard_ports(self) -> tuple[int, ...]:
+        """The plain and Redis ports to close, deleting their data."""
+        return (*self.closed_ports, *self.redis_ports.closed)
+
+    def with_settings(self, config: ClusterConfig) -> ClusterConfig:
+        """Return an existing `config` with the general, memory and certificate options applied."""
+        return self.with_certificate(self._with_memory_settings(config).with_settings(self.settings))
+
+    def _with_memory_settings(self, config: ClusterConfig) -> ClusterConfig:
+        """Return `config` with `--cache` and the per-port settings applied, but not the general settings."""
+        if self.cache is not None:
+            config = config.with_cache_budget(self.cache, keeps_policy="maxmemory-policy" in self.settings)
+        return config.with_port_settings(self.port_settings)
+
+    def with_certificate(self, config: ClusterConfig) -> ClusterConfig:
+        """Return `config` with `--tls` and `--tls-name` applied. Raises `InputError`."""
+        if self.makes_certificates:
+            if any(self.settings.get(name) for name in TLS_FILE_SETTINGS):
+                raise InputError(
+                    "--tls generates a certificate, so it cannot be combined with --tls-cert-file"
+                )
+            if config.takes_guests:
+                raise InputError("nodes that join by password cannot use --tls; use --tls-cert-file instead")
+            return config.with_own_certificate(self.tls_names)
+        if self.tls_names is not None:
+            if not config.makes_certificates:
+                raise InputError("--tls-name requires --tls")
+            return config.with_own_certificate(self.tls_names)
+        return config
+
+    @property
+    def has_settings(self) -> bool:
+        """True if the options contain settings for any node."""
+        return bool(self.settings or self.port_settings) or self.cache is not None
+
+    @property
+    def affects_memory(self) -> bool:
+        """True if the options include a memory limit, an eviction policy or a port to open."""
+        names_limit = self.cache is not None or bool(self.settings.keys() & {"maxmemory", "maxmemory-policy"})
+        return names_limit or bool(self.opened_shard_ports or self.memcached_ports)
+
+    def settings_for(self, plan: NodePlan) -> Mapping[str, str]:
+        """Return the settings in these options that apply to one node."""
+        shared = {} if self.cache is None else {"maxmemory": self.cache}
+        return {**shared, **self.settings, **self.port_settings.get(plan.plain_port, {})}
+
+    def _check_settings(self) -> None:
+        """Raise `InputError` for a setting that is invalid or cannot be shared by several nodes."""
+        if self.cache is not None and "maxmemory" in self.settings:
+            raise InputError(
+                "--cache (shared by all nodes) and --maxmemory (per node) cannot be combined; pass only one"
+            )
+        check_settings(self.settings)
+        check_combination(self.settings)
+        check_socket_group(self.settings)
+        if self.settings.get("unixsocket"):
+            raise InputError(
+                "--unixsocket is not supported for a cluster, because all nodes would listen on the same path"
+            )
+
+
+def _suggest_layouts(nodes: int, replicas: int) -> str:
+    """Suggest valid alternatives: the nearest valid node counts, or no replicas."""
+    shard = 1 + replicas
+    fewer = nodes - nodes % shard
+    counts = [count for count in (fewer, fewer + shard) if 0 < count <= NODE_COUNT_MAX]
+    return ", ".join(f"--nodes {count}" for count in counts) + " or --replicas 0"
+
+
+def _check_consistency(
+    settings: Mapping[str, str], replicas: int | None, *, up_options: Mapping[str, str]
+) -> None:
+    """Raise `InputError` if writes could never be acknowledged, or if an option would have no effect.
+
+    `replicas` is None if other hosts may add more replicas.
+    """
+    acknowledged = settings.get("consistency") == "acknowledged"
+    if "ack-replicas" in up_options and not acknowledged:
+        raise InputError("--ack-replicas requires --consistency acknowledged")
+    required = int(settings.get("ack-replicas", "1"))
+    if acknowledged and replicas is not None and required > replicas:
+        raise InputError(
+            f"writes must be acknowledged by {required} of the replicas, but each primary has "
+            f"{replicas}; lower --ack-replicas or raise --replicas"
+        )

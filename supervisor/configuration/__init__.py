@@ -1,0 +1,1 @@
+"""The configuration of a host as values: its nodes, ports, settings and users."""

@@ -1,0 +1,566 @@
+"""This host's part of the cluster configuration, as stored in `cluster.json`."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
+
+import attrs
+
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.plan import assign_roles
+from pycluster.node.proxy.spec import ProxyPort
+from pycluster.node.settings.layers import Resolved
+from pycluster.runtime import clock
+from pycluster.runtime.bind import main_host, parse_bind
+from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
+from pycluster.runtime.reporting.logs import LogFormat
+from pycluster.supervisor.configuration.config_format import CONFIG_FORMAT_VERSION
+from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
+from pycluster.supervisor.configuration.port_entries import entries_for_settings
+from pycluster.supervisor.configuration.resolver import resolve_host
+from pycluster.supervisor.configuration.settings import (
+    STOP_WRITES_SETTING,
+    hash_passwords,
+    merge_partial_settings,
+    snapshot_defaults,
+)
+from pycluster.supervisor.configuration.users import with_users
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.wording import join_truncated
+
+if TYPE_CHECKING:
+    from pycluster.cluster.map.cluster_settings import ClusterSettings
+
+TLS_AUTH_CLIENTS = "tls-auth-clients"
+ANNOUNCE_HOST_OPTION = "announce-host"
+
+
+def settings_by_port(settings: Mapping[Any, Mapping[str, str]]) -> dict[int, dict[str, str]]:
+    """Convert the keys of per-port settings, which are strings in JSON, to port numbers."""
+    return {int(port): dict(overrides) for port, overrides in settings.items() if overrides}
+
+
+@attrs.frozen(kw_only=True)
+class ClusterWideValue:
+    """The value of a cluster-wide setting, and the cluster map version that set it."""
+
+    value: str = attrs.field(repr=False)
+    version: int
+
+
+def _cluster_wide_values(common: Mapping[str, Any]) -> dict[str, ClusterWideValue]:
+    return {
+        name: each if isinstance(each, ClusterWideValue) else ClusterWideValue(**each)
+        for name, each in common.items()
+    }
+
+
+def _to_name_tuple(names: Iterable[str]) -> tuple[str, ...]:
+    return tuple(names)
+
+
+@attrs.frozen(kw_only=True)
+class NodePlan:
+    """A node's static configuration. Its role may have changed since it was configured; its id and port never
+    change.
+
+    `plain_port` is the plain port of its shard, or 0 for a node of the sharded keyspace. A node with
+    `is_leaving` is being removed: it is no longer started, and the next supervisor resumes the removal.
+    """
+
+    node_id: str
+    port: int
+    replica_of: str | None = None
+    plain_port: int = 0
+    is_leaving: bool = False
+
+    @property
+    def name(self) -> str:
+        """The node's display name, which is its port."""
+        return str(self.port)
+
+
+@attrs.frozen(kw_only=True)
+class ClusterConfig:
+    """The contents of `cluster.json`.
+
+    Ports, ids and the replica count are fixed when the cluster is created. A later `up` can change the rest.
+
+    Attributes:
+        secret: Authenticates nodes to each other. During rotation, a second line holds the previous secret,
+            which peers may still use.
+        host: The address at which nodes are reached; one of the addresses in `bind`.
+        bind: The addresses that nodes listen on.
+        given: The settings passed to `up` on this host (`settings` in the file).
+        defaulted: The names of settings that hold a default, not an explicit value. It includes
+            `announce-host` if `announce_host` was detected when the host joined.
+        nodes_first: The initial number of sharded nodes; 0 if it is unchanged.
+        bus_port: The port at which other hosts reach the bus; 0 if there is none.
+        bus_secret: Authenticates buses to each other. It is rotated like `secret`.
+        announce_host: The address at which other hosts reach this one, if it differs from `host`.
+        relayed_ports: Plain ports whose data is only on other hosts.
+        takes_guests: Whether nodes may join by authenticating with the password of the cluster's nodes.
+        metrics_port: The port of `/metrics`; 0 disables it.
+        console_port: The port of the web console.
+        console_bind: The address of the web console; empty means loopback.
+        cache: The memory budget shared by this host's nodes, as a size or a percentage such as `80%`. If
+            empty, the settings determine each node's limit.
+        port_settings: Setting overrides for the nodes of each plain port.
+        common: The cluster-wide settings (`config set`) that this host has applied. They override `given`.
+        common_version: Not stored. The `ClusterSettings.version` of `common`. None if `common` does not come
+            from the cluster map, in which case running nodes may have newer settings.
+        makes_certificates: Whether this host generates its TLS files in its own directory.
+        tls_names: Names for the certificate in addition to the host's addresses.
+        supervisor_pid: Not stored. The running supervisor, whose cgroup determines the available memory. None
+            means that this process is the supervisor or would become it.
+        memcached_ports: The ports that speak the memcached protocol, except those of the proxy.
+        proxy_ports: The ports that the proxy serves, for Redis and for memcached clients.
+        proxy_workers: The proxy's threads per port; 0 for the default.
+    """
+
+    cluster_id: str
+    secret: str = attrs.field(repr=False)
+    host: str
+    bind: str = attrs.Factory(lambda self: self.host, takes_self=True)
+    port: int
+    replicas: int
+    nodes: tuple[NodePlan, ...]
+    given: dict[str, str] = attrs.field(factory=dict, converter=hash_passwords, alias="settings")
+    defaulted: tuple[str, ...] = ()
+    log_format: LogFormat = "text"
+    nodes_first: int = 0
+    bus_port: int = 0
+    bus_secret: str = attrs.field(default="", repr=False)
+    announce_host: str = ""
+    relayed_ports: tuple[int, ...] = ()
+    takes_guests: bool = False
+    metrics_port: int = 0
+    console_port: int = 0
+    console_bind: str = ""
+    cache: str = ""
+    port_settings: dict[int, dict[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
+    common: dict[str, ClusterWideValue] = attrs.field(factory=dict, converter=_cluster_wide_values)
+    common_version: int | None = attrs.field(default=None, eq=False)
+    makes_certificates: bool = False
+    tls_names: tuple[str, ...] = attrs.field(default=(), converter=_to_name_tuple)
+    supervisor_pid: int | None = attrs.field(default=None, eq=False)
+    memcached_ports: tuple[MemcachedPort, ...] = ()
+    proxy_ports: tuple[ProxyPort, ...] = ()
+    proxy_workers: int = 0
+
+    @cached_property
+    def resolved(self) -> Resolved:
+        """The effective settings of this host's nodes with their sources, excluding per-node values."""
+        cluster_wide = {name: each.value for name, each in self.common.items()}
+        return resolve_host(self.given, self.defaulted, cluster_wide)
+
+    @property
+    def settings(self) -> dict[str, str]:
+        """The values of `resolved`."""
+        return self.resolved.values
+
+    @classmethod
+    def new(
+        cls,
+        *,
+        host: str,
+        port: int,
+        nodes: int,
+        replicas: int,
+        settings: dict[str, str],
+        log_format: LogFormat,
+    ) -> Self:
+        """Plan a cluster of `nodes` nodes with new ids, on consecutive ports starting at `port`, primaries
+        first.
+
+        `host` holds the listen addresses in the format of `--bind`.
+
+        Raises:
+            PlanError: `nodes` is not a multiple of `1 + replicas`.
+        """
+        defaults = snapshot_defaults(settings)
+        ids = [clock.new_node_id() for _ in range(nodes)]
+        roles = assign_roles(nodes, replicas)
+        plans = (
+            NodePlan(node_id=node_id, port=port + index, replica_of=None if primary is None else ids[primary])
+            for index, (node_id, primary) in enumerate(zip(ids, roles, strict=True))
+        )
+        return cls(
+            cluster_id=clock.new_node_id(),
+            secret=clock.new_secret(),
+            host=main_host(host),
+            bind=host,
+            port=port,
+            replicas=replicas,
+            nodes=tuple(plans),
+            settings={**defaults, **settings},
+            defaulted=tuple(name for name in defaults if name not in settings),
+            log_format=log_format,
+        )
+
+    def with_plain_port(
+        self, plain_port: int, ports: Sequence[int], *, primary_id: str | None = None
+    ) -> Self:
+        """Return a copy with nodes for another plain port. The nodes themselves listen on `ports`.
+
+        They form a new shard, or replicate from `primary_id`, the shard's primary on another host.
+        """
+        ids = [clock.new_node_id() for _ in ports]
+        primary = primary_id or ids[0]
+        plans = tuple(
+            NodePlan(
+                node_id=node_id,
+                port=port,
+                replica_of=None if node_id == primary else primary,
+                plain_port=plain_port,
+            )
+            for node_id, port in zip(ids, ports, strict=True)
+        )
+        return self._replace_nodes((*self.nodes, *plans))
+
+    def with_nodes(self, plans: Iterable[NodePlan]) -> Self:
+        """Return a copy with these nodes added, replacing existing nodes with the same id."""
+        changed = {plan.node_id: plan for plan in (*self.nodes, *plans)}
+        return self._replace_nodes(changed.values())
+
+    def without_nodes(self, node_ids: Collection[str]) -> Self:
+        """Return a copy without the given nodes."""
+        return self._replace_nodes(plan for plan in self.nodes if plan.node_id not in node_ids)
+
+    def without_shards(self, plain_ports: Collection[int]) -> Self:
+        """Return a copy without the configuration of these plain ports, after their shards and nodes were
+        removed.
+        """
+        return attrs.evolve(
+            self,
+            relayed_ports=tuple(port for port in self.relayed_ports if port not in plain_ports),
+            memcached_ports=tuple(
+                each for each in self.memcached_ports if each.plain_port not in plain_ports
+            ),
+            proxy_ports=tuple(each for each in self.proxy_ports if each.plain_port not in plain_ports),
+            port_settings={
+                port: overrides for port, overrides in self.port_settings.items() if port not in plain_ports
+            },
+        )
+
+    def _replace_nodes(self, plans: Iterable[NodePlan]) -> Self:
+        nodes_first = self.nodes_first or len(self.sharded_nodes)
+        changed = attrs.evolve(self, nodes=tuple(plans), relayed_ports=())
+        # When a port's last local node is removed, its data still exists on other hosts.
+        relayed_ports = tuple(port for port in self.plain_ports if port not in changed.plain_ports)
+        changed = attrs.evolve(changed, relayed_ports=relayed_ports)
+        return attrs.evolve(
+            changed, nodes_first=0 if nodes_first == len(changed.sharded_nodes) else nodes_first
+        )
+
+    @property
+    def active_nodes(self) -> tuple[NodePlan, ...]:
+        """The nodes that are not being removed."""
+        return tuple(plan for plan in self.nodes if not plan.is_leaving)
+
+    @property
+    def is_announce_host_detected(self) -> bool:
+        """Whether `announce_host` was detected instead of given with `--announce-host`."""
+        return ANNOUNCE_HOST_OPTION in self.defaulted
+
+    def with_announce_host(self, host: str, *, is_detected: bool) -> Self:
+        """Return a copy that announces `host`."""
+        defaulted = self.defaulted
+        if is_detected != self.is_announce_host_detected:
+            others = tuple(name for name in defaulted if name != ANNOUNCE_HOST_OPTION)
+            defaulted = (*others, ANNOUNCE_HOST_OPTION) if is_detected else others
+        return attrs.evolve(self, announce_host=host, defaulted=defaulted)
+
+    @property
+    def public_host(self) -> str:
+        """The address that this host advertises to clients and other hosts."""
+        return self.announce_host or self.host
+
+    @property
+    def plain_ports(self) -> tuple[int, ...]:
+        """The ports that identify the shards without slots, including those of Redis and memcached ports."""
+        ports = (plan.plain_port for plan in self.nodes if plan.plain_port)
+        return tuple(dict.fromkeys((*ports, *self.relayed_ports)))
+
+    @property
+    def open_plain_ports(self) -> tuple[int, ...]:
+        """`plain_ports`, excluding Redis ports, memcached-only ports and `closing_ports`."""
+        excluded = {*self.closing_ports, *self.redis_ports, *self.memcached_only_ports}
+        return tuple(port for port in self.plain_ports if port not in excluded)
+
+    @property
+    def closing_ports(self) -> set[int]:
+        """The `plain_ports` whose local nodes are all being removed."""
+        leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
+        return leaving - {0, *(plan.plain_port for plan in self.active_nodes)}
+
+    @property
+    def redis_ports(self) -> tuple[int, ...]:
+        """The ports of `--redis-port`. Each is a proxy port that has a shard of its own."""
+        return tuple(each.port for each in self.proxy_ports if each.purpose == "redis")
+
+    @property
+    def cache_ports(self) -> tuple[int, ...]:
+        """The ports of `--cache-port`."""
+        return tuple(each.port for each in self.proxy_ports if each.purpose == "cache")
+
+    @property
+    def memcached_only_ports(self) -> tuple[int, ...]:
+        """The memcached ports that have a shard of their own."""
+        return tuple(each.port for each in self.memcached_ports if each.has_own_shard)
+
+    @property
+    def open_memcached_ports(self) -> tuple[MemcachedPort, ...]:
+        """The memcached ports, excluding those whose nodes are being removed."""
+        leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
+        return tuple(
+            each for each in self.memcached_ports if not (each.has_own_shard and each.port in leaving)
+        )
+
+    @property
+    def shared_ports(self) -> tuple[int, ...]:
+        """All plain and memcached ports. Their listening sockets are shared by several processes."""
+        ports = dict.fromkeys((*self.plain_ports, *(each.port for each in self.memcached_ports)))
+        return tuple(port for port in ports if port not in self.redis_ports)
+
+    @property
+    def proxy_port_numbers(self) -> tuple[int, ...]:
+        """The numbers of `proxy_ports`."""
+        return tuple(each.port for each in self.proxy_ports)
+
+    @property
+    def held_ports(self) -> tuple[int, ...]:
+        """All plain, memcached and proxy ports. The supervisor holds their listening sockets."""
+        return (*self.shared_ports, *self.proxy_port_numbers)
+
+    def find_proxy_port(self, port: int) -> ProxyPort | None:
+        """Return the proxy port with this number, or None."""
+        return next((each for each in self.proxy_ports if each.port == port), None)
+
+    def port_option(self, port: int) -> str:
+        """Return the `up` option that configures one of `held_ports`."""
+        return f"--{self.port_kind(port).lower()}-port"
+
+    def port_kind(self, port: int) -> str:
+        """Classify one of `held_ports` as `plain` or as a `ProxyPort.kind`, after the option that sets it."""
+        kinds = {each.port: each.kind for each in self.proxy_ports}
+        return (kinds | {each.port: "memcached" for each in self.memcached_ports}).get(port, "plain")
+
+    def client_ports(self, plain_port: int) -> tuple[int, ...]:
+        """Return the client ports of the shard at `plain_port`; empty if `plain_port` is 0."""
+        memcached = (each.port for each in self.memcached_ports if each.plain_port == plain_port)
+        return tuple(dict.fromkeys((plain_port, *memcached))) if plain_port else ()
+
+    def node_listener_ports(self, plain_port: int) -> tuple[int, ...]:
+        """Return the `client_ports` whose listening sockets the shard's nodes hold."""
+        return tuple(port for port in self.client_ports(plain_port) if port not in self.redis_ports)
+
+    def memcached_databases(self, plain_port: int) -> dict[int, int]:
+        """Map each memcached port of a shard to the database that it serves."""
+        return {each.port: each.database for each in self.memcached_ports if each.plain_port == plain_port}
+
+    @property
+    def sharded_nodes(self) -> tuple[NodePlan, ...]:
+        """The primaries and replicas of the sharded keyspace."""
+        return tuple(plan for plan in self.nodes if not plan.plain_port)
+
+    def with_settings(self, up_options: Mapping[str, str]) -> Self:
+        """Return a copy with these settings merged in. Explicit TLS files replace a generated certificate."""
+        if self.makes_certificates and "tls-cert-file" in up_options:
+            return self._without_own_certificate().with_settings(up_options)
+        if "save" in up_options and STOP_WRITES_SETTING in self.defaulted:
+            # `resolve_host` applies the same rule to a cluster-wide `save`.
+            up_options = {STOP_WRITES_SETTING: "yes", **up_options}
+        up_options = merge_partial_settings(self.given, with_users(self.given, up_options))
+        defaulted = tuple(name for name in self.defaulted if name not in up_options)
+        cache = "" if "maxmemory" in up_options else self.cache
+        return attrs.evolve(self, settings={**self.given, **up_options}, defaulted=defaulted, cache=cache)
+
+    def with_own_certificate(self, names: Iterable[str] | None) -> Self:
+        """Return a copy that generates its own certificates, valid for `names` too. None keeps the current
+        names.
+
+        Client certificates are optional unless the settings require them.
+        """
+        names = self.tls_names if names is None else names
+        if self.makes_certificates:
+            return attrs.evolve(self, tls_names=names)
+        given, defaulted = dict(self.given), self.defaulted
+        if TLS_AUTH_CLIENTS not in given:
+            given[TLS_AUTH_CLIENTS], defaulted = "optional", (*defaulted, TLS_AUTH_CLIENTS)
+        return attrs.evolve(
+            self, settings=given, defaulted=defaulted, makes_certificates=True, tls_names=names
+        )
+
+    def _without_own_certificate(self) -> Self:
+        """Return a copy without the generated certificate and its settings."""
+        excluded = {*files_in(Path()), *({TLS_AUTH_CLIENTS} & {*self.defaulted})}
+        return attrs.evolve(
+            self,
+            settings={name: value for name, value in self.given.items() if name not in excluded},
+            defaulted=tuple(name for name in self.defaulted if name not in excluded),
+            makes_certificates=False,
+            tls_names=(),
+        )
+
+    def with_tls_directory(self, folder: Path) -> Self:
+        """Return a copy whose generated TLS file paths point into the cluster directory `folder`."""
+        if not self.makes_certificates:
+            return self
+        return attrs.evolve(self, settings={**self.given, **files_in(folder / FOLDER_NAME)})
+
+    @property
+    def certificate_names(self) -> tuple[str, ...]:
+        """The names and addresses for this host's generated certificate; empty if it does not generate
+        one.
+        """
+        if not self.makes_certificates:
+            return ()
+        announced = (self.settings.get(f"cluster-announce-{kind}", "") for kind in ("ip", "hostname"))
+        bind_hosts = (each.host for each in parse_bind(self.bind))
+        names = (self.public_host, *bind_hosts, self.console_bind, *announced, *self.tls_names)
+        return tuple(dict.fromkeys(name for name in names if name))
+
+    def with_cluster_wide_settings(self, common: "ClusterSettings") -> Self:
+        """Return a copy with the cluster-wide settings from the cluster map."""
+        values = {
+            each.name: ClusterWideValue(value=each.value, version=each.version) for each in common.entries
+        }
+        return attrs.evolve(self, common=values, common_version=common.version)
+
+    def with_cluster_wide_change(self, given: Mapping[str, str], unset: Collection[str] = ()) -> Self:
+        """Preview a change of the cluster-wide settings that is not committed yet."""
+        removed = {*unset, *entries_for_settings(self.common, {*given, *unset})}
+        remaining = {name: each for name, each in self.common.items() if name not in removed}
+        new = {name: ClusterWideValue(value=value, version=0) for name, value in given.items()}
+        return attrs.evolve(self, common=remaining | new)
+
+    def with_cache_budget(self, cache: str, *, keeps_policy: bool = False) -> Self:
+        """Return a copy whose nodes share the memory budget `cache`, replacing `maxmemory`. "0" removes the
+        budget.
+
+        A `noeviction` policy is dropped unless `keeps_policy` is set.
+        """
+        if cache == "0":
+            return attrs.evolve(self, cache="")
+        settings = {name: value for name, value in self.given.items() if name != "maxmemory"}
+        if settings.get("maxmemory-policy") == "noeviction" and not keeps_policy:
+            del settings["maxmemory-policy"]
+        return attrs.evolve(self, settings=settings, cache=cache)
+
+    def with_port_settings(self, port_settings: Mapping[int, Mapping[str, str]]) -> Self:
+        """Return a copy with these per-port settings merged in. An empty value removes the override."""
+        ports = {**self.port_settings}
+        for port, given in port_settings.items():
+            overrides = {**ports.get(port, {}), **given}
+            ports[port] = {name: value for name, value in overrides.items() if value}
+        return attrs.evolve(self, port_settings=ports)
+
+    @property
+    def ack_replicas(self) -> int:
+        """The number of replicas that must acknowledge a write; 0 in eventual mode."""
+        return spec_fields_from_settings(self.settings)["ack_replicas"]
+
+    @property
+    def saves_on_shutdown(self) -> bool:
+        """True if nodes save a snapshot on shutdown, which they do if save points are configured."""
+        return bool(self.settings.get("save", "").strip())
+
+    @property
+    def has_persistence(self) -> bool:
+        """True if nodes persist their data and load it before serving."""
+        return self.saves_on_shutdown or self.settings.get("appendonly") == "yes"
+
+    @property
+    def is_persistence_implicitly_off(self) -> bool:
+        """True if persistence is off although the user did not disable it. Older versions had persistence off
+        by default.
+        """
+        return "save" not in self.settings and not self.has_persistence
+
+    def nodes_of_port(self, name: str) -> list[NodePlan]:
+        """Return this host's nodes of the Redis port or plain port with the number `name`."""
+        return [plan for plan in self.active_nodes if plan.plain_port and str(plan.plain_port) == name]
+
+    def has_proxy_port(self, name: str) -> bool:
+        """Return whether the proxy serves a port with the number `name`."""
+        return any(str(each.port) == name for each in self.proxy_ports)
+
+    def find_node(self, name: str) -> NodePlan:
+        """Find a node by port, address, id or id prefix.
+
+        Raises:
+            InputError: the name matches no node, or more than one.
+        """
+        names = {plan: (plan.name, plan.node_id, f"{self.public_host}:{plan.port}") for plan in self.nodes}
+        found = [plan for plan in self.nodes if name in names[plan]]
+        if not found and len(name) >= 8:
+            found = [plan for plan in self.nodes if plan.node_id.startswith(name)]
+        if len(found) != 1:
+            known = (
+                f"its nodes are {join_truncated([plan.name for plan in self.nodes])}"
+                if self.nodes
+                else "it has no nodes"
+            )
+            remote_hint = " (for a node of another host, run the command on that host)" if ":" in name else ""
+            raise InputError(f"no node {name!r} on this host; {known}{remote_hint}")
+        return found[0]
+
+
+def to_plain(config: ClusterConfig) -> dict[str, Any]:
+    """Serialize a config for `cluster.json`."""
+    nodes = [_without_defaults(attrs.asdict(plan), *_OPTIONAL_NODE_FIELDS) for plan in config.nodes]
+    fields = attrs.asdict(config)
+    fields["settings"] = fields.pop("given")
+    fields["proxy_ports"] = ProxyPort.serialize_all(config.proxy_ports)
+    del fields["supervisor_pid"], fields["common_version"]
+    return {"format": CONFIG_FORMAT_VERSION, **_without_defaults(fields, *_OPTIONAL_FIELDS), "nodes": nodes}
+
+
+_OPTIONAL_FIELDS = (
+    "nodes_first",
+    "bus_port",
+    "bus_secret",
+    "announce_host",
+    "relayed_ports",
+    "takes_guests",
+    "metrics_port",
+    "console_port",
+    "console_bind",
+    "cache",
+    "port_settings",
+    "common",
+    "memcached_ports",
+    "makes_certificates",
+    "tls_names",
+    "proxy_ports",
+    "proxy_workers",
+)
+_OPTIONAL_NODE_FIELDS = ("plain_port", "is_leaving")
+
+
+def _without_defaults(fields: dict[str, Any], *names: str) -> dict[str, Any]:
+    """Omit the named fields if they have default values, because older versions reject them."""
+    return {key: value for key, value in fields.items() if key not in names or value}
+
+
+def from_plain(fields: Any) -> ClusterConfig:
+    """Parse the contents of `cluster.json`. Raises `ValueError`, `KeyError` or `TypeError` if they are
+    invalid for this version.
+    """
+    if not isinstance(fields, dict) or fields.pop("format", None) != CONFIG_FORMAT_VERSION:
+        raise ValueError(f"expected format {CONFIG_FORMAT_VERSION}")
+    if unknown := sorted(fields.keys() - {field.alias for field in attrs.fields(ClusterConfig)}):
+        # Fields with default values are omitted, so the cluster depends on any unknown field that is present.
+        raise ValueError(f"it contains {join_truncated(unknown)}, which requires a newer version")
+    nodes = tuple(NodePlan(**plan) for plan in fields.pop("nodes"))
+    defaulted, relayed_ports = (tuple(fields.pop(name, ())) for name in ("defaulted", "relayed_ports"))
+    return ClusterConfig(
+        nodes=nodes,
+        defaulted=defaulted,
+        relayed_ports=relayed_ports,
+        memcached_ports=MemcachedPort.deserialize_all(fields.pop("memcached_ports", ())) or (),
+        proxy_ports=ProxyPort.deserialize_all(fields.pop("proxy_ports", ())),
+        **fields,
+    )

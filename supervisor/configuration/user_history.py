@@ -1,0 +1,126 @@
+"""Decides whether a start's password and user options are new changes or outdated values. No I/O.
+
+A service manager passes the same options at every start, while the cluster's users can also change in other
+ways. A start therefore applies only what differs from the host's previous start, as in a three-way merge.
+
+A *declaration* is what the options state about one user: its complete rules, only its password (`resetpass`
+and a hash or `nopass`), or its deletion (an empty string).
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Self
+
+import attrs
+
+from pycluster.runtime.redis_conf import split_args
+from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, lines_of_file
+from pycluster.supervisor.configuration.settings import hash_password_rule, trial_engine
+from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.configuration.users import lines_by_name, login_rule
+
+USER_OPTIONS = frozenset({USERS, "requirepass"})
+SUPERSEDED_RULES_MAX = 100
+"""How many earlier definitions of each user are remembered."""
+_PASSWORD_ONLY_PREFIX = "resetpass "
+
+
+@attrs.frozen(kw_only=True, repr=False)
+class UserHistory:
+    """The users that a host was started with, and the changes since then. All keys are user names.
+
+    Attributes:
+        declared: The declarations of the latest start that named each user.
+        superseded: The rules that each user has had and lost since the host last started with current ones.
+        pending: The declarations that await their commit, each with the version of the user's entry in the
+            cluster map that it may replace; 0 if there is no entry.
+        refused: The changed declarations that would undo a newer change.
+        is_inferred: An earlier release started the host, so `declared` is a guess and `superseded` has gaps.
+    """
+
+    declared: Mapping[str, str] = attrs.field(factory=dict)
+    superseded: Mapping[str, list[str]] = attrs.field(factory=dict)
+    pending: Mapping[str, int] = attrs.field(factory=dict)
+    refused: list[str] = attrs.field(factory=list)
+    is_inferred: bool = False
+
+    def would_undo_change(self, name: str, declaration: str, current: str) -> bool:
+        """Return whether a declaration restores superseded rules or a revoked password."""
+        superseded = self.superseded.get(name, [])
+        revoked = {login for rules in superseded for login in logins(rules)} - logins(current)
+        return bool(revoked & logins(declaration)) or resolve(declaration, current) in superseded
+
+    def after_change(self, before: Mapping[str, str], after: Mapping[str, str]) -> Self:
+        """Remember the rules that a change replaces. The arguments are results of `effective_users`."""
+        superseded = dict(self.superseded)
+        for name in before.keys() | after.keys():
+            if (rules := before.get(name, "")) != after.get(name, ""):
+                others = (each for each in superseded.get(name, ()) if each != rules)
+                superseded[name] = [*others, rules][-SUPERSEDED_RULES_MAX:]
+        return attrs.evolve(self, superseded=superseded)
+
+    def with_applied(self, names: Collection[str]) -> Self:
+        """Record that these declarations are in effect.
+
+        The options are now known to be current, so a later return to earlier ones is a deliberate rollback.
+        """
+        superseded = {name: each for name, each in self.superseded.items() if name not in names}
+        return attrs.evolve(self.without_requests(names), superseded=superseded)
+
+    def with_pending(self, name: str, version: int) -> Self:
+        """Record that a declaration is to replace this version of the user."""
+        return attrs.evolve(self.without_requests([name]), pending={**self.pending, name: version})
+
+    def with_refused(self, name: str) -> Self:
+        """Record that a declaration must not be applied."""
+        return attrs.evolve(self.without_requests([name]), refused=sorted({*self.refused, name}))
+
+    def without_requests(self, names: Collection[str]) -> Self:
+        """Return a copy in which these users are neither pending nor refused."""
+        return attrs.evolve(
+            self,
+            pending={name: each for name, each in self.pending.items() if name not in names},
+            refused=[name for name in self.refused if name not in names],
+        )
+
+
+def effective_users(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the normalized rules of each user, ignoring any ACL file. Raises `InputError`."""
+    relevant = {name: settings[name] for name in (*USER_OPTIONS, "acl-pubsub-default") if name in settings}
+    with trial_engine(relevant) as engine:
+        lines = lines_by_name({USERS: lines_of_file(engine.users_text())})
+    return {name: line.partition(" ")[2] for name, line in lines.items()}
+
+
+def declarations(options: Mapping[str, str], settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the declarations in the valid `options` of a host that has these `settings`.
+
+    As in Redis, a line for the default user overrides `requirepass`.
+    """
+    found = {}
+    if "requirepass" in options:
+        found[DEFAULT_USER] = _PASSWORD_ONLY_PREFIX + hash_password_rule(login_rule(options["requirepass"]))
+    if names := {split_args(line)[0] for line in each_line(options.get(USERS, ""))}:
+        found |= {
+            name: rules for name, rules in effective_users({**settings, **options}).items() if name in names
+        }
+    return found
+
+
+def resolve(declaration: str, current: str) -> str:
+    """Return the rules that a user with the `current` rules has once the declaration is applied."""
+    if not declaration.startswith(_PASSWORD_ONLY_PREFIX):
+        return declaration
+    line = apply_user_rules({USERS: f"{DEFAULT_USER} {current}"}, DEFAULT_USER, declaration.split(" "))
+    return line.partition(" ")[2]
+
+
+def is_satisfied(declaration: str, current: str) -> bool:
+    """Return whether a declaration is in effect. A password may be one of several, as during a rotation."""
+    if declaration.startswith(_PASSWORD_ONLY_PREFIX):
+        return logins(declaration) <= logins(current)
+    return declaration == current
+
+
+def logins(rules: str) -> set[str]:
+    """Return the password hashes, or `nopass`, in a declaration or in normalized rules."""
+    return {rule for rule in rules.split(" ") if rule == "nopass" or rule.startswith("#")}

@@ -1,0 +1,285 @@
+"""Checks this host's disk and certificate, and its nodes' memory and client limits."""
+
+import re
+import shutil
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import attrs
+
+from pycluster.cluster.messages.findings import Finding, Remedy
+from pycluster.runtime.polling import poll
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.memory import (
+    RESIDENT_FACTOR,
+    describe_budget_remedy,
+    is_cache_policy,
+    process_overhead_bytes,
+    recommended_budget_bytes,
+    total_memory_bytes,
+)
+from pycluster.supervisor.configuration.settings import MAXCLIENTS_DEFAULT
+from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS, certificate_warnings
+from pycluster.supervisor.diagnostics.checks.context import CheckContext
+from pycluster.supervisor.diagnostics.checks.limit_remedies import LimitAdvice
+from pycluster.supervisor.diagnostics.checks.remedies import (
+    CommandFormatter,
+    redis_cli_for_node,
+    restart_cluster_remedy,
+)
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import shard_settings
+from pycluster.supervisor.hints import program_name
+from pycluster.supervisor.monitoring.collector import probe_nodes
+from pycluster.supervisor.monitoring.data_files import NO_FILE_PREFIX, describe_disk_problem
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.monitoring.node_problems import COORDINATION_SETTING
+from pycluster.supervisor.monitoring.report.limits import describe_size
+from pycluster.supervisor.processes.shutdown.nodes import disk_problem
+from pycluster.supervisor.wording import join_truncated
+
+_RESIDENT_SLACK_BYTES = 8 << 20
+"""The free memory that the allocator may keep, whatever the limit."""
+FSYNC_S_MAX = 2
+_SYNC_DISK_ERROR = re.compile("cannot write the primary's snapshot|snapshot fits neither in memory")
+_ON_ALL_HOSTS = ", here and on the hosts of its replicas"
+
+
+def check_disk_and_certificate(
+    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
+) -> Iterator[Finding]:
+    """Check the disk and the TLS certificate."""
+    for path in (directory.path, *directory.path.glob("nodes")):
+        if problem := disk_problem(path):
+            action = "free space on" if problem.startswith("no space") else "check and remount"
+            remedy = Remedy(f"{action} the file system of {path}")
+            yield Finding("disk", "disk", problem, remedy, explains=_disk_of(config))
+            break
+    for problem in certificate_warnings(config.settings, has_hosts=bool(config.bus_port)):
+        if config.makes_certificates:
+            remedy = Remedy(f"check the clock and that {directory.certificate_dir} is writable")
+            remedy = restart_cluster_remedy(config, format_cmd).preceded_by(remedy)
+        else:
+            files = join_truncated(
+                [config.settings[name] for name in TLS_FILE_SETTINGS if config.settings.get(name)]
+            )
+            remedy = Remedy(
+                f"put a valid certificate and its key in place ({files}); running nodes reload them"
+            )
+        yield Finding("certificate", "TLS", problem, remedy)
+
+
+def _disk_of(config: ClusterConfig) -> tuple[str]:
+    return (f"disk of {config.public_host}:{config.bus_port}",)
+
+
+def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Finding]:
+    """Report the nodes' problems with their disk, their client limit and their memory. Blocks."""
+    config = cluster.config
+    for plan, reply in cluster.local_replies:
+        impact = partial(cluster.impact, plan.node_id)
+        if _SYNC_DISK_ERROR.search(error := reply.info.get("master_link_problem", "")):
+            problem = f"its disk cannot store a full sync: {error}"
+            remedy = Remedy(f"make {cluster_path} writable, free disk space or memory, but do not restart")
+            yield Finding("disk", plan.name, problem, remedy, impact(), explains=(plan.node_id,))
+        if problem := describe_disk_problem(cluster_path, config, plan, reply):
+            remedy = _retry_write_remedy(config, plan, problem, cluster.format_cmd)
+            refuses_writes = reply.info.get("aof_last_write_status") == "err"
+            affects = impact(operations="writes" if refuses_writes else "the durability")
+            yield Finding("trouble", plan.name, problem, remedy, affects, symptom_of=_disk_of(config))
+        if 0 < (limit := reply.number("maxclients")) <= reply.number("application_clients"):
+            affects = f"new clients of port {plan.plain_port or plan.port}"
+            is_lowered = limit < configured_maxclients(config, plan.plain_port)
+            yield client_limit_finding(cluster, plan.name, limit, affects, is_lowered=is_lowered)
+    for plan in _nodes_with_slow_fsync(cluster):
+        problem = f"its disk is slow: an fsync has been running for over {FSYNC_S_MAX} s"
+        remedy = Remedy("reduce other I/O on that disk or replace it; do not restart the node")
+        affects = cluster.impact(plan.node_id, operations="the durability")
+        yield Finding("slow-disk", plan.name, problem, remedy, affects, explains=(plan.node_id,))
+    yield from check_node_memory(cluster, total_memory_bytes(config.supervisor_pid))
+
+
+def configured_maxclients(config: ClusterConfig, plain_port: int) -> int:
+    """Return the `maxclients` setting of a port's shard, or of the sharded keyspace for 0."""
+    return int(shard_settings(config, plain_port).values.get("maxclients", MAXCLIENTS_DEFAULT))
+
+
+def client_limit_finding(
+    cluster: CheckContext, where: str, limit: int, affects: str, *, is_lowered: bool
+) -> Finding:
+    """Report a node or a port that has reached its limit, which may be lower than the setting."""
+    problem = f"refuses new connections, because it has reached maxclients ({limit})"
+    action = "close the leaked connections that ss -tnp shows, or raise"
+    remedy = Remedy(
+        f"{action} the limit", cluster.format_cmd(f"config set maxclients {2 * limit}"), needs_supervisor=True
+    )
+    if is_lowered:
+        problem += ", probably lowered by the open file limit"
+        restart = restart_cluster_remedy(cluster.config, cluster.format_cmd)
+        remedy = restart.preceded_by(Remedy(f"{action} ulimit -Hn"))
+    return Finding("client-limit", where, problem, remedy, affects)
+
+
+def _nodes_with_slow_fsync(cluster: CheckContext) -> list[NodePlan]:
+    def pending(reply: NodeInfo | None) -> str | None:
+        return (
+            reply.info.get("aof_fsynced_offset") if reply and reply.number("aof_pending_bio_fsync") else None
+        )
+
+    plans = [plan for plan, reply in cluster.local_replies if pending(reply)]
+    for _ in poll(FSYNC_S_MAX, FSYNC_S_MAX / 20):
+        replies = zip(plans, probe_nodes(cluster.config, plans), strict=True)
+        if not (
+            plans := [plan for plan, now in replies if pending(now) == pending(cluster.replies[plan.node_id])]
+        ):
+            break
+    return plans
+
+
+def check_node_memory(cluster: CheckContext, total_bytes: int) -> Iterator[Finding]:
+    """Report the nodes that are full, or that occupy more memory than their limit allows for."""
+    problems = {
+        plan.node_id: reply.problems.memory or reply.problems.memory_warning
+        for plan, reply in cluster.local_replies
+    }
+    limiting = {
+        plan.node_id: _limiting_node(cluster, plan, reply)
+        for plan, reply in cluster.local_replies
+        if problems[plan.node_id] and COORDINATION_SETTING not in problems[plan.node_id]
+    }
+    advice = LimitAdvice.plan(cluster.config, filter(None, limiting.values()), total_bytes)
+    for plan, reply in cluster.local_replies:
+        excess = _describe_resident_excess(reply)
+        if problem := problems[plan.node_id]:
+            if plan.node_id not in limiting:
+                remedy = Remedy(f"shorten the periods of rate limits, or raise {COORDINATION_SETTING}")
+            elif smallest := limiting[plan.node_id]:
+                remedy = advice.remedy(*smallest, cluster.format_cmd)
+                if not _shard_members(cluster, plan) <= {
+                    each.node_id for each in cluster.config.active_nodes
+                }:
+                    remedy = attrs.evolve(remedy, action=f"{remedy.action}{_ON_ALL_HOSTS}")
+            else:
+                remedy = _smallest_node_remedy(reply)
+            problem += f"; it {excess}" if excess else ""
+            affects = cluster.impact(plan.node_id, operations="writes")
+            yield Finding("trouble", plan.name, problem, remedy, affects)
+            continue
+        if excess:
+            restart = cluster.format_cmd(f"restart {plan.name}")
+            remedy = Remedy("restart the node, which compacts its memory", restart, needs_supervisor=True)
+            yield Finding("resident-memory", plan.name, excess, remedy, is_note=True)
+        if reply.smallest_node:
+            problem = (
+                f"its shard holds at most {reply.number('maxmemory') / 2**20:.1f} MiB, because "
+                f"{reply.smallest_node} has a smaller maxmemory than the other nodes"
+            )
+            yield Finding("shard-limit", plan.name, problem, _smallest_node_remedy(reply), is_note=True)
+
+
+def _describe_resident_excess(reply: NodeInfo) -> str:
+    """Describe a node that is larger than the host's budget assumes, and cannot evict keys to shrink."""
+    limit_bytes = reply.number("maxmemory_configured") or reply.number("maxmemory")
+    if not limit_bytes or is_cache_policy(reply.info.get("maxmemory_policy", "")) or reply.link == "sync":
+        return ""
+    # Buffers and the allowance for compressed data have limits and findings of their own.
+    exempt_bytes = _RESIDENT_SLACK_BYTES + reply.number("mem_not_counted_for_evict") + reply.allowance_bytes
+    # Unlike `used_memory_rss`, this excludes the idle process, whose size varies between installations.
+    data_bytes = min(reply.number("allocator_resident"), reply.number("used_memory_rss"))
+    if data_bytes - exempt_bytes <= RESIDENT_FACTOR * max(limit_bytes, reply.counted_bytes):
+        return ""
+    return (
+        f"holds {describe_size(reply.counted_bytes)} in {describe_size(data_bytes)} of resident memory, "
+        f"which exceeds its maxmemory by {describe_size(data_bytes - limit_bytes)}"
+    )
+
+
+def _retry_write_remedy(
+    config: ClusterConfig, plan: NodePlan, problem: str, format_cmd: CommandFormatter
+) -> Remedy:
+    action = f"fix the error that `{format_cmd(f'logs {plan.name}')}` shows, then write the file"
+    return Remedy(
+        "write the file" if problem.startswith(NO_FILE_PREFIX) else action,
+        f"{redis_cli_for_node(config, plan)} {'bgrewriteaof' if 'append-only' in problem else 'bgsave'}",
+    )
+
+
+def _smallest_node_remedy(reply: NodeInfo) -> Remedy:
+    return Remedy(
+        f"raise the limit of {reply.smallest_node} with `{program_name()} up --cache SIZE` or --maxmemory on "
+        "its host, or remove that node"
+    )
+
+
+def _limiting_node(
+    cluster: CheckContext, plan: NodePlan, reply: NodeInfo
+) -> tuple[NodePlan, NodeInfo] | None:
+    """Return the smallest node of a node's shard, which sets the limit; None if it is on another host."""
+    members = _shard_members(cluster, plan)
+    local = [(plan, reply), *(each for each in cluster.local_replies if each[0].node_id in members)]
+    return next((each for each in local if not each[1].is_limited_by_peer), None)
+
+
+def _shard_members(cluster: CheckContext, plan: NodePlan) -> set[str]:
+    me = cluster.view.get(plan.node_id)
+    return {plan.node_id} if me is None else {node.node_id for node in cluster.view.shard(me.shard_id)}
+
+
+def check_headroom(directory: ClusterDirectory, cluster: CheckContext) -> Iterator[Finding]:
+    """Compare the needs of the nodes that have replied with this host's memory and free disk space."""
+    yield from check_memory_budget(cluster, total_memory_bytes(cluster.config.supervisor_pid))
+    # The check of the disk itself reports a directory that cannot be accessed.
+    with suppress(OSError):
+        yield from check_full_sync_space(directory, cluster, shutil.disk_usage(directory.path).free)
+
+
+def check_memory_budget(cluster: CheckContext, total_bytes: int) -> Iterator[Finding]:
+    """Report memory limits above the recommendation. This is a note while the full nodes still fit."""
+    plans = cluster.config.active_nodes
+    replies = (reply for _plan, reply in cluster.local_replies)
+    budget = sum(reply.number("maxmemory_configured") or reply.number("maxmemory") for reply in replies)
+    if budget <= recommended_budget_bytes(total_bytes, len(plans)):
+        return
+    overhead = process_overhead_bytes(len(plans)) + int((RESIDENT_FACTOR - 1) * budget)
+    fits = budget + overhead <= total_bytes
+    effect = (
+        "little is left for buffers" if fits else "the OOM killer may terminate a node when they are full"
+    )
+    problem = (
+        f"the nodes may use {describe_size(budget)} and the processes need about "
+        f"{describe_size(overhead)} more, of {describe_size(total_bytes)} in total, so {effect}"
+    )
+    remedy = Remedy(describe_budget_remedy(total_bytes, len(plans)))
+    yield Finding("memory-budget", "memory", problem, remedy, is_note=fits)
+
+
+def check_full_sync_space(
+    directory: ClusterDirectory, cluster: CheckContext, free_bytes: int
+) -> Iterator[Finding]:
+    """Report a disk that cannot hold the snapshots if all local replicas need a full sync at once.
+
+    A primary counts too if its shard has a replica elsewhere, because it can become a replica.
+    """
+    needed_bytes = 0
+    local_counts = Counter(node.shard_id for node in cluster.view.nodes if node.node_id in cluster.names)
+    for shard_id, local_count in local_counts.items():
+        members = [node.node_id for node in cluster.view.nodes if node.shard_id == shard_id]
+        sizes = (_snapshot_bytes(cluster.replies[each]) for each in members if each in cluster.replies)
+        needed_bytes += min(local_count, len(members) - 1) * max(sizes, default=0)
+    if needed_bytes > free_bytes:
+        problem = (
+            f"{describe_size(free_bytes)} is free, but a full sync of this host's nodes may need "
+            f"{describe_size(needed_bytes)} for its snapshots"
+        )
+        remedy = Remedy(f"free space on the file system of {directory.path}, or enlarge it")
+        yield Finding("sync-space", "disk", problem, remedy, symptom_of=_disk_of(cluster.config))
+
+
+def _snapshot_bytes(reply: NodeInfo) -> int:
+    """Estimate the size of a node's snapshot, which holds the values without `value-compression`."""
+    if not reply.keys_count:
+        return 0
+    return reply.number("used_memory_dataset") + reply.number("value_compression_saved_bytes")

@@ -1,0 +1,163 @@
+"""Runs scheduled backups one at a time and prunes old ones."""
+
+import logging
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+import trio
+
+from pycluster.runtime import clock
+from pycluster.runtime.backoff import backoff_delay
+from pycluster.runtime.parsing.text import split_lines
+from pycluster.supervisor.duties.backup_folders import (
+    ForeignDirectoryError,
+    LockedDirectory,
+    is_owned_directory,
+)
+from pycluster.supervisor.duties.backup_schedule import PARTIAL_SUFFIX, Schedule, backup_name, list_backups
+from pycluster.supervisor.errors import InputError
+
+log = logging.getLogger(__name__)
+
+RETRY_INITIAL_S = 10
+"""Delay before the first retry. A backup can fail because a host is removed or fails while it runs."""
+RETRY_FACTOR = 4
+RETRY_MAX_S = 600
+"""Longest delay before a failed backup is retried, unless the backup interval is shorter."""
+CHECK_INTERVAL_S_MAX = 60
+"""Longest single sleep, because the wall clock can be changed and the machine can be suspended."""
+
+BackupFunction = Callable[[Path], Awaitable[str]]
+"""Writes a backup to a folder. Returns an error message, or an empty string on success."""
+
+
+class BackupScheduler:
+    """Runs the scheduled backups of one cluster.
+
+    The next due time is derived from the existing backups, so a backup that was missed while no supervisor
+    was running is taken at the next start.
+
+    Args:
+        directory: The cluster directory.
+        cluster_id: Returns the current cluster id, which changes when this host joins another cluster.
+        take_backup: Writes one backup.
+    """
+
+    def __init__(
+        self, directory: Path, cluster_id: Callable[[], str], take_backup: BackupFunction | None = None
+    ) -> None:
+        self._directory = directory
+        self._cluster_id = cluster_id
+        self._take_backup = take_backup or self._run_backup_command
+        self._changed = trio.Event()
+        self._retry_now = False
+
+    def set_schedule(self, schedule: Schedule) -> None:
+        """Store a new schedule, and retry a failed backup immediately. Raises `OSError`."""
+        schedule.store(self._directory)
+        self._retry_now = True
+        self._changed.set()
+
+    async def run(self) -> None:
+        """Take backups when they are due, until cancelled."""
+        while True:
+            self._changed = trio.Event()
+            delay_s: float = CHECK_INTERVAL_S_MAX
+            try:
+                delay_s = await self._run_if_due()
+            except (InputError, OSError) as exc:
+                log.error("cannot run scheduled backups: %s", exc)
+            with trio.move_on_after(min(delay_s, CHECK_INTERVAL_S_MAX)):
+                await self._changed.wait()
+
+    async def _run_if_due(self) -> float:
+        """Take a backup if one is due. Return the seconds until the next check."""
+        schedule = Schedule.load(self._directory)
+        if not schedule.folder:
+            return CHECK_INTERVAL_S_MAX
+        folder, cluster_id = Path(schedule.folder), self._cluster_id()
+        retry_now, self._retry_now = self._retry_now, False
+        newest_ms = max(_own_backups(folder, cluster_id).values(), default=0)
+        due_ms = newest_ms + schedule.every_s * 1_000
+        failures = [one for one in schedule.failures if one.unix_ms >= newest_ms]
+        if failures and not retry_now:
+            limit_s = min(schedule.every_s, RETRY_MAX_S)
+            retry_s = backoff_delay(RETRY_INITIAL_S, limit_s, len(failures) - 1, RETRY_FACTOR)
+            due_ms = max(due_ms, failures[-1].unix_ms + retry_s * 1_000)
+        if (delay_s := (due_ms - clock.unix_ms()) / 1_000) > 0:
+            return delay_s
+        if not await trio.to_thread.run_sync(_remove_partial_backups, folder, cluster_id):
+            # A backup is in progress: it was started by a supervisor that has since died, or by another host.
+            return CHECK_INTERVAL_S_MAX
+        destination = folder / backup_name(cluster_id, clock.unix_ms())
+        if problem := await self._take_backup(destination):
+            log.error("backup failed: %s", problem)
+            Schedule.load(self._directory).with_failure(problem).store(self._directory)
+        else:
+            log.info("backup %s is complete", destination)
+            # Reload the retention count: a host that has just rejoined may have received a higher one.
+            keep = Schedule.load(self._directory).keep
+            await trio.to_thread.run_sync(_remove_old_backups, folder, cluster_id, keep)
+        return 0
+
+    async def _run_backup_command(self, destination: Path) -> str:
+        """Run `pycluster backup` in a subprocess, which exits cleanly when it is signalled."""
+        args = (sys.executable, "-m", "pycluster.supervisor", "backup", str(destination))
+        result = await trio.run_process(
+            [*args, "--dir", str(self._directory)],
+            stdin=subprocess.DEVNULL,
+            capture_stdout=True,
+            capture_stderr=True,
+            check=False,
+        )
+        if not result.returncode:
+            return ""
+        lines = split_lines(result.stderr.decode("utf-8", "replace").strip())
+        return (
+            lines[-1].removeprefix("pycluster: ")
+            if lines
+            else f"the backup process exited with status {result.returncode}"
+        )
+
+
+def _remove_partial_backups(folder: Path, cluster_id: str) -> bool:
+    """Remove partially written or partially deleted backups. Return False if a process has locked such a
+    backup.
+    """
+    for path in folder.glob(f"{cluster_id[:8]}-*{PARTIAL_SUFFIX}"):
+        try:
+            _remove(path)
+        except BlockingIOError:
+            return False
+    return True
+
+
+def _remove_old_backups(folder: Path, cluster_id: str, keep: int) -> None:
+    """Remove all but the newest `keep` backups. Raises `OSError`."""
+    for path in list(_own_backups(folder, cluster_id))[:-keep]:
+        # Rename first, so that a folder with a backup's name is always complete.
+        _remove(path, rename_to=path.with_name(path.name + PARTIAL_SUFFIX))
+
+
+def _remove(path: Path, *, rename_to: Path | None = None) -> None:
+    """Remove a backup folder, skipping it if it does not belong to this user. Raises `OSError`."""
+    try:
+        with LockedDirectory(path) as backup:
+            if rename_to is not None:
+                backup.rename(rename_to)
+            backup.remove()
+    except ForeignDirectoryError as exc:
+        log.warning("skipped while pruning backups: %s", exc)
+
+
+def _own_backups(folder: Path, cluster_id: str) -> dict[Path, int]:
+    """Like `list_backups`, but omits entries of other users. Such entries must not postpone or displace a
+    backup.
+    """
+    return {
+        path: unix_ms
+        for path, unix_ms in list_backups(folder, cluster_id).items()
+        if is_owned_directory(path)
+    }

@@ -1,1 +1,0 @@
-"""The supervised PostgreSQL follower, and the lag of all followed databases."""

@@ -1,0 +1,34 @@
+"""Detects a running node whose data should be on disk but is not."""
+
+import os
+from pathlib import Path
+
+from pycluster.runtime.parsing.info import keys_by_database
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import effective_settings
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+
+NO_FILE_PREFIX = "has keys that are not on disk"
+_BUSY_FIELDS = ("loading", "rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled")
+
+
+def describe_disk_problem(cluster_path: Path, config: ClusterConfig, plan: NodePlan, reply: NodeInfo) -> str:
+    """Describe a local node's failed writes or its missing data file; empty if there is neither."""
+    if reply.problems.disk or not any(keys_by_database(reply.info).values()):
+        return reply.problems.disk
+    if any(map(reply.number, (*_BUSY_FIELDS, "full_sync_unsaved"))):
+        return ""
+    folder, settings = ClusterDirectory(cluster_path).node_directory(plan), effective_settings(config, plan)
+    if not os.access(folder, os.R_OK) or any(folder.glob("*/*.manifest")):
+        return ""
+    if reply.number("aof_enabled"):
+        return f"{NO_FILE_PREFIX}: its append-only file is missing"
+    # New keys wait for a save point. Before 0.6.0, the keys of a full sync did not count as changes.
+    awaits_first_save = reply.number("rdb_changes_since_last_save") and not (
+        reply.number("rdb_last_successful_save") or reply.number("rdb_last_load_keys_loaded")
+    )
+    has_file = any(folder.glob("*.rdb")) or (folder / settings.get("dbfilename", "dump.rdb")).exists()
+    if has_file or awaits_first_save or not settings.get("save", "").strip():
+        return ""
+    return f"{NO_FILE_PREFIX}: its RDB snapshot is missing"

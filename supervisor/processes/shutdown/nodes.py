@@ -1,0 +1,175 @@
+"""Stops nodes, giving each enough time to save, and reports data that could not be saved."""
+
+import contextlib
+import os
+import shutil
+import signal
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import attrs
+import hiredis
+
+from pycluster.node.spec import STATUS_UNSAVED
+from pycluster.runtime import clock
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.port_owner import is_listening
+from pycluster.supervisor.monitoring.collector import probe_nodes
+from pycluster.supervisor.monitoring.connections.probe import Target, execute
+from pycluster.supervisor.processes.log_tail import last_os_error
+from pycluster.supervisor.processes.process import (
+    KILL_TIMEOUT_MS,
+    PROGRESS_INTERVAL_MS,
+    SAVING_TIMEOUT_MS,
+    STOP_TIMEOUT_MS,
+    kill_all,
+    terminate_all,
+    wait_for_exit,
+)
+
+SIGTERM_SETTING = "shutdown-on-sigterm"
+# With less free space, an RDB or AOF write may fail.
+DISK_FREE_BYTES_MIN = 256 * 1024
+
+
+def stop_nodes(
+    config: ClusterConfig,
+    nodes: Mapping[str, ProcessIdentity],
+    *,
+    on_progress: Callable[[], None] = lambda: None,
+) -> list[str]:
+    """Send SIGTERM to nodes, then SIGKILL to each node unless it is exiting, saving or waiting for replicas.
+    Blocks.
+
+    A node that fails to save would keep serving, so it is made to retry once and then exit regardless.
+
+    Args:
+        config: The cluster config.
+        nodes: The processes by node id.
+        on_progress: Called every second while waiting.
+
+    Returns:
+        A message for each node that was killed.
+    """
+    waiting = {plan: nodes[plan.node_id] for plan in config.nodes if plan.node_id in nodes}
+    terminate_all(waiting.values())
+    started_ms = clock.monotonic_ms()
+    busy_ms = dict.fromkeys(waiting, started_ms)
+    killed, forced = [], set()
+    while waiting:
+        remaining = wait_for_exit(waiting.values(), timeout_ms=PROGRESS_INTERVAL_MS)
+        waiting = {plan: identity for plan, identity in waiting.items() if identity in remaining}
+        if waiting:
+            on_progress()
+        for plan, node_reply in zip(list(waiting), probe_nodes(config, waiting), strict=True):
+            now_ms = clock.monotonic_ms()
+            saves = (
+                node_reply is not None and node_reply.is_saving and now_ms - started_ms < SAVING_TIMEOUT_MS
+            )
+            if saves or (node_reply is not None and node_reply.awaits_replicas):
+                busy_ms[plan] = now_ms
+            elif node_reply is not None and node_reply.problems.disk and plan not in forced:
+                forced.add(plan)
+                _force_shutdown(Target.for_local_node(config, plan), waiting[plan])
+            elif now_ms - busy_ms[plan] >= STOP_TIMEOUT_MS:
+                killed.append(f"{plan.name} did not exit in time and was killed")
+                kill_all([waiting.pop(plan)])
+    return killed
+
+
+def enable_save_on_sigterm(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Configure all nodes to save on SIGTERM even though they have no save points. Blocks."""
+    setting = ("CONFIG", "SET", SIGTERM_SETTING, "save")
+    for plan in config.nodes:
+        running = adoption.running_node(directory, plan)
+        if running is None:
+            continue
+        target = Target.for_local_node(config, plan)
+        with contextlib.suppress(OSError):
+            try:
+                execute(target, [setting])
+            except PermissionError:
+                # The versions that created such clusters have no cluster secret and accept the password. To
+                # avoid leaking the password, verify that the listener is the process that holds the node's
+                # record lock.
+                if not is_listening(running.identity, plan.port, user=directory.config_file.stat().st_uid):
+                    continue
+                password = config.settings.get("requirepass")
+                login = [("AUTH", password)] if password else []
+                execute(attrs.evolve(target, secret=""), [*login, setting])
+
+
+def _force_shutdown(target: Target, identity: ProcessIdentity) -> None:
+    """Force a node to exit even if it cannot save its data."""
+    with contextlib.suppress(OSError):
+        execute(
+            target,
+            [("CONFIG", "SET", SIGTERM_SETTING, " ".join([*_sigterm_shutdown_options(target), "force"]))],
+        )
+        identity.send_signal(signal.SIGTERM)
+
+
+def _sigterm_shutdown_options(target: Target) -> list[str]:
+    """Return the SHUTDOWN options that a node uses on SIGTERM. Raises `OSError`."""
+    [setting] = execute(target, [("CONFIG", "GET", SIGTERM_SETTING)])
+    options = str(setting[1]).split() if isinstance(setting, list) else []
+    return [option for option in options if option in ("save", "nosave", "now")]
+
+
+def request_shutdown(target: Target, *, is_forced: bool = False) -> str:
+    """Send SHUTDOWN to a node. Return the node's error if it keeps serving, for example because it cannot
+    save data that no other node has. Otherwise return an empty string.
+
+    Blocks until the node has saved. `is_forced` makes it exit without writing anything. An unresponsive
+    node is left to `stop_nodes`.
+    """
+    try:
+        saves = "save" in _sigterm_shutdown_options(target)
+        options = ["NOSAVE", "FORCE"] if is_forced else ["SAVE"] if saves else []
+        [reply] = execute(target, [("SHUTDOWN", *options)], timeout_s=SAVING_TIMEOUT_MS // 1_000)
+    except OSError:
+        return ""
+    return str(reply) if isinstance(reply, hiredis.ReplyError) else ""
+
+
+def shutdown_nosave(target: Target, identity: ProcessIdentity) -> None:
+    """Stop a node that has left the cluster, discarding its data. Blocks."""
+    with contextlib.suppress(OSError):
+        execute(target, [("SHUTDOWN", "NOSAVE", "NOW", "FORCE")], timeout_s=KILL_TIMEOUT_MS // 1_000)
+    kill_all(wait_for_exit([identity], timeout_ms=KILL_TIMEOUT_MS))
+
+
+def unsaved_data_message(
+    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, exit_status: int | None
+) -> str | None:
+    """Return a message if a node is known to have exited without saving its data, otherwise None."""
+    is_unsaved = exit_status == STATUS_UNSAVED
+    if (exit_status is None or exit_status < 0) and config.saves_on_shutdown:
+        # The node was killed, or its exit status is unknown because another supervisor started it.
+        is_unsaved = bool(disk_problem(directory.node_directory(plan)))
+    return save_failure_message(directory, plan) if is_unsaved else None
+
+
+def save_failure_message(directory: ClusterDirectory, plan: NodePlan) -> str:
+    """Return the message for a node that could not save its data, with the cause if it can be determined."""
+    log_file = directory.node_log(plan)
+    reason = disk_problem(directory.node_directory(plan))
+    if not reason:
+        # The incomplete file was deleted, so the disk may no longer be full.
+        error = last_os_error(log_file)
+        reason = f"{error}; see {log_file}" if error else f"see {log_file}"
+    return f"{plan.name} could not save its data: {reason}"
+
+
+def disk_problem(path: Path) -> str:
+    """Return why a directory cannot be written to, or an empty string."""
+    try:
+        if os.statvfs(path).f_flag & os.ST_RDONLY:
+            return f"{path} is on a read-only file system"
+        is_full = shutil.disk_usage(path).free < DISK_FREE_BYTES_MIN
+    except OSError as exc:
+        return f"{path}: {exc.strerror}"
+    return f"no space left in {path}" if is_full else ""

@@ -1,1 +1,0 @@
-"""Turns the options of `up` into a cluster configuration: nodes, ports, hosts, settings and secrets."""

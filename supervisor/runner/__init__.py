@@ -1,0 +1,1 @@
+"""The supervisor process, which runs one host from startup to shutdown."""

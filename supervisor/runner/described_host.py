@@ -1,0 +1,131 @@
+"""Reads and changes the parts of this host that the cluster's description covers."""
+
+import logging
+
+import attrs
+import trio
+
+from pycluster.supervisor.changes.change_messages import describe_config_changes
+from pycluster.supervisor.changes.cluster_wide_change import wait_for_hosts
+from pycluster.supervisor.changes.description.duties import describe_duties, follower_with, schedule_with
+from pycluster.supervisor.changes.description.reconciliation import port_obstacles
+from pycluster.supervisor.changes.description.replicas import plan_replica, ports_needing_replicas
+from pycluster.supervisor.configuration.facts import Facts
+from pycluster.supervisor.configuration.port_entries import FACT_PREFIX
+from pycluster.supervisor.configuration.port_facts import (
+    conflicting_ports,
+    describe_ports,
+    with_port_facts,
+    without_ports,
+)
+from pycluster.supervisor.directory.adoption import bus_startup_settings
+from pycluster.supervisor.directory.bus_state import load_persistent_state
+from pycluster.supervisor.duties.backup_schedule import Schedule
+from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
+from pycluster.supervisor.duties.follower_settings import FollowerSettings
+from pycluster.supervisor.errors import SupervisorError, file_error
+from pycluster.supervisor.runner.membership import Membership
+from pycluster.supervisor.runner.process_tree import ProcessTree
+from pycluster.supervisor.runner.reconfiguration import Reconfiguration
+
+log = logging.getLogger(__name__)
+
+TURN_TIMEOUT_S = 45.0
+"""How long a host waits for the hosts that precede it in the map to restart their bus and nodes."""
+
+
+@attrs.frozen
+class DescribedHost:
+    """This host's ports, backup schedule and follower.
+
+    Args:
+        change_lock: The lock that is held while the config changes.
+    """
+
+    _tree: ProcessTree
+    _membership: Membership
+    _backups: BackupScheduler
+    _reconfiguration: Reconfiguration
+    _change_lock: trio.Lock
+
+    def describe(self, host_id: str) -> Facts:
+        """Return this host's facts."""
+        return describe_ports(self._tree.config) | describe_duties(host_id, *self._duties())
+
+    def has(self, facts: Facts) -> bool:
+        """Return whether this host already matches `facts`."""
+        if not facts:
+            return True
+        config, (schedule, follower) = self._tree.config, self._duties()
+        return (
+            with_port_facts(config, facts) == config
+            and not conflicting_ports(config, facts)
+            and (not schedule.folder or schedule_with(schedule, facts) == schedule)
+            and (follower is None or follower_with(follower, facts) == follower)
+        )
+
+    async def apply(self, facts: Facts) -> list[str]:
+        """Apply `facts` to this host, and return the remaining differences. Raises `SupervisorError`."""
+        schedule, follower = self._duties()
+        if schedule.folder and (wanted_schedule := schedule_with(schedule, facts)) != schedule:
+            log.info("cluster-wide change: %s", wanted_schedule)
+            try:
+                self._backups.set_schedule(wanted_schedule)
+            except OSError as exc:
+                raise file_error("cannot store the backup schedule", exc) from exc
+        problems = await self._apply_ports(facts)
+        if follower is not None and (wanted := follower_with(follower, facts)) != follower:
+            log.info("cluster-wide change: the followed tables of %s", follower.name)
+            result = await self._tree.follower.change(wanted)
+            if self._duties()[1] != wanted:
+                problems.append(" ".join(result.message.splitlines()))
+        return problems
+
+    def _duties(self) -> tuple[Schedule, FollowerSettings | None]:
+        """Read the backup schedule and the follower's settings. `status` reports a corrupt file."""
+        directory = self._tree.directory
+        schedule, follower = Schedule(), None
+        try:
+            schedule = Schedule.load(directory.path)
+        except (SupervisorError, OSError) as exc:
+            log.debug("this host takes no backups: %s", exc)
+        try:
+            follower = FollowerSettings.load(directory)
+        except SupervisorError as exc:
+            log.debug("this host runs no follower: %s", exc)
+        return schedule, follower
+
+    async def _apply_ports(self, facts: Facts) -> list[str]:
+        directory, config = self._tree.directory, self._tree.config
+        state = await trio.to_thread.run_sync(load_persistent_state, directory)
+        obstacles = port_obstacles(config, facts, state.committed_map)
+        facts = without_ports(facts, obstacles)
+        if bus_startup_settings(with_port_facts(config, facts)) != bus_startup_settings(config):
+            # Hosts apply the change one at a time, so that the quorum and each shard's replicas stay
+            # available.
+            versions = (each.version for name, each in config.common.items() if name.startswith(FACT_PREFIX))
+            since = max(versions, default=1) - 1
+            await wait_for_hosts(directory, since, timeout_s=TURN_TIMEOUT_S, before_host=state.host_id)
+        async with self._change_lock:
+            before = self._tree.config
+            if (after := with_port_facts(before, facts)) != before:
+                for line in describe_config_changes(before, after):
+                    log.info("cluster-wide change: %s", line)
+                for problem in await self._reconfiguration.switch_ports(after):
+                    log.warning("%s", problem)
+                if not state.committed_map.placement.is_auto:
+                    for port in ports_needing_replicas(before, after, facts):
+                        await self._add_replica(port)
+        return [*obstacles.values()]
+
+    async def _add_replica(self, port: int) -> None:
+        """Start a replica of a port. Without one, this host still serves the port."""
+        directory = self._tree.directory
+        try:
+            state = await trio.to_thread.run_sync(load_persistent_state, directory)
+            plans = await trio.to_thread.run_sync(
+                plan_replica, directory, self._tree.config, state.committed_map, port
+            )
+            await self._membership.add(plans)
+        except SupervisorError as exc:
+            log.warning("this host has no replica of port %d: %s; add one with `add-node`", port, exc)

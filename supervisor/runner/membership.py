@@ -1,0 +1,316 @@
+"""Adds nodes to a running cluster and removes them.
+
+Each step is persisted, so that the next supervisor can resume after a crash. A joining node is added to
+`cluster.json`, then to the cluster map, and then started. A leaving node is marked in `cluster.json`, removed
+from the cluster map and stopped; its files are deleted before its entry in `cluster.json`.
+"""
+
+import logging
+import shutil
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
+
+import attrs
+import hiredis
+import trio
+
+from pycluster.cluster.map.cluster_map import MemberRecord
+from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR
+from pycluster.cluster.messages.membership import (
+    AddNodesRequest,
+    MembershipReply,
+    MoveReplica,
+    RemoveNodesRequest,
+)
+from pycluster.runtime.durability import PERSIST_TIMEOUT_S
+from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
+from pycluster.supervisor.changes.checks.settings_validation import check_maxmemory_shares
+from pycluster.supervisor.changes.new_nodes import AddNodesOptions
+from pycluster.supervisor.changes.node_removal import node_names, plan_removal
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import load_cluster_map, to_planned_nodes
+from pycluster.supervisor.directory.member_names import member_display_name
+from pycluster.supervisor.directory.node_settings import check_maxmemory_share
+from pycluster.supervisor.errors import StartError, SupervisorError
+from pycluster.supervisor.monitoring.connections.bus_watchdog import (
+    BusUnresponsiveError,
+    query_bus,
+    query_bus_status,
+)
+from pycluster.supervisor.monitoring.connections.probe import Target, execute
+from pycluster.supervisor.monitoring.convergence import wait_for_first_sync
+from pycluster.supervisor.processes.shutdown.nodes import shutdown_nosave
+from pycluster.supervisor.runner.process_tree import ProcessTree
+from pycluster.supervisor.wording import join_truncated, join_with_and
+
+log = logging.getLogger(__name__)
+
+DECISION_TIMEOUT_S = 30.0
+"""Timeout for the bus, which replies sooner than this unless a shard has to save its data."""
+REDIRECT_GRACE_S = 1.0
+START_TIMEOUT_S = 30.0
+"""Timeout for new nodes to start serving."""
+
+
+class RefusedError(SupervisorError):
+    """The cluster refused to add or remove a node. The message gives the reason."""
+
+
+class Membership:
+    """Adds and removes nodes. The caller must serialize the changes.
+
+    Args:
+        tree: The cluster's processes.
+        rebalance_memory: Redistributes the memory budget after a change. It receives the previous config.
+    """
+
+    def __init__(
+        self, tree: ProcessTree, rebalance_memory: Callable[[ClusterConfig], Awaitable[None]]
+    ) -> None:
+        self._directory = tree.directory
+        self._tree = tree
+        self._rebalance_memory = rebalance_memory
+
+    async def handle_add(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Handle `add-node`: plan the nodes and add them."""
+        new_nodes, config = AddNodesOptions.from_plain(request), self._tree.config
+        cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+        plans = await trio.to_thread.run_sync(new_nodes.plan_nodes, config, cluster_map)
+        check_maxmemory_share(config.with_nodes(plans))
+        await trio.to_thread.run_sync(
+            check_maxmemory_shares, self._directory, config, config.with_nodes(plans)
+        )
+        await self.add(plans)
+        await wait_for_first_sync(self._directory, self._tree.config, {plan.node_id for plan in plans})
+        primary = cluster_map.members_by_id.get(plans[0].replica_of or "")
+        replicated = None if primary is None else member_display_name(primary, config)
+        return {"t": "Done", "joined": node_names(plans), "replicated": replicated}
+
+    async def handle_remove(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Handle `remove-node` for a node without slots. Its replicas move to other shards or are removed
+        too.
+        """
+        config = self._tree.config
+        plan = config.find_node(str(request.get("node")))
+        cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+        removal = plan_removal(config, cluster_map, plan, is_forced=request.get("is_forced") is True)
+        moved: dict[str, str] = {}
+        try:
+            for replica, primary in removal.moves:
+                await self._move_replica(
+                    replica, primary, is_host_fenced=cluster_map.hosts_by_id[replica.host_id].is_fenced
+                )
+                moved[member_display_name(replica, config)] = member_display_name(primary, config)
+            await self.remove(removal.leaving)
+        except SupervisorError as exc:
+            if not moved:
+                raise
+            done = join_with_and(
+                [f"{replica} now replicates {primary}" for replica, primary in moved.items()]
+            )
+            raise SupervisorError(f"{exc}; already applied: {done}") from exc
+        return {"t": "Done", "left": node_names(removal.leaving), "moved": moved}
+
+    async def _move_replica(
+        self, replica: MemberRecord, primary: MemberRecord, *, is_host_fenced: bool
+    ) -> None:
+        """Assign a replica to another primary. With `is_host_fenced`, this takes effect when its host
+        returns.
+
+        Raises:
+            SupervisorError: the replica cannot be moved.
+        """
+        if is_host_fenced:
+            await self._request_change(MoveReplica(node_id=replica.node_id, shard_id=primary.shard_id))
+        else:
+            await trio.to_thread.run_sync(reassign_replica, self._tree.config, replica, primary)
+
+    async def add(
+        self,
+        plans: Sequence[NodePlan],
+        *,
+        ports_of: ClusterConfig | None = None,
+        defers_shares: bool = False,
+        on_joined: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """Add and start nodes, and wait until they serve.
+
+        The memcached and proxy ports of `ports_of` replace the cluster's in the same step. With
+        `defers_shares`, existing nodes keep their share of `--cache` until the caller updates it. `on_joined`
+        runs once the nodes are in the cluster map.
+
+        Raises:
+            SupervisorError: the nodes could not be added, and the change was rolled back.
+        """
+        before = self._tree.config
+        after = before.with_nodes(plans)
+        if ports_of is not None:
+            after = attrs.evolve(
+                after, memcached_ports=ports_of.memcached_ports, proxy_ports=ports_of.proxy_ports
+            )
+        self._tree.open_ports(after)
+        try:
+            self._directory.write_config(after)
+            await self._request_change(AddNodesRequest(nodes=tuple(to_planned_nodes(after, plans))))
+        except SupervisorError:
+            self._tree.open_ports(before)
+            self._directory.remove_empty_node_dirs(plans)
+            self._directory.write_config(before)
+            raise
+        self._tree.apply_config(after)
+        self._tree.start_added_nodes()
+        if on_joined is not None:
+            await on_joined()
+        with trio.move_on_after(START_TIMEOUT_S):
+            await self._tree.wait_serving(plans)
+            if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(after):
+                # The bus must also hold the sockets of new plain ports.
+                await self._tree.wait_fork_server_ready()
+                await self._tree.restart_bus()
+            if not defers_shares:
+                await self._rebalance_memory(before)
+            return
+        await self.remove(plans)
+        timeout_s = f"{START_TIMEOUT_S:.0f} s"
+        raise StartError(f"removed {join_truncated(node_names(plans))} again: not serving after {timeout_s}")
+
+    async def remove(self, plans: Sequence[NodePlan], *, drops_data: bool = False) -> None:
+        """Remove nodes and delete their files. Removing a plain port's shard requires `drops_data`.
+
+        Raises:
+            RefusedError: the cluster needs the nodes. Nothing was changed.
+            SupervisorError: the bus does not respond. The next supervisor resumes the removal.
+        """
+        leaving = [attrs.evolve(plan, is_leaving=True) for plan in plans]
+        self._directory.write_config(self._tree.config.with_nodes(leaving))
+        await self._complete_removal(leaving, drops_data=drops_data)
+
+    async def complete_joins(self) -> None:
+        """Finish adding the nodes that a previous supervisor configured. The bus may predate this process.
+
+        Raises:
+            SupervisorError: the nodes cannot join.
+        """
+        await self._tree.bus.serving.wait()
+        config = self._tree.config
+        try:
+            status = await query_bus_status(
+                self._directory.bus_socket, with_nodes=True, timeout_s=DECISION_TIMEOUT_S
+            )
+        except BusUnresponsiveError as exc:
+            # The next bus process will know the nodes from its state file.
+            log.info("cannot get the member list from the bus: %s", exc)
+            return
+        members = {each.record.node_id for each in status.nodes}
+        if missing := [plan for plan in config.active_nodes if plan.node_id not in members]:
+            log.info("resuming the addition of %s", join_truncated(node_names(missing)))
+            await self._request_change(AddNodesRequest(nodes=tuple(to_planned_nodes(config, missing))))
+            await self._rebalance_memory(config.without_nodes([plan.node_id for plan in missing]))
+
+    async def complete_removals(self) -> None:
+        """Resume the removals that a previous supervisor started. The remaining nodes must be serving.
+
+        Raises:
+            SupervisorError: the cluster now needs the nodes.
+        """
+        if leaving := [plan for plan in self._tree.config.nodes if plan.is_leaving]:
+            log.info("resuming the removal of %s", join_truncated(node_names(leaving)))
+            await self._complete_removal(leaving)
+
+    async def _complete_removal(self, leaving: Sequence[NodePlan], *, drops_data: bool = False) -> None:
+        node_ids = [plan.node_id for plan in leaving]
+        caches = self._tree.config.memcached_only_ports
+        drops_data = drops_data or any(plan.plain_port in caches for plan in leaving)
+        try:
+            await self._request_change(RemoveNodesRequest(nodes=tuple(node_ids), drops_data=drops_data))
+        except RefusedError:
+            restored = [attrs.evolve(plan, is_leaving=False) for plan in leaving]
+            config = self._tree.config.with_nodes(restored)
+            self._directory.write_config(config)
+            self._tree.apply_config(config)
+            self._tree.start_added_nodes()
+            raise
+        # Keep redirecting clients with stale slot maps for a moment; some clients stall for longer if nothing
+        # answers.
+        await trio.sleep(REDIRECT_GRACE_S)
+        await self._tree.remove(node_ids)
+        await trio.to_thread.run_sync(self._delete_nodes, leaving)
+        # A previous supervisor may have marked these nodes as leaving, but the other nodes' shares still
+        # count them.
+        before = self._tree.config.with_nodes(attrs.evolve(plan, is_leaving=False) for plan in leaving)
+        config = before.without_nodes(node_ids)
+        if ports := {plan.plain_port for plan in leaving if plan.plain_port}:
+            cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+            config = config.without_shards(ports - {shard.plain_port for shard in cluster_map.shards})
+        self._directory.write_config(config)
+        self._tree.apply_config(config)
+        if before.held_ports != config.held_ports:
+            # Close the sockets of the removed ports.
+            self._tree.open_ports(config)
+        if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(config):
+            await self._tree.restart_bus()
+        await self._rebalance_memory(before)
+
+    def _delete_nodes(self, plans: Sequence[NodePlan]) -> None:
+        """Stop any processes that a previous supervisor left running, and delete the nodes' files. Blocks."""
+        for plan in plans:
+            if (running := adoption.running_node(self._directory, plan)) is not None:
+                shutdown_nosave(Target.for_local_node(self._tree.config, plan), running.identity)
+            try:
+                shutil.rmtree(self._directory.node_directory(plan))
+            except FileNotFoundError:
+                # A previous supervisor already deleted them.
+                pass
+            except OSError as exc:
+                log.warning("cannot delete the files of %s: %s", plan.name, exc)
+            remove_stale_sockets(self._directory.path, [plan.port])
+
+    async def _request_change(self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica) -> None:
+        """Send a membership change to the bus.
+
+        A bus that does not reply is restarted, because it is hung or too old to support the request.
+
+        Raises:
+            RefusedError: the bus rejected the change.
+            SupervisorError: the restarted bus does not reply either.
+        """
+        try:
+            reply = await self._request_once(request)
+        except BusUnresponsiveError as exc:
+            log.warning("restarting the bus, which is not responding: %s", exc)
+            await self._tree.restart_bus()
+            try:
+                reply = await self._request_once(request)
+            except BusUnresponsiveError as retry_error:
+                raise SupervisorError(f"the bus is not responding: {retry_error}") from retry_error
+        if reply.problem.startswith(NOT_APPLIED_ERROR):
+            # The cluster map has changed, so `cluster.json` must not be rolled back.
+            log.warning("%s", reply.problem)
+        elif reply.problem:
+            raise RefusedError(reply.problem)
+
+    async def _request_once(
+        self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica
+    ) -> MembershipReply:
+        socket = self._directory.bus_socket
+        # The watchdog ends this wait if the bus hangs.
+        save_s = PERSIST_TIMEOUT_S if isinstance(request, RemoveNodesRequest) else 0
+        return await query_bus(socket, request, MembershipReply, timeout_s=DECISION_TIMEOUT_S + save_s)
+
+
+def reassign_replica(config: ClusterConfig, replica: MemberRecord, primary: MemberRecord) -> None:
+    """Assign a replica to another primary, and block until the change is committed. Raises
+    `SupervisorError`.
+    """
+    name = member_display_name(replica, config)
+    command = ("CLUSTER", "REPLICATE", primary.node_id)
+    target = Target.for_node(config, replica.host, replica.port)
+    try:
+        [reply] = execute(target, [command], timeout_s=DECISION_TIMEOUT_S)
+    except OSError as exc:
+        raise SupervisorError(
+            f"cannot move replica {name} to another primary, because it is not responding: {exc}"
+        ) from exc
+    if isinstance(reply, hiredis.ReplyError):
+        raise SupervisorError(f"{name} cannot replicate {member_display_name(primary, config)}: {reply}")

@@ -1,0 +1,195 @@
+"""Commits the settings and users that clients change at a plain port or a proxy port to the cluster map.
+
+A proxy sends a command to all of its nodes, so the same change arrives several times, also on other hosts.
+Only the first request commits it. A node sends a second request to wait until all nodes have applied the
+change.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+from typing import Any, NamedTuple
+
+import trio
+
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.node._engine import read_setting
+from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS
+from pycluster.runtime.user_lines import (
+    DEFAULT_USER,
+    USER_SETTING_PREFIX,
+    USERS,
+    each_line,
+    join_args,
+    user_line,
+    user_name,
+)
+from pycluster.supervisor.changes.cluster_wide_change import (
+    PartiallyAppliedError,
+    change_cluster_settings,
+    unapplied_problems,
+)
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.port_entries import PortEntry
+from pycluster.supervisor.configuration.settings import hash_password_rule, setting_default
+from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.configuration.users import login_rule
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.node_settings import shard_settings
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.runner.process_tree import ProcessTree
+from pycluster.supervisor.runner.settings_sync import SettingsSync
+
+APPLY_TIMEOUT_S = 30.0
+"""How long a client waits for this host's nodes after the commit. Another change may be in progress."""
+POLL_INTERVAL_S = 0.2
+"""Delay between queries of hosts whose nodes have not applied a change."""
+
+
+class _Wanted(NamedTuple):
+    """The cluster map entries that a command results in, and those that the requesting node already has."""
+
+    entries: Mapping[str, str]
+    unchanged: Collection[str]
+    is_forced: bool = False
+
+
+class _AlreadyCommittedError(Exception):
+    """The cluster map already has the wanted entries."""
+
+
+class PortChanges:
+    """Handles the requests of `pycluster.node.commands.port_changes`."""
+
+    def __init__(self, tree: ProcessTree, sync: SettingsSync) -> None:
+        self._tree = tree
+        self._sync = sync
+        self._lock = trio.Lock()
+
+    async def commit(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Commit a change, and try to apply it. Raises `SupervisorError` unless it is known to be committed.
+
+        In the result, `since` is a settings version before the change. The result is empty if the command
+        changes nothing.
+        """
+        compute = partial(_COMPUTE_ENTRIES[request["t"]], request)
+        applied_version = self._sync.version
+        async with self._lock:
+            since, names = await trio.to_thread.run_sync(self._commit, compute, applied_version)
+        if not names:
+            return {}
+        with trio.move_on_after(APPLY_TIMEOUT_S):
+            await self._sync.wait_for_version(since + 1)
+        # A node of release 0.5.0 requires `version` and `missed`.
+        return {"since": since, "version": self._sync.version, "missed": {}}
+
+    async def confirm(self, request: Mapping[str, Any]) -> None:
+        """Wait until the running nodes of all hosts have applied a change. Raises `SupervisorError`."""
+        deadline_s = trio.current_time() + request["timeout_s"]
+        while problems := await unapplied_problems(self._tree.directory, request["since"]):
+            if trio.current_time() >= deadline_s:
+                raise SupervisorError("; ".join(problems))
+            await trio.sleep(POLL_INTERVAL_S)
+
+    def _commit(
+        self, compute: Callable[[ClusterConfig], _Wanted], applied_version: int
+    ) -> tuple[int, Collection[str]]:
+        """Commit the change unless that is redundant. Return a settings version that precedes the change, and
+        the names of its entries.
+
+        `applied_version` is the version that the nodes had when the request arrived. Blocks.
+        """
+        since = 0
+        entries: Mapping[str, str] = {}
+
+        def build_change(common: ClusterSettings) -> ChangeSettings:
+            nonlocal since, entries
+            config = self._tree.config.with_cluster_wide_settings(common)
+            wanted = compute(config)
+            since, entries = common.version, wanted.entries
+            # An older entry is committed again if the node has deviated from it.
+            if all(
+                (entry := config.common.get(name))
+                and entry.value == value
+                and (name in wanted.unchanged or entry.version > applied_version)
+                for name, value in wanted.entries.items()
+            ):
+                since = min((config.common[name].version - 1 for name in entries), default=since)
+                raise _AlreadyCommittedError
+            return ChangeSettings(since=common.version, given=wanted.entries, is_forced=wanted.is_forced)
+
+        try:
+            change_cluster_settings(self._tree.directory, build_change)
+        except _AlreadyCommittedError:
+            return since, entries
+        except PartiallyAppliedError:
+            # If the change is committed, `confirm` reports the nodes that lack it.
+            committed = load_cluster_map(self._tree.directory).settings.entries
+            if not entries.items() <= {(each.name, each.value) for each in committed if each.version > since}:
+                raise
+        except SupervisorError as exc:
+            if "unknown option --port " not in str(exc):
+                raise
+            raise SupervisorError("a host runs an older version; use `pycluster config set`") from exc
+        return since, entries
+
+
+def _set_settings(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
+    given = {name: _decode(value) for name, value in request["given"].items()}
+    port, unchanged = request["port"], request["unchanged"]
+    entries = {}
+    if (password := given.pop("requirepass", None)) is not None:
+        rules = ["resetpass", login_rule(password)]
+        entries[USER_SETTING_PREFIX + DEFAULT_USER] = _apply_rules(config, DEFAULT_USER, rules)
+    for name, value in given.items():
+        # The engine has already replaced any invalid bytes.
+        if "\N{REPLACEMENT CHARACTER}" in value:
+            raise InputError(f"{name}: the value is not valid UTF-8")
+        if not (name in FAILOVER_SETTINGS and name in unchanged and value == _configured(config, port, name)):
+            entries[PortEntry(port, name).name] = value
+    return _Wanted(
+        entries, [PortEntry(port, name).name for name in unchanged], request.get("is_forced", False)
+    )
+
+
+def _configured(config: ClusterConfig, port: int, name: str) -> str:
+    """Return the normalized value that the nodes behind a port start with."""
+    return read_setting(name, shard_settings(config, port).values.get(name, setting_default(name)))
+
+
+def _set_user(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
+    name, exists = _decode(request["name"]), request["exists"]
+    before, after = (_rules_of(request[key]) for key in ("before", "after"))
+    key = USER_SETTING_PREFIX + name
+    entry = config.common.get(key)
+    if entry and (entry.value or exists) and entry.value not in (before, after):
+        # The node's copy of the user is outdated, for example by a concurrent change.
+        after = _apply_rules(config, name, [*map(_decode, request["rules"])])
+    return _Wanted({key: after}, [key] if exists and before == after else [])
+
+
+def _delete_users(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
+    configured = {user_name(line) for line in each_line(config.settings.get(USERS, ""))}
+    names = (
+        _decode(name)
+        for name in request["names"]
+        if name in request["existing"] or join_args([_decode(name)]) in configured
+    )
+    return _Wanted({USER_SETTING_PREFIX + name: "" for name in names}, ())
+
+
+_COMPUTE_ENTRIES = {"SetPortSettings": _set_settings, "SetUser": _set_user, "DeleteUsers": _delete_users}
+
+
+def _apply_rules(config: ClusterConfig, name: str, rules: Collection[str]) -> str:
+    """Return a configured user's complete rules after applying `rules`."""
+    return apply_user_rules(config.settings, name, [*map(hash_password_rule, rules)]).partition(" ")[2]
+
+
+def _rules_of(line: bytes) -> str:
+    """Convert an ACL file line to the value of the user's entry."""
+    return user_line(_decode(line).split(" ")[1:]).partition(" ")[2]
+
+
+def _decode(argument: bytes) -> str:
+    return argument.decode("utf-8", "surrogateescape")

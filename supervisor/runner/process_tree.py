@@ -1,0 +1,284 @@
+"""The process tree of one host: a bus and the nodes, each restarted when it exits."""
+
+import logging
+import signal
+from collections.abc import Callable, Collection, Container, Sequence
+from functools import partial
+
+import trio
+
+from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.runtime import clock
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.lifecycle.shutdown_marker import create_shutdown_marker, remove_shutdown_marker
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.bus_state import has_other_hosts
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.duties.follower_manager import FollowerManager
+from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.monitoring.connections.probe import Target
+from pycluster.supervisor.monitoring.convergence import lease_end_ms, wait_for_lease_renewal
+from pycluster.supervisor.processes.forker import Forker
+from pycluster.supervisor.processes.metrics import MetricsManager
+from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.processes.process import stop_all
+from pycluster.supervisor.processes.proxy import ProxyManager
+from pycluster.supervisor.processes.relay import RelayManager
+from pycluster.supervisor.processes.shutdown.nodes import (
+    enable_save_on_sigterm,
+    shutdown_nosave,
+    stop_nodes,
+    unsaved_data_message,
+)
+from pycluster.supervisor.processes.shutdown.restart import shut_down_for_restart
+from pycluster.supervisor.runner.bus_link import BusLink
+from pycluster.supervisor.runner.child_manager import ChildManager
+from pycluster.supervisor.runner.children import Child, ChildEvent, Listener, State
+from pycluster.supervisor.runner.starter import ChildLauncher
+
+log = logging.getLogger(__name__)
+
+BUS_NAME = "bus"
+BUS_RESTART_TIMEOUT_S = 30
+# The longest wait for the supervising tasks to notice processes that are known to have exited.
+EXIT_NOTICE_TIMEOUT_S = 3.0
+
+
+class ProcessTree:
+    """Starts, adopts, monitors and restarts the bus and the nodes of one directory."""
+
+    def __init__(
+        self,
+        directory: ClusterDirectory,
+        config: ClusterConfig,
+        forker: Forker,
+        listener: Listener,
+        sockets: PlainSockets,
+    ) -> None:
+        self._sockets = sockets
+        self.directory = directory
+        self.config = config
+        self.bus = Child(name=BUS_NAME, plan=None)
+        self.nodes = tuple(Child(name=plan.name, plan=plan) for plan in config.active_nodes)
+        self._forker = forker
+        self.proxy = ProxyManager(directory, forker, sockets)
+        self.follower = FollowerManager(directory, forker)
+        self._helpers = (
+            RelayManager(directory, forker, sockets),
+            MetricsManager(directory, forker),
+            self.proxy,
+            self.follower,
+        )
+        for helper in self._helpers:
+            helper.apply_config(config)
+        self._link = BusLink(directory.bus_socket, on_connect=self._on_bus_connected)
+        self._added: list[Child] = []
+        self._starter = ChildLauncher(directory, forker, sockets)
+        self._children = ChildManager(
+            directory, config, forker, self._starter, self._link, listener, self.wait_serving
+        )
+
+    async def run(self) -> None:
+        """Keep every child running until cancelled. Cancellation does not stop the processes."""
+        async with trio.open_nursery() as tasks:
+            self._tasks = tasks
+            tasks.start_soon(self._forker.run)
+            tasks.start_soon(self._link.run)
+            for helper in self._helpers:
+                tasks.start_soon(helper.run)
+            # Start the bus first, so that it is listening when the nodes come up.
+            tasks.start_soon(self._children.supervise, self.bus)
+            await self.bus.spawned.wait()
+            for each in self.nodes:
+                tasks.start_soon(self._children.supervise, each)
+
+    async def wait_serving(
+        self, plans: Collection[NodePlan] = (), *, without_pids: Container[int] = ()
+    ) -> None:
+        """Wait until all nodes, or those in `plans`, are serving and report a healthy cluster.
+
+        `without_pids` are processes that are known to have exited, even if the tree has not noticed yet.
+        """
+        node_ids = {plan.node_id for plan in plans}
+        while not all(
+            each.serving.is_set() and not (each.identity and each.identity.pid in without_pids)
+            for each in self.nodes
+            if not plans or (each.plan and each.plan.node_id in node_ids)
+        ):
+            await self._children.wait_changed()
+
+    @property
+    def is_serving(self) -> bool:
+        """True if every node is currently serving."""
+        return all(each.serving.is_set() for each in self.nodes)
+
+    @property
+    def is_loading(self) -> bool:
+        """True if any node is known to be loading its data, which can take arbitrarily long."""
+        return any(each.is_loading for each in self.nodes)
+
+    def apply_config(self, config: ClusterConfig) -> None:
+        """Use this config for all processes started from now on. New nodes are started by
+        `start_added_nodes`.
+        """
+        known = {each.plan.node_id for each in self.nodes if each.plan}
+        plans = (plan for plan in config.active_nodes if plan.node_id not in known)
+        self._added += (added := [Child(name=plan.name, plan=plan) for plan in plans])
+        self.config, self.nodes = config, (*self.nodes, *added)
+        for helper in self._helpers:
+            helper.apply_config(config)
+        self._children.config, self._children.nodes_count = config, len(self.nodes)
+
+    async def remove(self, node_ids: Collection[str]) -> None:
+        """Stop the processes of nodes that have left the cluster, without saving their data."""
+        leaving = [each for each in self.nodes if each.plan and each.plan.node_id in node_ids]
+        for each in leaving:
+            each.removed.set()
+        for node_id in node_ids:
+            self._link.forget(node_id)
+        for each in leaving:
+            while each.state is not State.STOPPED:
+                if each.plan is None or each.identity is None:
+                    await self._children.wait_changed()
+                    continue
+                target = Target.for_local_node(self.config, each.plan)
+                await trio.to_thread.run_sync(shutdown_nosave, target, each.identity)
+                await each.exited.wait()
+        self.nodes = tuple(each for each in self.nodes if each not in leaving)
+        self._children.nodes_count = len(self.nodes)
+
+    def open_ports(self, config: ClusterConfig) -> None:
+        """Listen on the plain, memcached and proxy ports of this config. Raises `InputError`."""
+        self._sockets.open(self.directory, config)
+
+    def start_added_nodes(self) -> None:
+        """Start the newly added nodes, which the bus must already know."""
+        added, self._added = self._added, []
+        for each in added:
+            self._tasks.start_soon(self._children.supervise, each)
+
+    async def restart(self, node: Child, *, has_no_replica: bool = False, is_forced: bool = False) -> None:
+        """Restart a node gracefully, and wait until the new process serves.
+
+        `has_no_replica` means that no other node can take over. With `is_forced`, data that no other node has
+        is discarded instead of saved.
+
+        Raises:
+            StartError: the node cannot preserve its data and keeps serving, or it has left the cluster in the
+                meantime.
+        """
+        before, plan = node.identity, node.plan
+        if plan is not None and before is not None and before.is_alive():
+            node.restart_requested = True
+            shut_down = partial(shut_down_for_restart, has_no_replica=has_no_replica, is_forced=is_forced)
+            try:
+                await trio.to_thread.run_sync(shut_down, self.directory, self.config, plan)
+            except StartError:
+                node.restart_requested = False
+                raise
+            await self._stop_nodes([node])
+        await self._wait_replaced(node, before)
+
+    async def wait_fork_server_ready(self) -> None:
+        """Wait until the fork server is ready. Raises `StartError` if processes cannot be started at all."""
+        await self._forker.wait_ready()
+
+    async def restart_bus(self, prepare: Callable[[], None] | None = None) -> None:
+        """Restart the bus with the current settings. The nodes keep serving.
+
+        `prepare` is called while no bus is running.
+        """
+        before, self._starter.prepare_bus = self.bus.identity, prepare
+        had_lease = lease_end_ms(self.directory) is not None
+        if before is not None:
+            self.bus.restart_requested = True
+            await trio.to_thread.run_sync(stop_all, [before])
+        await self._wait_replaced(self.bus, before)
+        if had_lease:
+            await wait_for_lease_renewal(self.directory)
+
+    async def restart_bus_with_timeout(self, prepare: Callable[[], None] | None = None) -> list[str]:
+        """Restart the bus to apply settings that it only reads at startup. Return the errors."""
+        # Wait for the fork server first: in a multi-host cluster, nodes cannot do without a bus for long.
+        await self.wait_fork_server_ready()
+        log.info("restarting the bus")
+        with trio.move_on_after(BUS_RESTART_TIMEOUT_S):
+            await self.restart_bus(prepare)
+            return []
+        return [f"the bus is still not serving {BUS_RESTART_TIMEOUT_S} s after its restart"]
+
+    async def _wait_replaced(self, each: Child, before: ProcessIdentity | None) -> None:
+        while not each.serving.is_set() or each.identity in (None, before):
+            if each.removed.is_set():
+                raise StartError(f"{each.name} has left the cluster")
+            await self._children.wait_changed()
+
+    async def stop(self) -> list[str]:
+        """Stop all processes gracefully, without restarting them.
+
+        The follower and the proxy stop first, while the nodes can still reply. The bus is stopped next, so
+        that it does not treat the node exits as failures. In a multi-host cluster it is stopped last, because
+        it has to switch over to the other hosts' nodes.
+
+        Returns a message for each node that did not exit cleanly.
+        """
+        self._children.is_stopping = True
+        is_multi_host = await trio.to_thread.run_sync(has_other_hosts, self.directory)
+        if not is_multi_host:
+            # Nodes may have been signalled directly too. Mark the full shutdown, so that they do not save
+            # their data for a restart.
+            create_shutdown_marker(self.directory.path)
+        await self.follower.stop()
+        await self.proxy.stop()
+        await self._starter.wait_idle()
+        bus = [] if self.bus.identity is None else [self.bus.identity]
+        if is_multi_host:
+            problems = await self._stop_nodes(self.nodes)
+            await self._stop_helpers()
+            await trio.to_thread.run_sync(stop_all, bus)
+            return problems
+        await trio.to_thread.run_sync(stop_all, bus)
+        await self._stop_helpers()
+        if self.config.is_persistence_implicitly_off:
+            await trio.to_thread.run_sync(enable_save_on_sigterm, self.directory, self.config)
+        problems = await self._stop_nodes(self.nodes)
+        if not self.config.has_persistence:
+            # A node that was signalled before the full shutdown was marked has left an unwanted restart
+            # snapshot.
+            for each in self.nodes:
+                if each.plan and each.serving_since_ms is not None:
+                    (self.directory.node_directory(each.plan) / RESTART_FILE_NAME).unlink(missing_ok=True)
+        remove_shutdown_marker(self.directory.path)
+        return problems
+
+    def kill(self) -> None:
+        """Kill all remaining processes while `stop` is waiting for them."""
+        children = (self.bus, *self.nodes)
+        helpers = (helper.identity for helper in self._helpers)
+        for identity in (*helpers, *(each.identity for each in children)):
+            if identity is not None:
+                identity.send_signal(signal.SIGKILL)
+
+    async def _stop_helpers(self) -> None:
+        async with trio.open_nursery() as tasks:
+            for helper in self._helpers:
+                tasks.start_soon(helper.stop)
+
+    async def _stop_nodes(self, nodes: Sequence[Child]) -> list[str]:
+        alive = {each.plan.node_id: each.identity for each in nodes if each.plan and each.identity}
+        exits = [(each.plan, each, each.exited) for each in nodes if each.plan and each.identity]
+        problems = await trio.to_thread.run_sync(stop_nodes, self.config, alive)
+        with trio.move_on_after(EXIT_NOTICE_TIMEOUT_S):
+            for plan, each, exited in exits:
+                await exited.wait()
+                if problem := unsaved_data_message(self.directory, self.config, plan, each.exit_status):
+                    problems.append(problem)
+        for problem in problems:
+            log.error("%s", problem)
+        return problems
+
+    def _on_bus_connected(self) -> None:
+        self.bus.state = State.SERVING
+        self.bus.serving_since_ms = clock.monotonic_ms()
+        self.bus.serving.set()
+        self._children.emit(self.bus, ChildEvent.SERVING)

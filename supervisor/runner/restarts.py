@@ -1,0 +1,215 @@
+"""Planned node restarts: one node at a time, and only after another node of the same shard can take over."""
+
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+import trio
+
+from pycluster.cluster.messages.readiness import Obstacle
+from pycluster.runtime import clock
+from pycluster.supervisor.configuration.cluster_config import NodePlan
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, StartError, SupervisorError
+from pycluster.supervisor.monitoring.backfills import ProgressNotes, check_progress, query_status
+from pycluster.supervisor.monitoring.convergence import has_quorum
+from pycluster.supervisor.monitoring.report.redundancy import (
+    ClusterState,
+    unreplicated_primaries,
+    unsynced_peers,
+    unsynced_self,
+)
+from pycluster.supervisor.processes.process import SAVING_TIMEOUT_MS
+from pycluster.supervisor.runner.children import Child
+from pycluster.supervisor.runner.process_tree import ProcessTree
+from pycluster.supervisor.runner.rolling_restart.nodes import next_to_restart
+from pycluster.supervisor.runner.rolling_restart.replacement import collect_cluster_state
+from pycluster.supervisor.wording import join_truncated
+
+log = logging.getLogger(__name__)
+
+SERVE_TIMEOUT_S = 30
+"""Timeout for a node to start serving, excluding the time to save and load its data."""
+STALL_TIMEOUT_MS = 10_000
+"""How long to wait for replicas that make no progress. Restarting without a replica loses nothing, but the
+data is unavailable meanwhile.
+"""
+SYNC_TIMEOUT_MS = 600_000
+"""How long to wait for replicas that are making progress."""
+FORCED_TIMEOUT_MS = 60_000
+"""How long a forced restart waits for replicas. Data that the replicas lack is lost, but the node has to stop
+soon.
+"""
+QUORUM_TIMEOUT_S = 30
+"""How long a step of a rolling restart waits for a quorum that was lost since the previous step."""
+POLL_INTERVAL_S = 0.2
+
+
+class NodeRestarter:
+    """Performs all planned restarts of one host's nodes."""
+
+    def __init__(self, directory: ClusterDirectory, tree: ProcessTree) -> None:
+        self._directory = directory
+        self._tree = tree
+        self._lock = trio.Lock()
+
+    async def restart(self, name: str, *, is_forced: bool = False, needs_quorum: bool = False) -> str:
+        """Restart a node gracefully, and wait until it serves and is in sync.
+
+        With `is_forced`, data that no other node has is discarded instead of being saved first. With
+        `needs_quorum`, the node is not stopped without a quorum, which a switchover needs.
+
+        Returns:
+            A warning if the node's sync makes no progress, otherwise an empty string.
+
+        Raises:
+            InputError: there is no such node.
+            StartError: the node keeps serving because it cannot save data that no other node has or because
+                a replica lacks a setting or has stopped building its search indexes, a required quorum is
+                missing, or the node does not come back.
+        """
+        async with self._lock:
+            node = self._child_of(self._tree.config.find_node(name))
+            has_no_replica = await self._wait_for_replicas(node, is_forced=is_forced) and not is_forced
+            while not is_forced and await self._wait_until_promotable(node):
+                has_no_replica = await self._wait_for_replicas(node, is_forced=False)
+            if needs_quorum:
+                await self._check_quorum(node)
+            # The node may have to save its data and then load it again.
+            timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
+            with trio.move_on_after(timeout_s) as scope:
+                await self._tree.restart(node, has_no_replica=has_no_replica, is_forced=is_forced)
+            if scope.cancelled_caught:
+                raise StartError(f"{node.name} is still not serving {timeout_s} s after its restart")
+        return await self._wait_in_sync(node)
+
+    async def restart_each(self, plans: Sequence[NodePlan]) -> list[str]:
+        """Restart nodes, replicas first, to apply settings that are only read at startup.
+
+        Returns the errors. If a node does not come back, the remaining nodes are not restarted.
+        """
+        remaining = {plan.node_id: plan for plan in plans}
+        while remaining:
+            try:
+                state = await self._cluster_state()
+                plan = remaining.pop(next_to_restart(remaining, state.report.nodes if state else ()))
+                log.info("restarting %s to apply its new settings", plan.name)
+                await self.restart(plan.name)
+            except SupervisorError as exc:
+                log.error("%s", exc)
+                return [str(exc)]
+        return []
+
+    def _child_of(self, plan: NodePlan) -> Child:
+        for node in self._tree.nodes:
+            if node.plan and node.plan.node_id == plan.node_id:
+                return node
+        raise InputError(f"node {plan.name} is being removed from the cluster")
+
+    async def _check_quorum(self, node: Child) -> None:
+        """Raise `StartError` unless a quorum is known to exist now."""
+        try:
+            if await has_quorum(self._directory, timeout_s=QUORUM_TIMEOUT_S):
+                return
+        except OSError as exc:
+            raise StartError(
+                f"{node.name} was not restarted, because the lease is unreadable: {exc}"
+            ) from exc
+        raise StartError(
+            f"{node.name} was not restarted, because the cluster has lost its quorum; start the "
+            "unreachable hosts that `status` shows, and repeat the command"
+        )
+
+    async def _wait_for_replicas(self, node: Child, *, is_forced: bool) -> bool:
+        """Wait until the other replicas of the node's shard are up to date or have stopped making progress.
+
+        Returns True if no replica can take over from the node.
+        """
+        timeout_ms = FORCED_TIMEOUT_MS if is_forced else SYNC_TIMEOUT_MS
+        state, lagging = await self._wait_for_catch_up(
+            node, unsynced_peers, "before restarting it", timeout_ms=timeout_ms
+        )
+        for each in state.report.nodes if state and not is_forced else ():
+            if each.role == "replica" and each.primary == node.name and each.settings_problem:
+                raise StartError(
+                    f"{node.name} was not restarted, because its replica {each.name} "
+                    f"{each.settings_problem}; restart {each.name} first"
+                )
+        if lagging:
+            log.warning("restarting %s without waiting any longer for %s", node.name, join_truncated(lagging))
+            return True
+        return state is None or node.name in unreplicated_primaries(state)
+
+    async def _wait_until_promotable(self, node: Child) -> bool:
+        """Wait until a replica has the indexes and settings to take over. Return whether a wait was needed.
+
+        If the replicas only refuse writes, the node does not switch over, and restarts from its files.
+        """
+        assert node.plan is not None, "the child is a node, not the bus"
+        node_id, has_waited, last_progress_ms = node.plan.node_id, False, clock.monotonic_ms()
+        notes = ProgressNotes(partial(log.info, "%s: %s", node.name))
+        while True:
+            status = await trio.to_thread.run_sync(query_status, self._directory, abandon_on_cancel=True)
+            if status is None:
+                return has_waited
+            outdated = [
+                each.name
+                for each in status.unready
+                if each.awaited_by == node_id and each.obstacle == Obstacle.OUTDATED_SETTINGS.value
+            ]
+            if backfills := [each for each in status.backfills if each.awaited_by == node_id]:
+                check_progress(backfills)
+                notes.show(backfills)
+                last_progress_ms = clock.monotonic_ms()
+            elif not outdated:
+                return has_waited
+            elif clock.monotonic_ms() - last_progress_ms >= STALL_TIMEOUT_MS:
+                raise StartError(
+                    f"{node.name} was not restarted, because its replica {outdated[0]} has not applied the "
+                    "cluster-wide settings; `status` shows why, and `restart --force` does not wait"
+                )
+            has_waited = True
+            await trio.sleep(POLL_INTERVAL_S)
+
+    async def _wait_in_sync(self, node: Child) -> str:
+        """Wait until a restarted node is in sync. Return a warning if it stops making progress."""
+        _cluster_state, lagging = await self._wait_for_catch_up(
+            node, unsynced_self, "to finish syncing", timeout_ms=SYNC_TIMEOUT_MS
+        )
+        return f"{node.name} has not finished syncing; check its progress with `status`" if lagging else ""
+
+    async def _wait_for_catch_up(
+        self,
+        node: Child,
+        missing: Callable[[ClusterState, str], Mapping[str, bool]],
+        purpose: str,
+        *,
+        timeout_ms: int,
+    ) -> tuple[ClusterState | None, list[str]]:
+        """Wait until no replica is lagging, or the lagging replicas stall. Return the last cluster state and
+        the names of the lagging replicas.
+        """
+        assert node.plan is not None, "the child is a node, not the bus"
+        started_ms = last_progress_ms = clock.monotonic_ms()
+        last_logged = ""
+        while (state := await self._cluster_state()) and (lagging := missing(state, node.plan.node_id)):
+            now_ms = clock.monotonic_ms()
+            if any(lagging.values()):
+                last_progress_ms = now_ms
+            if now_ms - last_progress_ms >= STALL_TIMEOUT_MS or now_ms - started_ms >= timeout_ms:
+                return state, list(lagging)
+            if last_logged != (last_logged := join_truncated(list(lagging))):
+                log.info("%s: waiting for %s %s", node.name, last_logged, purpose)
+            await trio.sleep(POLL_INTERVAL_S)
+        return state, []
+
+    async def _cluster_state(self) -> ClusterState | None:
+        """Return the current cluster state, or None if it is unavailable, in which case callers do not
+        wait.
+        """
+        collect = partial(collect_cluster_state, self._directory, self._tree.config)
+        try:
+            return await trio.to_thread.run_sync(collect, abandon_on_cancel=True)
+        except SupervisorError as exc:
+            log.warning("cannot get the state of the other nodes: %s", exc)
+            return None

@@ -1,0 +1,81 @@
+"""Rotates the cluster's secrets while it runs, without locking any process out.
+
+Older versions derived the secrets of individually started nodes from their password, so the secrets could be
+computed by anyone who knew the password or knew that no password was set. Such a cluster gets new secrets as
+soon as all its nodes run a version that supports rotation.
+"""
+
+import logging
+from collections.abc import Callable
+from functools import partial
+
+import trio
+
+from pycluster.runtime.backoff import ExponentialBackoff
+from pycluster.runtime.member_login import secrets_of
+from pycluster.supervisor.changes.secrets import next_rotation_step, set_node_secret
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.errors import StartError, SupervisorError
+from pycluster.supervisor.runner.process_tree import ProcessTree
+
+log = logging.getLogger(__name__)
+
+INTERVAL_FIRST_S, INTERVAL_MAX_S = 1, 15
+"""Backoff for polling the other hosts, which may run an older version for a long time."""
+ATTEMPTS_MAX = 30
+"""The number of attempts, one per second, on an unresponsive node. After the last attempt, the node keeps the
+old secret until it restarts.
+"""
+
+
+class SecretRotation:
+    """Switches this host's bus and nodes to new secrets.
+
+    Args:
+        tree: The cluster's processes.
+        change_lock: The lock that is held while the configuration changes.
+    """
+
+    def __init__(self, tree: ProcessTree, change_lock: trio.Lock) -> None:
+        self._directory = tree.directory
+        self._tree = tree
+        self._change_lock = change_lock
+
+    async def switch_to(self, after: ClusterConfig, prepare: Callable[[], None]) -> None:
+        """Switch to a config with different secrets. `prepare` writes the config while the bus is stopped.
+
+        The old secrets remain valid until the switch is complete.
+
+        Raises:
+            StartError: a node or the bus did not apply the change.
+        """
+        before = self._tree.config
+        both = "\n".join(dict.fromkeys((*secrets_of(after.secret), *secrets_of(before.secret))))
+        await trio.to_thread.run_sync(set_node_secret, self._directory, before, both)
+        self._tree.apply_config(after)
+        if problems := await self._tree.restart_bus_with_timeout(prepare):
+            raise StartError(problems[0])
+        for attempts_left in reversed(range(ATTEMPTS_MAX)):
+            try:
+                await trio.to_thread.run_sync(set_node_secret, self._directory, after, after.secret)
+                return
+            except StartError:
+                # The node may be starting or busy.
+                if not attempts_left:
+                    raise
+            await trio.sleep(1)
+
+    async def rotate_weak_secrets(self) -> None:
+        """Rotate weak secrets together with the other hosts that share those secrets, retrying until done."""
+        backoff = ExponentialBackoff(INTERVAL_FIRST_S, INTERVAL_MAX_S)
+        while len(secrets_of((before := self._tree.config).secret)) > 1:
+            try:
+                after = await trio.to_thread.run_sync(next_rotation_step, self._directory, before)
+                async with self._change_lock:
+                    if after is not None and self._tree.config is before:
+                        await self.switch_to(after, partial(self._directory.write_config, after))
+                        log.info("rotated the cluster secret")
+                        backoff.reset()
+            except SupervisorError as exc:
+                log.debug("cannot rotate the cluster secret yet: %s", exc)
+            await trio.sleep(backoff.next_delay())

@@ -1,0 +1,271 @@
+"""Applies the cluster map's settings to this host, and this host's settings to its nodes."""
+
+import logging
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+import attrs
+import trio
+
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.messages.local import (
+    BusStatusRequest,
+    MessageError,
+    UnknownMessageError,
+    decode,
+    encode,
+)
+from pycluster.cluster.messages.settings import (
+    HostSettingsReport,
+    NodeSettingsReport,
+    SettingsUpdate,
+    WatchSettings,
+)
+from pycluster.runtime.frames import FrameError, FrameStream
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, users_in_setting_names
+from pycluster.supervisor.changes.initial_persistence import start_initial_files
+from pycluster.supervisor.changes.live_settings import (
+    ApplyResult,
+    NodeProgress,
+    apply_to_running_nodes,
+    drop_node_overrides,
+)
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.port_entries import names_at_port, port_entries
+from pycluster.supervisor.configuration.settings import describe_changes
+from pycluster.supervisor.directory.records import read_record
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.runner.children import Child
+from pycluster.supervisor.runner.process_tree import ProcessTree
+from pycluster.supervisor.wording import group_by_problem
+
+log = logging.getLogger(__name__)
+
+RECONNECT_DELAY_S = 0.1
+RETRY_DELAY_S = 5.0
+"""Delay before retrying a change that failed, for example on a full disk."""
+NODE_RETRY_DELAY_S = 0.5
+"""Delay between attempts on a node that is not responding."""
+REPORT_TIMEOUT_S = 1.0
+"""How long a report waits for a change that is in progress."""
+APPLY_TIMEOUT_S = 4.5
+"""How long the author of a change waits for this host's nodes. Busy nodes may apply it later."""
+PROXY_TIMEOUT_S = 2.0
+"""Timeout for the proxy to apply a setting; it may still apply it later."""
+
+
+class SettingsSync:
+    """Applies the cluster map's settings, and retries the nodes that lag, while `run` is active.
+
+    Args:
+        tree: The cluster's processes.
+        progress: The nodes' progress after the changes that `up` has made before this supervisor started.
+        restart_each: Restarts nodes, for settings that are only read at startup.
+        change_lock: The lock that is held while settings change.
+        on_change: Called with the old and the new config, before the new one is stored.
+    """
+
+    def __init__(
+        self,
+        tree: ProcessTree,
+        progress: Mapping[ProcessIdentity, NodeProgress],
+        restart_each: Callable[[Sequence[NodePlan]], Awaitable[list[str]]],
+        change_lock: trio.Lock,
+        on_change: Callable[[ClusterConfig, ClusterConfig], None],
+    ) -> None:
+        self._directory = tree.directory
+        self._tree = tree
+        self._progress = dict(progress)
+        self._restart_each = restart_each
+        self._change_lock = change_lock
+        self._on_change = on_change
+        self._version = -1
+        self._applied = trio.Event()
+        self._is_due = trio.Event()
+        self._to_restart: list[NodePlan] = []
+        self.failure = ""
+        """Why this host cannot apply the newest settings at all; empty if it can."""
+
+    @property
+    def version(self) -> int:
+        """The version of the settings that were applied last, or -1."""
+        return self._version
+
+    async def run(self) -> None:
+        """Subscribe to settings changes from the bus until cancelled, reconnecting when it restarts."""
+        self._import_pending_names()
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(self._retry_nodes)
+            while True:
+                try:
+                    stream = await trio.open_unix_socket(self._directory.bus_socket)
+                    async with FrameStream(stream) as frames:
+                        await self._listen(frames)
+                except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
+                    log.debug("waiting for settings updates from the bus: %s", exc)
+                await trio.sleep(RECONNECT_DELAY_S)
+
+    async def apply_to_nodes(
+        self, before: ClusterConfig, after: ClusterConfig, dropped: Collection[str] = ()
+    ) -> ApplyResult:
+        """Run `apply_to_running_nodes`, and schedule the retries. The caller must hold the change lock."""
+        apply = partial(apply_to_running_nodes, self._directory, dropped=dropped, previous=self._progress)
+        outcome = await trio.to_thread.run_sync(apply, before, after)
+        self._progress = dict(outcome.progress)
+        if any(each.silence for each in self._progress.values()):
+            self.schedule_retry()
+        return outcome
+
+    def schedule_retry(self) -> None:
+        """Reconcile the nodes soon, for example because one was starting during the previous attempt."""
+        self._is_due.set()
+
+    def progress_of(self, node: Child) -> NodeProgress:
+        """Return the progress of a node's current process."""
+        return (node.identity and self._progress.get(node.identity)) or NodeProgress()
+
+    async def wait_for_version(self, version: int) -> None:
+        """Wait until settings of at least this version have been applied."""
+        while self._version < version:
+            await self._applied.wait()
+
+    async def wait_applied(self, since: int) -> tuple[str, bool]:
+        """Wait up to `APPLY_TIMEOUT_S` for the nodes to apply settings newer than version `since`.
+
+        Returns the problems as text, if any, and whether nodes rejected the settings.
+        """
+        with trio.move_on_after(APPLY_TIMEOUT_S):
+            await self.wait_for_version(since + 1)
+            nodes = {each.name: self.progress_of(each) for each in self._tree.nodes}
+            problems = [(name, text) for name, each in nodes.items() if (text := each.describe(since))]
+            is_rejected = any(each.rejections(since) for each in nodes.values())
+            return "; ".join(group_by_problem(problems, " ")), is_rejected
+        return self.failure or "its nodes will apply the change as soon as they can", bool(self.failure)
+
+    async def report(self, since: int, other_problem: str) -> HostSettingsReport:
+        """Return the applied versions, after a short wait for settings newer than version `since`.
+
+        `other_problem` is the reason, if any, why this host has not applied entries other than node settings.
+        """
+        with trio.move_on_after(REPORT_TIMEOUT_S):
+            await self.wait_for_version(since + 1)
+        progress = {each.plan.node_id: self.progress_of(each) for each in self._tree.nodes if each.plan}
+        nodes = tuple(
+            NodeSettingsReport(node_id=node_id, version=each.version, problem=each.describe())
+            for node_id, each in progress.items()
+        )
+        problem = "; ".join(filter(None, (self.failure, other_problem)))
+        return HostSettingsReport(version=self._version, problem=problem, nodes=nodes)
+
+    def _import_pending_names(self) -> None:
+        """Migrate the file in which a supervisor of release 0.5.0 listed the nodes' pending settings."""
+        path = self._directory.path / "unapplied-settings.json"
+        for fields in read_record(path).values():
+            if identity := ProcessIdentity.from_record(fields):
+                known = self._progress.get(identity, NodeProgress())
+                pending = {**dict.fromkeys(fields["names"], 0), **known.pending}
+                self._progress[identity] = attrs.evolve(known, pending=pending, silence="no reply yet")
+        with suppress(OSError):  # The next supervisor tries again.
+            path.unlink()
+
+    async def _retry_nodes(self) -> None:
+        while True:
+            await self._is_due.wait()
+            await trio.sleep(NODE_RETRY_DELAY_S)
+            async with self._change_lock:
+                self._is_due = trio.Event()
+                lagging = {each: self.progress_of(each).describe() for each in self._tree.nodes}
+                outcome = await self.apply_to_nodes(self._tree.config, self._tree.config)
+                for each, old in lagging.items():
+                    if (new := self.progress_of(each).describe()) != old:
+                        log.info("%s %s", each.name, new or "has applied its pending settings")
+                plans, self._to_restart = [*self._to_restart, *outcome.to_restart], []
+                await self._restart_each(plans)
+
+    async def _listen(self, frames: FrameStream) -> None:
+        # An older bus closes the connection if the first message is unknown, but only replies with an error
+        # to a later unknown message. The connection then ends when that bus is replaced.
+        await frames.send(encode(BusStatusRequest(with_nodes=False)))
+        await frames.send(encode(WatchSettings(request_id=0)))
+        while (frame := await frames.receive()) is not None:
+            try:
+                message = decode(frame)
+            except UnknownMessageError:
+                continue
+            if isinstance(message, SettingsUpdate):
+                await self._apply_with_retry(message.settings)
+
+    async def _apply_with_retry(self, common: ClusterSettings) -> None:
+        while True:
+            async with self._change_lock:
+                try:
+                    await self._apply(self._tree.config.with_cluster_wide_settings(common))
+                    break
+                except (SupervisorError, OSError) as exc:
+                    log.error("cannot apply the cluster-wide settings: %s", exc)
+                    self.failure = str(exc)
+            await trio.sleep(RETRY_DELAY_S)
+        self.failure = ""
+        self._version = common.version
+        self._applied.set()
+        self._applied = trio.Event()
+
+    async def _apply(self, after: ClusterConfig) -> None:
+        before = self._tree.config
+        names = {
+            name
+            for name in before.common.keys() | after.common.keys()
+            if before.common.get(name) != after.common.get(name)
+        }
+        for line in describe_changes(before.settings, after.settings):
+            log.info("cluster-wide change: %s", line)
+        for entry in port_entries(sorted(names)):
+            action = "set by a client" if entry.name in after.common else "reset"
+            log.info("cluster-wide change: %s of %s was %s", entry.setting, entry.scope, action)
+        # Processes that start in the meantime get the new settings. The file is written last, so that the
+        # next supervisor redoes the change if this one exits early.
+        self._tree.apply_config(after)
+        try:
+            await trio.to_thread.run_sync(self._drop_node_overrides, after, names)
+            outcome = await self.apply_to_nodes(before, after, names)
+            if outcome.to_restart:
+                self._to_restart += outcome.to_restart
+                self.schedule_retry()
+            if not names:
+                return
+            start_files = partial(start_initial_files, self._directory, before, after, dropped=names)
+            await trio.to_thread.run_sync(start_files)
+            self._on_change(before, after)
+            await trio.to_thread.run_sync(self._directory.write_config, after)
+        except BaseException:
+            # Clear the version, so that restoring the old config does not revert the nodes' settings.
+            self._tree.apply_config(attrs.evolve(before, common_version=None))
+            raise
+        with trio.move_on_after(PROXY_TIMEOUT_S):
+            await self._tree.proxy.wait_applied()
+        for problem in outcome.problems:
+            log.warning("%s", problem)
+
+    def _drop_node_overrides(self, after: ClusterConfig, names: Collection[str]) -> None:
+        """Remove the per-node overrides that nodes have saved for their next start."""
+        from pycluster.node.settings.override_file import update_users
+
+        settings = [name for name in names if not name.startswith(USER_SETTING_PREFIX)]
+        drop_node_overrides(
+            self._directory, after, lambda plan: dict.fromkeys(names_at_port(settings, plan.plain_port), "")
+        )
+        rules = {
+            user: after.common[USER_SETTING_PREFIX + user].value
+            if USER_SETTING_PREFIX + user in after.common
+            else ""
+            for user in users_in_setting_names(names)
+        }
+        for plan in after.nodes if rules else ():
+            folder = self._directory.node_directory(plan)
+            try:
+                update_users(folder, rules)
+            except ConfigFileError as exc:
+                raise InputError(f"{folder / KEPT_NAME}: {exc}") from exc

@@ -1,0 +1,50 @@
+"""Recreates lost slots and ports without data, for `recover`. Each step is safe to repeat."""
+
+import logging
+from functools import partial
+
+import trio
+
+from pycluster.cluster.map.lost_hosts import slot_recipients, spread_slots
+from pycluster.cluster.messages.requests import ChangeSlots
+from pycluster.cluster.placement.messages import ChangePlacement
+from pycluster.supervisor.changes.checks.settings_validation import check_maxmemory_shares
+from pycluster.supervisor.changes.new_nodes import plan_missing_shards
+from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
+from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.node_settings import check_maxmemory_share
+from pycluster.supervisor.monitoring.connections.placement_requests import check_reply, send_to_bus
+from pycluster.supervisor.monitoring.convergence import wait_for_first_sync
+from pycluster.supervisor.runner.membership import Membership
+from pycluster.supervisor.runner.process_tree import ProcessTree
+
+log = logging.getLogger(__name__)
+
+
+async def recreate_shards(tree: ProcessTree, membership: Membership, restore_command: str) -> None:
+    """Give every unassigned slot and each of this host's ports a shard. Raises `SupervisorError`.
+
+    `restore_command` is logged, because the map does not show afterwards which data was lost.
+    """
+    log.warning("recreating lost data as empty; to fill it, run `%s`", restore_command)
+    # The slots come first, so that they are served even if this host has no memory for more nodes.
+    await _assign_slots(tree)
+    config, cluster_map = tree.config, await trio.to_thread.run_sync(load_cluster_map, tree.directory)
+    if plans := await trio.to_thread.run_sync(plan_missing_shards, config, cluster_map):
+        after = config.with_nodes(plans)
+        check_maxmemory_share(after)
+        await trio.to_thread.run_sync(check_maxmemory_shares, tree.directory, config, after)
+        await membership.add(plans, on_joined=partial(_assign_slots, tree))
+        await wait_for_first_sync(tree.directory, tree.config, {plan.node_id for plan in plans})
+
+
+async def _assign_slots(tree: ProcessTree) -> None:
+    cluster_map = await trio.to_thread.run_sync(load_cluster_map, tree.directory)
+    slots = KeyspaceGaps.find(tree.config, cluster_map.shards).slots
+    if not (changes := spread_slots(slots, slot_recipients(cluster_map))):
+        return
+    check_reply(await send_to_bus(tree.directory, ChangeSlots(request_id=0, assign=changes)))
+    if cluster_map.placement.is_auto:
+        # A change of slots alone starts no plan.
+        request = ChangePlacement(replicas=cluster_map.placement.replicas)
+        check_reply(await send_to_bus(tree.directory, request))

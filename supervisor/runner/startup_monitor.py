@@ -1,0 +1,253 @@
+"""Monitors cluster startup: waits until the cluster serves, or diagnoses why it does not."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from math import inf
+from pathlib import Path
+
+import attrs
+import trio
+
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.map.lost_hosts import slot_recipients
+from pycluster.runtime import clock
+from pycluster.supervisor.diagnostics.hosts import lease_problem
+from pycluster.supervisor.diagnostics.outage import REMOVAL, find_outage, without_serving_state
+from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
+from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.monitoring.convergence import wait_for_first_sync
+from pycluster.supervisor.monitoring.host import HostState
+from pycluster.supervisor.monitoring.report.report import STARTING, ClusterReport
+from pycluster.supervisor.processes.log_tail import last_log_message, log_size
+from pycluster.supervisor.processes.shutdown.nodes import disk_problem
+from pycluster.supervisor.runner.children import Child, ChildEvent, State
+from pycluster.supervisor.runner.process_tree import ProcessTree
+from pycluster.supervisor.wording import join_truncated
+
+# The fork server may take long to load on a busy machine, so the startup timeout only begins with the first
+# process.
+FIRST_PROCESS_TIMEOUT_S = 120
+# The startup timeout is a base plus an allowance per node. It is extended for as long as another node starts
+# serving every `PROGRESS_TIMEOUT_S`.
+START_TIMEOUT_S = 30
+START_TIMEOUT_PER_NODE_S = 0.1
+PROGRESS_TIMEOUT_S = 10
+# A node that crashes this often during startup is considered unable to start.
+STARTUP_CRASHES_MAX = 4
+# If a node cannot start, its replicas take over after the node timeout. This is the extra time allowed for
+# that failover.
+FAILOVER_GRACE_S = 5
+POLL_INTERVAL_S = 0.25
+# Enough time for hosts that start together to find each other.
+HOST_DISCOVERY_GRACE_S = 10
+
+
+class StartupMonitor:
+    """Monitors the nodes until the cluster serves.
+
+    Args:
+        tree: The cluster's processes.
+        get_report: Returns a current cluster report.
+    """
+
+    def __init__(self, tree: ProcessTree, get_report: Callable[[], Awaitable[ClusterReport]]) -> None:
+        self._directory = tree.directory
+        self._tree = tree
+        self._get_report = get_report
+        self._was_up_before = tree.directory.bus_log.exists()
+        logs = map(self._log_path, (tree.bus, *tree.nodes))
+        self._logged_bytes = {path: log_size(path) for path in logs}
+        """The initial size of each log. Content before that offset comes from earlier processes."""
+        self._first_event = trio.Event()
+        self._crash_looping = trio.Event()
+        self.awaited_hosts = ""
+        """Describes the other hosts that the nodes are waiting for, if that is what blocks startup."""
+
+    def handle(self, each: Child, event: ChildEvent) -> None:
+        """Handle a child's lifecycle event during startup."""
+        self._first_event.set()
+        if event in _FAILURE_EVENTS and each.restarts + 1 >= STARTUP_CRASHES_MAX:
+            self._crash_looping.set()
+
+    async def wait(self, stop_requested: trio.Event) -> str:
+        """Wait until the cluster serves, is only waiting for other hosts, or a stop is requested.
+
+        Returns:
+            The problem of any failed nodes whose data is served by other nodes; empty if all nodes serve.
+
+        Raises:
+            StartError: the cluster failed to start.
+        """
+        await _wait_any(FIRST_PROCESS_TIMEOUT_S, stop_requested.wait, self._first_event.wait)
+        conditions = (
+            stop_requested.wait,
+            self._crash_looping.wait,
+            self._tree.wait_serving,
+            self._wait_blocked_on_hosts,
+        )
+        remaining_s = start_timeout_s(len(self._tree.nodes))
+        while remaining_s > 0 and not (
+            self._tree.is_serving or stop_requested.is_set() or self._crash_looping.is_set()
+        ):
+            await _wait_any(remaining_s, *conditions)
+            remaining_s = 0 if self.awaited_hosts else self._timeout_extension_s()
+        if self._tree.is_serving or self.awaited_hosts or stop_requested.is_set():
+            return ""
+        error = self.startup_error()
+        if (
+            self._was_up_before
+            and self._crash_looping.is_set()
+            and await self._wait_for_failover(stop_requested)
+        ):
+            return str(error)
+        raise error
+
+    async def wait_for_proxy(self, stop_requested: trio.Event) -> None:
+        """Wait until the proxy, if any, accepts clients or a stop is requested. Raises `StartError`."""
+        proxy = self._tree.proxy
+        if proxy.problems:
+            await _wait_any(START_TIMEOUT_S, stop_requested.wait, proxy.wait_applied)
+        if proxy.problems and not stop_requested.is_set():
+            raise StartError(proxy.problems[0])
+
+    async def wait_for_replicas(self, stop_requested: trio.Event) -> None:
+        """Wait for a limited time until this host's replicas can be promoted, or a stop is requested."""
+        node_ids = {plan.node_id for plan in self._tree.config.active_nodes}
+        await _wait_any(
+            inf,
+            stop_requested.wait,
+            partial(wait_for_first_sync, self._directory, self._tree.config, node_ids),
+        )
+
+    async def wait_for_lease(self, stop_requested: trio.Event) -> None:
+        """Wait for a limited time until this host has a lease, and otherwise set `awaited_hosts`.
+
+        Raises:
+            StartError: this host was removed from the cluster while it was down.
+        """
+        if not self._tree.config.bus_port:
+            return
+        deadline_s = trio.current_time() + (0 if self.awaited_hosts else HOST_DISCOVERY_GRACE_S)
+        find = partial(find_outage, self._directory, waits_for_renewal=False)
+        while outage := await trio.to_thread.run_sync(find):
+            if outage is REMOVAL:
+                raise StartError(outage.reason)
+            if stop_requested.is_set() or trio.current_time() >= deadline_s:
+                self.awaited_hosts = outage.reason
+                return
+            await _wait_any(POLL_INTERVAL_S, stop_requested.wait)
+
+    def progress_report(self, report: ClusterReport) -> ClusterReport:
+        """Return the report to display during startup: nodes serve only once the host has a lease."""
+        if self._tree.config.bus_port and lease_problem(self._directory):
+            return attrs.evolve(report, nodes=without_serving_state(report.nodes, STARTING))
+        return report
+
+    async def _wait_blocked_on_hosts(self) -> None:
+        """Return once all local processes are running and only other hosts are missing."""
+        await trio.sleep(HOST_DISCOVERY_GRACE_S)
+        while True:
+            if self._all_processes_running() and (
+                awaited_hosts := lease_problem(self._directory) or self._coverage_problem()
+            ):
+                self.awaited_hosts = awaited_hosts
+                return
+            await trio.sleep(POLL_INTERVAL_S)
+
+    def _coverage_problem(self) -> str:
+        """Describe lost slots that keep all nodes from serving. `recover` needs a running supervisor."""
+        config = self._tree.config
+        if not config.bus_port or config.settings.get("cluster-require-full-coverage") != "yes":
+            return ""
+        if (state := HostState(self._directory, config).saved) is None:
+            return ""
+        reachable = slot_recipients(state.committed_map)
+        if not (slots := unassigned_slots(each for shard in reachable for each in shard.slots)):
+            return ""
+        doctor = format_command("doctor", self._directory.path)
+        return f"no reachable host has {format_slots(slots)}; run `{doctor}` for a fix"
+
+    def _all_processes_running(self) -> bool:
+        return not self._tree.is_loading and all(
+            each.identity is not None for each in (self._tree.bus, *self._tree.nodes)
+        )
+
+    def startup_error(self) -> StartError:
+        """Build the error that names the processes that are not serving, with the cause if it is known."""
+        not_serving = self._children_not_serving()
+        problem = next((each.problem for each in not_serving if each.problem), None)
+        if problem is not None:
+            return StartError(f"cannot start processes: {problem} (see {self._directory.supervisor_log})")
+        timeout_s = start_timeout_s(len(self._tree.nodes))
+        verbs = (
+            ("keeps crashing", "is not serving")
+            if len(not_serving) == 1
+            else ("keep crashing", "are not serving")
+        )
+        reason = verbs[0] if self._crash_looping.is_set() else f"{verbs[1]} after {timeout_s:.0f} s"
+        return StartError(
+            f"{join_truncated([each.name for each in not_serving])} "
+            f"{reason}{self._failure_detail(not_serving)}"
+        )
+
+    def _children_not_serving(self) -> list[Child]:
+        return [each for each in (self._tree.bus, *self._tree.nodes) if each.state is not State.SERVING]
+
+    def _timeout_extension_s(self) -> float:
+        """Return how much longer to wait after the startup timeout has expired; 0 gives up."""
+        if self._tree.is_loading:
+            # Loading time depends on the size of the data, so it has no limit.
+            return PROGRESS_TIMEOUT_S
+        newest_ms = max((each.serving_since_ms or 0 for each in self._tree.nodes), default=0)
+        return max(PROGRESS_TIMEOUT_S - (clock.monotonic_ms() - newest_ms) / 1_000, 0)
+
+    async def _wait_for_failover(self, stop_requested: trio.Event) -> bool:
+        """Wait for the running nodes to take over from the failed nodes. Return True if they do."""
+        timeout_s = (
+            spec_fields_from_settings(self._tree.config.settings)["node_timeout_ms"] / 1_000
+            + FAILOVER_GRACE_S
+        )
+        deadline_s = trio.current_time() + timeout_s
+        while any(each.serving.is_set() for each in self._tree.nodes) and not stop_requested.is_set():
+            if (await self._get_report()).is_fully_served:
+                return True
+            if trio.current_time() >= deadline_s and not self._tree.is_loading:
+                return False
+            with trio.move_on_after(POLL_INTERVAL_S):
+                await stop_requested.wait()
+        return stop_requested.is_set()
+
+    def _failure_detail(self, not_serving: Sequence[Child]) -> str:
+        # A process that cannot write to disk cannot have logged its error.
+        if problem := disk_problem(self._directory.path):
+            return f": {problem}"
+        for each in not_serving:
+            path = self._log_path(each)
+            if message := last_log_message(path, since_bytes=self._logged_bytes.get(path, 0)):
+                return f": {message} ({path})"
+        return f" (see {self._directory.supervisor_log})"
+
+    def _log_path(self, each: Child) -> Path:
+        return self._directory.bus_log if each.plan is None else self._directory.node_log(each.plan)
+
+
+async def _wait_any(timeout_s: float, *waits: Callable[[], Awaitable[None]]) -> None:
+    """Wait until the first of `waits` returns or the timeout expires."""
+
+    async def cancel_after(wait: Callable[[], Awaitable[None]]) -> None:
+        await wait()
+        tasks.cancel_scope.cancel()
+
+    with trio.move_on_after(timeout_s):
+        async with trio.open_nursery() as tasks:
+            for wait in waits:
+                tasks.start_soon(cancel_after, wait)
+
+
+def start_timeout_s(nodes: int) -> float:
+    """Return the startup timeout for this many nodes."""
+    return START_TIMEOUT_S + START_TIMEOUT_PER_NODE_S * nodes
+
+
+_FAILURE_EVENTS = (ChildEvent.EXITED, ChildEvent.FAILED)

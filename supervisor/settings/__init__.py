@@ -1,1 +1,0 @@
-"""The Redis settings of a cluster: defaults, validation, users and TLS."""

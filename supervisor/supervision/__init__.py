@@ -1,1 +1,0 @@
-"""Supervises the processes of one host, from startup to shutdown."""

@@ -1,1 +1,0 @@
-"""The HTTP server for metrics and the console, with TLS and authorization."""
