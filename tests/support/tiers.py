@@ -19,6 +19,7 @@ LOAD_PAUSE_S = 0.0 if RUN_ALL else 0.003
 FIRST_TIER = (
     # Unit tests, except those of the tools and scripts.
     "unit/cdc",
+    "unit/cli",
     "unit/client",
     "unit/cluster",
     "unit/node",

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from unit.supervisor.test_table import PRIMARY
+from unit.supervisor.monitoring.test_table import PRIMARY
 
 from pycluster.chaos import scenarios
 from pycluster.chaos.scenarios import ScenarioContext, SkippedError, UnexpectedBehaviorError, disk_full

@@ -9,7 +9,7 @@ import pytest
 import trio
 from unit.cluster.one_host import TIMEOUT_MS, HostHarness
 from unit.cluster.plans import HOST_ID, incarnation_of
-from unit.supervisor.test_history_gaps import FIRST, SECOND
+from unit.supervisor.diagnostics.test_history_gaps import FIRST, SECOND
 
 from pycluster.bus.requests.query_handler import HostQueryHandler
 from pycluster.bus.runner.runner import HostRunner

@@ -4,7 +4,7 @@ import json
 
 import attrs
 import pytest
-from unit.supervisor.test_history_gaps import FIRST, LAST, MAP, SECOND
+from unit.supervisor.diagnostics.test_history_gaps import FIRST, LAST, MAP, SECOND
 
 from pycluster.cluster.history.record import to_json_line
 from pycluster.shared_state.history import HISTORY_FILE_NAME, HistoryFile, read_history

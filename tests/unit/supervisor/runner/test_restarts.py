@@ -7,7 +7,7 @@ from typing import Any, cast
 import attrs
 import pytest
 from unit.cluster.plans import node_id
-from unit.supervisor.test_redundancy import CLUSTER_MAP, STATE, node
+from unit.supervisor.monitoring.test_redundancy import CLUSTER_MAP, STATE, node
 
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.runtime import clock

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import attrs
 import pytest
-from unit.supervisor.test_memory_shares import make_config
+from unit.supervisor.changes.test_memory_shares import make_config
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.configuration import cgroups

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from unit.cluster.test_recovery import LOST
-from unit.supervisor.test_description import follower, map_with
+from unit.supervisor.changes.test_description import follower, map_with
 
 from pycluster.cli.options.follow import FollowOptions
 from pycluster.supervisor.changes.description import saved_duties

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import attrs
 import pytest
-from unit.supervisor.test_cluster_checks import (
+from unit.supervisor.diagnostics.test_cluster_checks import (
     CLUSTER_MAP,
     CONFIG,
     FIRST,

@@ -6,7 +6,7 @@ from pathlib import Path
 import attrs
 from unit.cluster.one_host import HostHarness
 from unit.cluster.test_history import OBSERVED, fail_over
-from unit.supervisor.test_table import PRIMARY
+from unit.supervisor.monitoring.test_table import PRIMARY
 
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.history.record import FailoverRecord, failover_record

@@ -9,9 +9,9 @@ import attrs
 import pytest
 import trio
 from unit.cluster.plans import planned_cluster_map
-from unit.supervisor.test_display import DISPLAY_OPTIONS, REPORT
-from unit.supervisor.test_fault_tolerance import zoned_map
-from unit.supervisor.test_table import PRIMARY
+from unit.supervisor.diagnostics.test_fault_tolerance import zoned_map
+from unit.supervisor.monitoring.test_table import PRIMARY
+from unit.supervisor.runner.test_display import DISPLAY_OPTIONS, REPORT
 
 from pycluster.bus.runner.shared_lease import lease_expired_message
 from pycluster.cli.commands.status import status_text

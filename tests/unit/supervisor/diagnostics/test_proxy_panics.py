@@ -1,7 +1,7 @@
 """The report of a panic that the proxy has contained."""
 
 import pytest
-from unit.supervisor.test_cluster_checks import cluster_with
+from unit.supervisor.diagnostics.test_cluster_checks import cluster_with
 
 from pycluster.supervisor.diagnostics.checks.proxy_checks import check_proxy_ports
 

@@ -1,7 +1,7 @@
 """The default number of proxy threads, and the report of a saturated proxy."""
 
 import pytest
-from unit.supervisor.test_cluster_checks import cluster_with
+from unit.supervisor.diagnostics.test_cluster_checks import cluster_with
 
 from pycluster.node.proxy.spec import default_workers
 from pycluster.supervisor.diagnostics.checks.proxy_checks import check_proxy_ports

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import attrs
 import pytest
-from unit.supervisor.test_table import PRIMARY
+from unit.supervisor.monitoring.test_table import PRIMARY
 
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.supervisor.changes.checks.open_files import ClientCapacity

@@ -1,7 +1,7 @@
 """Port selection by `LocalCluster` while other processes compete for ports."""
 
 import pytest
-from unit.supervisor.test_display import REPORT
+from unit.supervisor.runner.test_display import REPORT
 
 from pycluster.supervisor.errors import InputError, StartError
 from pycluster.supervisor.monitoring.report.report import ClusterReport

@@ -106,6 +106,6 @@ def test_versions_are_listed_only_when_mixed() -> None:
 
 
 def test_dump_version_matches_engine() -> None:
-    source = Path(__file__).parents[3] / "crates/store/src/rdb/opcode.rs"
+    source = Path(__file__).parents[4] / "crates/store/src/rdb/opcode.rs"
     versions = re.findall(r"VERSION: u16 = (\d+);", source.read_text())
     assert max(map(int, versions)) == RDB_VERSION

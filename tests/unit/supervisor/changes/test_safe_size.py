@@ -126,7 +126,7 @@ def test_resident_excess_is_reported_for_nodes_that_cannot_evict() -> None:
 
 
 def test_sizing_guide_lists_the_safe_sizes() -> None:
-    guide = (Path(__file__).parents[3] / "docs/guides/sizing.md").read_text()
+    guide = (Path(__file__).parents[4] / "docs/guides/sizing.md").read_text()
     for gib in (1, 2, 8):
         four, eight = (recommended_budget_bytes(gib << 30, count) >> 20 for count in (4, 8))
         assert f"| {gib} GiB | {four:,} MiB | {eight:,} MiB |" in guide

@@ -1,7 +1,7 @@
 """`status` output about past failovers and blocked writes, and related warnings from `up`."""
 
 import attrs
-from unit.supervisor.test_table import PRIMARY, REPLICA
+from unit.supervisor.monitoring.test_table import PRIMARY, REPLICA
 
 from pycluster.cli.commands.status import status_text
 from pycluster.cluster.history.record import FailoverRecord

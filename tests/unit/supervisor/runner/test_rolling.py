@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.supervisor.test_redundancy import STATE, node
+from unit.supervisor.monitoring.test_redundancy import STATE, node
 
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.report.redundancy import ClusterState

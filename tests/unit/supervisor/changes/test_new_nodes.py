@@ -4,7 +4,7 @@ import socket
 
 import attrs
 import pytest
-from unit.supervisor.test_node_removal import cluster_map_of
+from unit.supervisor.changes.test_node_removal import cluster_map_of
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.changes.new_nodes import AddNodesOptions
