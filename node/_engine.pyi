@@ -489,11 +489,6 @@ class Engine:
             ValueError: the descriptor is negative.
         """
 
-    def set_shard(self, shard_id: str) -> None:
-        """Set this node's shard id. Setting changes made through a plain port are replicated only within a
-        shard.
-        """
-
     def set_data_version(self, version: int, shard_id: str) -> None:
         """Record that the data is the primary's as of this version of the shard's cluster map entry.
 

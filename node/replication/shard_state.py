@@ -236,7 +236,6 @@ class ShardState:
         obsolete.
         """
         was_foreign, self._is_primary, self._shard_id = self._origin.is_foreign, is_primary, shard_id
-        self._engine.set_shard(shard_id)
         if self._entry_version > self._candidate_version:
             self._engine.set_switchover_candidate(False)
         self._origin.record_shard(shard_id)

@@ -421,12 +421,6 @@ impl Config {
     }
 }
 
-/// Looks up a setting that the replicas of a plain port inherit from their primary; see
-/// [`Setting::is_replicated`].
-pub fn find_replicated_setting(name: &[u8]) -> Option<&'static Setting> {
-    find_setting(name).filter(|row| row.is_replicated())
-}
-
 /// Looks up a setting by name or alias.
 pub fn find_setting(name: &[u8]) -> Option<&'static Setting> {
     find(name).map(|(row, _)| row)

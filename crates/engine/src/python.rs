@@ -204,10 +204,6 @@ impl Engine {
         self.core().core_mut().server.config.change_count
     }
 
-    fn set_shard(&mut self, shard_id: String) {
-        self.core().core_mut().server.replication.port_settings.shard = shard_id;
-    }
-
     fn config_set(&mut self, settings: &Bound<'_, PyAny>) -> PyResult<()> {
         let settings = read_settings(settings)?;
         self.core().config_set(as_slice_pairs(&settings)).map_err(to_py_err)

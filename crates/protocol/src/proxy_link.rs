@@ -72,8 +72,7 @@ pub const CONTINUE_BEGIN: &[u8] = b"BEGIN";
 /// Like [`CONTINUE_BEGIN`], but the proxy has so far discarded all messages of this link except keyspace events.
 pub const CONTINUE_BEGIN_HOME: &[u8] = b"HOME";
 pub const CONTINUE_END: &[u8] = b"END";
-/// An unsolicited notice of a planned step on a subscriber's link. After a rollback, a proxy of release 0.5.0
-/// can inherit such a link. It treats the notice as a transient rejection and reconnects.
+/// An unsolicited notice of a planned step on a subscriber's link.
 pub const DEPARTURE_NOTICE: &[u8] = b"?TRYAGAIN the subscriptions are moving\r\n";
 /// The handshake option that precedes a number, which identifies the client of a subscription link on all nodes. On a
 /// dedicated link, it only requests [`DEPARTURE_NOTICE`].

@@ -201,7 +201,7 @@ fn client_connecting_during_failover_is_forwarded_to_the_new_primary() {
     relay.route_to(&primary);
     // The node is the primary, but has not learned that yet.
     primary.accept_handshake().write_all(b"-TRYAGAIN Another node serves the plain port\r\n").unwrap();
-    // A restarted node of release 0.4.0 rejects the token of its previous incarnation.
+    // The relay also retries after an unexpected error.
     primary.accept_handshake().write_all(b"-WRONGPASS invalid username-password pair\r\n").unwrap();
     drop(primary.accept_handshake());
     let mut server = primary.accept();

@@ -91,16 +91,6 @@ impl Catalog {
         }
     }
 
-    /// Returns true for a command whose result release 0.4.0 cannot decode. `args` starts with its name.
-    pub fn is_extended_change(args: &[&[u8]]) -> bool {
-        let [command, _, rest @ ..] = args else { return false };
-        match command.to_ascii_lowercase().as_slice() {
-            b"ft.synupdate" => true,
-            b"ft.create" => Definition::parse(rest).is_ok_and(|definition| definition.is_extended()),
-            _ => false,
-        }
-    }
-
     /// Returns the commands that create the indexes, synonyms and aliases on another server.
     pub fn to_commands(&self) -> Vec<Vec<Vec<u8>>> {
         let indexes = self.indexes().map(|(name, definition)| {

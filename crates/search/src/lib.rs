@@ -29,5 +29,5 @@ pub use index::{DocId, Index, IndexStats, SortValue};
 pub use info::info_reply;
 pub use query::{Hit, Knn, Matches, QueryOptions, Scorer};
 pub use reply::{Protocol, Reply};
-pub use request::{Command, Output, Partial, Request, WITHOUT_CONTENT_OPTION};
+pub use request::{Command, Output, Partial, Request};
 pub use text::{Language, Synonyms};

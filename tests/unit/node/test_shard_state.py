@@ -63,9 +63,6 @@ class FakeEngine(EngineStandIn):
     def is_pausing_publishers(self) -> bool:
         return False
 
-    def set_shard(self, shard_id: str) -> None:
-        pass
-
     def set_data_version(self, version: int, shard_id: str) -> None:
         self.data_version, self.shard_id = version, shard_id
 

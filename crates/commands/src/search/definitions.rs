@@ -1,8 +1,7 @@
 //! The commands that create, change and describe indexes.
 
 use pycluster_protocol::{Category, Flags};
-use pycluster_search::{Catalog, info_reply};
-use pycluster_server::cluster::search_coordinator::NOT_UPGRADED_ERROR;
+use pycluster_search::info_reply;
 
 use super::{local, redisearch, route, row};
 use crate::Command;
@@ -13,21 +12,11 @@ fn change(call: &mut Call<'_>) -> CommandResult {
     route(call, |call| {
         let name = call.spec.name.to_ascii_uppercase();
         let args: Vec<&[u8]> = std::iter::once(name.as_bytes()).chain(call.args.iter_from(1)).collect();
-        if Catalog::is_extended_change(&args) && !call.keys.is_replaying() {
-            check_replicas(call)?;
-        }
         local::change_catalog(call, &args)
             .or_else(|error| redisearch::skip_if_index_is_unknown(call, &args, error))?;
         call.reply.ok();
         Ok(())
     })
-}
-
-/// Fails if a replica runs release 0.4.0, which can neither apply nor load an extended catalog.
-pub(super) fn check_replicas(call: &Call<'_>) -> CommandResult {
-    let mut replicas = call.server.replication.replicas(&call.server.clients);
-    let has_old_replica = replicas.any(|(_, link)| link.supports_records && !link.supports_extended_catalog);
-    if has_old_replica { Err(NOT_UPGRADED_ERROR) } else { Ok(()) }
 }
 
 /// FT.INFO index
@@ -51,7 +40,7 @@ fn list(call: &mut Call<'_>) -> CommandResult {
     })
 }
 
-/// FT._CATALOG [EXTENDED]. The option only has a meaning within FT._SHARDREAD.
+/// FT._CATALOG [EXTENDED]. Release 0.6.0 sends the option, which has no effect.
 fn catalog(call: &mut Call<'_>) -> CommandResult {
     call.reply.bulk(&call.keys.keyspace.search.catalog().encode());
     Ok(())

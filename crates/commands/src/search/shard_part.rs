@@ -9,15 +9,12 @@ use std::sync::Arc;
 
 use pycluster_protocol::{Category, CommandError, Entry, Flags, KeyFlags, KeySpec};
 use pycluster_resp::Protocol;
-use pycluster_search::Catalog;
 use pycluster_server::acl::{RuleContext, User};
 use pycluster_server::clients::{SessionFlags, WaitReason};
-use pycluster_server::cluster::search_coordinator::{
-    NOT_UPGRADED_ERROR, ShardReply, UPGRADED_KEY, join_list,
-};
+use pycluster_server::cluster::search_coordinator::{ShardReply, join_list};
 
 use super::sharded::parse_query;
-use super::{definitions, local, queries, row};
+use super::{local, queries, row};
 use crate::call::{Call, CommandResult};
 use crate::{Command, handler};
 
@@ -32,7 +29,6 @@ type Payload = Result<Vec<u8>, CommandError>;
 fn read(call: &mut Call<'_>) -> CommandResult {
     reply_with_state(call, Flags::READONLY, |call, entry| {
         match call.spec.name {
-            "ft._catalog" if call.args.len() > 1 => definitions::check_replicas(call).map(|()| Vec::new()),
             "ft._catalog" => Ok(call.keys.keyspace.search.catalog().encode()),
             "ft._list" | "ft.explain" | "ft.explaincli" | "ft.syndump" => run_handler(call, entry),
             // The coordinator has the cursor, and needs only the permission check.
@@ -71,11 +67,6 @@ fn delete(call: &mut Call<'_>) -> CommandResult {
 /// FT._SHARDCHANGE key protocol rules command [arg ...]: changes the catalog. The key selects the slot.
 fn change(call: &mut Call<'_>) -> CommandResult {
     check_internal(call)?;
-    // A coordinator of release 0.4.0 forwards any option, but cannot distribute the result.
-    let args: Vec<&[u8]> = call.args.iter_from(4).collect();
-    if call.args.get(1) != UPGRADED_KEY && Catalog::is_extended_change(&args) {
-        return Err(NOT_UPGRADED_ERROR);
-    }
     run_for_client(call, 2, Flags::WRITE, run_handler)??;
     call.reply.ok();
     Ok(())

@@ -43,11 +43,6 @@ pub use scope::{Scope, Tag};
 use super::Config;
 use super::kinds::{AllowedValues, Kind, Reason, parse_in_range};
 
-/// Settings that are never replicated despite their scope: they concern a node's files or role in failover.
-const NODE_LOCAL_SETTINGS: &[&str] =
-    &["ack-replicas", "appendonly", "consistency", "huge-pages", "import-mode", "protected-mode", "save"];
-const NODE_LOCAL_PREFIXES: &[&str] = &["cluster-", "replica-", "shutdown-"];
-
 /// The definition of a setting.
 #[derive(Debug)]
 pub struct Setting {
@@ -151,14 +146,6 @@ impl Setting {
     /// an import with REPLICAOF, which a failover ends too.
     pub fn is_process_state(&self) -> bool {
         self.hidden || matches!(self.name, "primaryauth" | "primaryuser")
-    }
-
-    /// Returns whether a primary may pass the setting to its replicas in the replication stream.
-    pub fn is_replicated(&self) -> bool {
-        let is_node_local = matches!(self.scope, Scope::Host | Scope::Node)
-            || NODE_LOCAL_SETTINGS.contains(&self.name)
-            || NODE_LOCAL_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix));
-        self.is_mutable() && self.has_effect() && !self.sensitive && !self.hidden && !is_node_local
     }
 
     /// Returns the setting's name and its alias, if any.

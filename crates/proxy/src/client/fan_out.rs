@@ -103,10 +103,6 @@ impl Client {
         let (count, mut covered) = (fan_out.routes.len(), SlotSet::default());
         for index in fan_out.first..fan_out.first + count {
             let (before, after) = (self.batch.reply(index), self.batch.reply(index + 2 * count));
-            // A node of release 0.4.0 cannot report its slots.
-            if before.starts_with(b"-ERR unknown command") {
-                return true;
-            }
             let report = string(before).and_then(<[u8]>::split_last_chunk::<{ size_of::<u64>() }>);
             match report.and_then(|(bitmap, _version)| SlotSet::from_bitmap(bitmap)) {
                 Some(slots) if before == after && !slots.intersects(&covered) => covered.insert_all(&slots),

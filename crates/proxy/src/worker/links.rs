@@ -272,11 +272,6 @@ impl Worker {
             None if error == CommandError::DB_INDEX_OUT_OF_RANGE.as_bytes() => {
                 return Err(LinkFailure::Refused(error.to_vec()));
             }
-            None if error == CommandError::SYNTAX.as_bytes() => {
-                return Err(LinkFailure::Halted(
-                    "its primary runs a release without proxy support".to_owned(),
-                ));
-            }
             None if error_code(error) != b"WRONGPASS" => {
                 return Err(LinkFailure::Halted(String::from_utf8_lossy(error).into_owned()));
             }

@@ -12,9 +12,6 @@ use crate::backend::Lane;
 use crate::shared::lock;
 use crate::table::Key;
 
-const OLD_NODE_ERROR: &[u8] =
-    b"ERR this port needs release 0.5.0 on all hosts; upgrade the host of its primary";
-
 impl Worker {
     /// Handles a frame of a dedicated link or a tracking link if it answers no operation, and returns whether so.
     #[inline]
@@ -37,9 +34,6 @@ impl Worker {
                 }
             }
             None if frame == DISCONNECTED_REPLY => return Err(LinkFailure::Disconnected(Vec::new())),
-            None if frame.starts_with(b"-ERR unknown command 'LINK") => {
-                return Err(LinkFailure::Disconnected(OLD_NODE_ERROR.to_vec()));
-            }
             None if frame[0] == HALT_BYTE => {
                 let error = frame[1..].trim_ascii_end();
                 let text = String::from_utf8_lossy(error).into_owned();

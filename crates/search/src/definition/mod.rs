@@ -124,11 +124,6 @@ impl Definition {
         ) && self.filter.as_ref().is_none_or(|filter| filter.passes(self, key, document))
     }
 
-    /// True if the definition has an option that release 0.4.0 rejects.
-    pub(crate) fn is_extended(&self) -> bool {
-        self.filter.is_some() || self.indexes_all.is_some()
-    }
-
     /// Finds a field and its position in the schema by the name that queries use.
     pub fn field(&self, name: &[u8]) -> Option<(usize, &Field)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)

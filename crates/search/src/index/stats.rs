@@ -108,7 +108,6 @@ impl IndexStats {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        // Release 0.4.0 reads any state other than 0 as a backfill.
         let mut bytes = vec![FORMAT_VERSION, u8::from(self.is_indexing) + u8::from(self.is_out_of_memory)];
         bytes.extend(self.scanned_share.to_le_bytes());
         bytes.extend(self.clone().counters().flat_map(|count| count.to_le_bytes()));

@@ -22,7 +22,6 @@ mod tests;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub use paging::WITHOUT_CONTENT_OPTION;
 pub use partial::Partial;
 
 use crate::pipeline::Meter;

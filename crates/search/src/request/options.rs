@@ -78,7 +78,7 @@ impl Query {
     pub(super) fn eat_paging_option(&mut self, args: &mut Arguments) -> Result<bool> {
         if args.eat("INKEYS") {
             self.options.in_keys = to_list(args.counted("INKEYS")?);
-        } else if args.eat(super::WITHOUT_CONTENT_OPTION) {
+        } else if args.eat(super::paging::WITHOUT_CONTENT_OPTION) {
             self.omits_content = true;
         } else {
             return Ok(false);

@@ -9,8 +9,8 @@ use super::{Partial, Plan, Request};
 use crate::pipeline::{Meter, Row};
 use crate::{Budget, Error, Result};
 
-/// The internal option for the first round. A shard of release 0.4.0 rejects it by name.
-pub const WITHOUT_CONTENT_OPTION: &str = "_WITHOUTCONTENT";
+/// The internal option for the first round.
+pub(super) const WITHOUT_CONTENT_OPTION: &str = "_WITHOUTCONTENT";
 /// Fewer documents than this are cheaper to load than a second round.
 const OFFSET_MIN: usize = 32;
 /// An attempt fails if a document of the page stops matching between the rounds.

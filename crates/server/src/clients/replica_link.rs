@@ -45,8 +45,8 @@ pub struct ReplicaLink {
     pub supports_psync2: bool,
     /// The replica understands pycluster's own replication records.
     pub supports_records: bool,
-    /// `capa pycluster-catalog-2`: the replica can store synonyms and the filters of search indexes.
-    pub supports_extended_catalog: bool,
+    /// `capa pycluster-catalog-2`: the replica is a pycluster node.
+    pub is_pycluster: bool,
     /// The replica has announced its version. Valkey 8 and later announce a version, but Redis does not.
     pub is_valkey: bool,
     /// The replica sent PSYNC rather than SYNC, so it receives the replication id and acknowledges offsets.
@@ -89,7 +89,7 @@ impl Default for ReplicaLink {
             supports_eof_marker: false,
             supports_psync2: false,
             supports_records: false,
-            supports_extended_catalog: false,
+            is_pycluster: false,
             is_valkey: false,
             uses_psync: true,
             snapshot_only: false,
@@ -118,9 +118,9 @@ impl ReplicaLink {
     }
 
     /// Returns whether the receiver may keep the snapshot as a file, as tools and Redis replicas do. A
-    /// pycluster replica only loads it, and is recognised by announcing the extended catalog.
+    /// pycluster replica only loads it.
     pub(crate) fn may_keep_snapshot(&self) -> bool {
-        self.snapshot_only || !self.supports_extended_catalog
+        self.snapshot_only || !self.is_pycluster
     }
 
     /// Returns whether the replica's pending output is a snapshot.

@@ -39,11 +39,6 @@ pub fn update_unsent_bytes(link: &mut ReplicaLink, log: &Log) {
 }
 
 impl Replication {
-    /// Schedules the plain port's settings to be sent at the end of this iteration, if they are due.
-    pub fn schedule_port_settings(&mut self) {
-        self.acknowledgement_wanted |= self.port_settings.is_unsent();
-    }
-
     /// Iterates over the replicas and their links, except a replica whose command is currently running.
     pub fn replicas<'c>(&self, clients: &'c Clients) -> impl Iterator<Item = (&'c Client, &'c ReplicaLink)> {
         let found = self.replicas.iter().filter_map(|key| clients.get(*key));

@@ -81,8 +81,6 @@ pub struct Replication {
     pub full_syncs: u64,
     pub partial_syncs: u64,
     pub partial_syncs_refused: u64,
-    /// Settings that clients have changed through the plain port.
-    pub port_settings: super::PortSettings,
     events: Vec<ReplicationEvent>,
 }
 
@@ -124,7 +122,6 @@ impl Replication {
             full_syncs: 0,
             partial_syncs: 0,
             partial_syncs_refused: 0,
-            port_settings: super::PortSettings::default(),
             events: Vec::new(),
         }
     }

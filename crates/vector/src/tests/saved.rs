@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use pycluster_testing::tier::case_count;
+
 use super::recall::{DIMENSIONS, Source, recall};
 use super::*;
 use crate::InvalidGraph;
@@ -107,7 +109,7 @@ fn changes_during_a_save_do_not_reach_it() {
 
 #[test]
 fn index_can_change_and_be_saved_in_every_phase_of_a_restore() {
-    for seed in 0..40 {
+    for seed in 0..u64::from(case_count(40)) {
         let mut random = Random::new(seed);
         let (params, mut model) = small(&mut random, 600);
         let mut index = matched(params, &save(&mut filled(params, &model)), &model);
@@ -186,7 +188,7 @@ fn arbitrary_damage_keeps_the_invariants_of_the_graph() {
     let (params, mut model) = small(&mut random, 200);
     let chunk = save(&mut filled(params, &model)).concat();
     model.retain(|label, _| label % 10 != 0);
-    for _ in 0..500 {
+    for _ in 0..case_count(500) {
         let mut damaged = chunk.clone();
         for _ in 0..=random.below(4) {
             damaged[random.below(chunk.len())] ^= 1 << random.below(8);

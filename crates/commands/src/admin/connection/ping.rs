@@ -5,7 +5,6 @@ use pycluster_resp::Protocol;
 use pycluster_server::clients::SessionFlags;
 
 use super::{BASE_FLAGS, row};
-use crate::admin::server::port_settings;
 use crate::call::{Call, CommandResult};
 use crate::memcached::apply_metadata_record;
 use crate::{Command, once};
@@ -21,10 +20,6 @@ fn ping(call: &mut Call<'_>) -> CommandResult {
             call.reply.bulk(call.args.get(1));
         }
         1 => call.reply.simple("PONG"),
-        2 if call.session.flags.contains(SessionFlags::PRIMARY) && !call.session.is_script => {
-            port_settings::apply(call);
-            call.reply.bulk(call.args.get(1));
-        }
         2 => call.reply.bulk(call.args.get(1)),
         _ => return Err(CommandError::wrong_arity(call.spec.name)),
     }

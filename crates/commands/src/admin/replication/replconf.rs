@@ -30,7 +30,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             b"capa" if value.eq_ignore_ascii_case(EXTENDED_COMMANDS_CAPABILITY) => {
                 replica_link(call).supports_records = true
             }
-            b"capa" if value == b"pycluster-catalog-2" => replica_link(call).supports_extended_catalog = true,
+            b"capa" if value == b"pycluster-catalog-2" => replica_link(call).is_pycluster = true,
             b"pycluster-run" => {
                 let link = replica_link(call);
                 (link.run_id, link.supports_records) = (value.to_vec(), true);
@@ -116,8 +116,7 @@ fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     link.fsynced = link.fsynced.max(synced.unwrap_or(0).min(end));
     link.is_indexing = is_indexing;
     link.last_seen_us = call.now.monotonic_us;
-    let is_first = link.acknowledged_us.replace(call.server.replication.progress.now_us()).is_none();
-    let is_new_member = is_first && !link.run_id.is_empty();
+    link.acknowledged_us = Some(call.server.replication.progress.now_us());
     if link.state == ReplicaState::Loading {
         link.state = ReplicaState::Online;
         if let Some(server) = link.listening_address(&call.session.address) {
@@ -126,10 +125,6 @@ fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     }
     call.server.replication.acks_changed = true;
     call.server.replication.mark_up_to_date(call.session);
-    if is_new_member {
-        call.server.replication.port_settings.schedule_resend();
-        call.server.replication.schedule_port_settings();
-    }
     Ok(())
 }
 

@@ -9,7 +9,6 @@ use pycluster_server::limits::compression;
 use pycluster_system::descriptors::Budget;
 use pycluster_system::log_lines;
 
-use super::port_settings;
 use crate::Command;
 use crate::admin::control::{commit_port_change, forward_to_python, is_port_client};
 use crate::call::{Call, CommandResult};
@@ -105,8 +104,7 @@ pub(crate) fn change_for_client(
     if is_port_client(call) && set_at_port(call, &pairs, false)? {
         return Ok(false);
     }
-    apply_settings(call, pairs.clone())?;
-    port_settings::remove_replaced(call, &pairs);
+    apply_settings(call, pairs)?;
     Ok(true)
 }
 
@@ -138,7 +136,7 @@ fn to_command_error(error: ConfigError) -> CommandError {
 }
 
 /// Changes settings and applies them, all or nothing.
-pub(super) fn apply_settings(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
+fn apply_settings(call: &mut Call<'_>, pairs: Vec<(&[u8], &[u8])>) -> CommandResult {
     let before = call.server.config.clone();
     call.server.change_settings(pairs).map_err(to_command_error)?;
     if let Err(error) = check_descriptor_limit(call, call.server.config.maxclients, before.maxclients) {

@@ -15,7 +15,6 @@ mod latency;
 mod lolwut;
 mod memory;
 mod monitor;
-pub(crate) mod port_settings;
 mod save;
 mod time;
 

@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::parse_i64;
-use pycluster_search::{
-    Budget, Catalog, IndexStats, Output, Partial, Protocol, Reply, Request, WITHOUT_CONTENT_OPTION,
-    info_reply,
-};
+use pycluster_search::{Budget, Catalog, IndexStats, Output, Partial, Protocol, Reply, Request, info_reply};
 use pycluster_store::once::session_id;
 use pycluster_store::search::MERGE_CATALOG_COMMAND;
 use pycluster_system::clock::seeded_rng;
 
 use super::connection::{Credentials, encode_command};
 use super::shards::{Failure, Shards};
-use super::{JobResult, NOT_UPGRADED_ERROR, OVERLOADED_ERROR, UPGRADED_KEY};
+use super::{JobResult, OVERLOADED_ERROR};
+
+/// The key of FT._SHARDCHANGE, which is in slot 0. Release 0.6.0 refuses some changes under any other key.
+const CHANGE_KEY: &[u8] = b"{3560}upgraded";
 
 /// A client's command, with everything that a background thread needs to run it.
 pub struct Job {
@@ -109,19 +109,10 @@ impl Job {
     }
 
     fn collect_partials(&self, shards: &mut Shards<'_>, request: &Request) -> Result<Vec<Partial>, Failure> {
-        let mut run = |options: &[Vec<u8>]| -> Result<Vec<Partial>, Failure> {
+        request.collect(&mut Budget::unlimited(), |options| {
             let payloads = self.run_on_all(shards, b"FT._SHARDREAD", options)?;
             Ok(payloads.into_iter().map(|bytes| Partial::decode(&bytes)).collect::<Result<_, _>>()?)
-        };
-        match request.collect(&mut Budget::unlimited(), &mut run) {
-            // A shard of release 0.4.0 loads all documents up to the end of the page.
-            Err(Failure::Final(error))
-                if String::from_utf8_lossy(error.as_bytes()).contains(WITHOUT_CONTENT_OPTION) =>
-            {
-                run(&[])
-            }
-            result => result,
-        }
+        })
     }
 
     /// Runs the client's command and further `options` on all primaries, wrapped in an internal command. Returns
@@ -183,12 +174,7 @@ impl Job {
             }
             args = &args[..2];
         }
-        let mut key: &[u8] = b"";
-        if Catalog::is_extended_change(&args.iter().map(Vec::as_slice).collect::<Vec<_>>()) {
-            check_upgraded(shards)?;
-            key = UPGRADED_KEY;
-        }
-        let catalog = self.apply_change(shards, session, key, args).map_err(|failure| match failure {
+        let catalog = self.apply_change(shards, session, args).map_err(|failure| match failure {
             Failure::Transient(_) => unconfirmed(failure),
             Failure::Final(_) => failure,
         })?;
@@ -200,14 +186,13 @@ impl Job {
         &self,
         shards: &mut Shards<'_>,
         mut session: [u8; 16],
-        key: &[u8],
         args: &[Vec<u8>],
     ) -> Result<Catalog, Failure> {
         shards.retry(|shards| {
-            // The key is in slot 0. The catalog is read in the same attempt, so that the change can be
+            // The catalog is read in the same attempt, so that the change can be
             // distributed even if a failover loses it afterwards.
             let mut request =
-                self.wrap(&[b"ONCE", &session, b"0", b"0", b"FT._SHARDCHANGE", key], args.iter());
+                self.wrap(&[b"ONCE", &session, b"0", b"0", b"FT._SHARDCHANGE", CHANGE_KEY], args.iter());
             request.extend(encode_command(&[b"FT._CATALOG"]));
             let mut last = Vec::new();
             for response in shards.exchange(&[0], &request, 2)? {
@@ -231,18 +216,6 @@ impl Job {
         let version: &[u8] = if self.protocol == Protocol::Resp3 { b"3" } else { b"2" };
         let args: Vec<&[u8]> = args.map(Vec::as_slice).collect();
         encode_command(&[wrapper, &[version, &self.user_rules], &args].concat())
-    }
-}
-
-/// Fails unless all primaries and their connected replicas can store an extended catalog. One that cannot would
-/// never reach the digest of the others, and every search would fail.
-fn check_upgraded(shards: &mut Shards<'_>) -> Result<(), Failure> {
-    // Release 0.4.0 rejects the last argument.
-    let request = encode_command(&[b"FT._SHARDREAD", b"2", b"", b"FT._CATALOG", b"EXTENDED"]);
-    match shards.retry(|shards| shards.ask_all(&request)) {
-        Ok(replies) if replies.iter().all(|reply| reply.result.is_ok()) => Ok(()),
-        Err(failure @ Failure::Transient(_)) => Err(failure),
-        _ => Err(NOT_UPGRADED_ERROR.into()),
     }
 }
 

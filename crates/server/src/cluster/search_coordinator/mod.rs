@@ -41,13 +41,6 @@ const THREAD_SPAWN_ERROR: CommandError =
 const PANIC_ERROR: CommandError =
     CommandError::from_static("ERR Internal error while merging the shards' results; see the node's log");
 
-/// The reply to an [extended change](pycluster_search::Catalog::is_extended_change) during an upgrade.
-pub const NOT_UPGRADED_ERROR: CommandError = CommandError::from_static(
-    "ERR Synonyms, FILTER and INDEXALL need version 0.5.0 on all primaries and replicas: finish the upgrade first",
-);
-/// The key of FT._SHARDCHANGE once the coordinator has checked that all nodes are upgraded. It is in slot 0.
-pub const UPGRADED_KEY: &[u8] = b"{3560}upgraded";
-
 pub type JobResult = Result<Outcome, CommandError>;
 
 /// The data thread's handle to the background threads.

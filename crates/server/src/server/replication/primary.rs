@@ -56,9 +56,6 @@ impl Server {
 
     #[inline(never)]
     fn notify_replicas(&mut self) {
-        if self.replication.port_settings.is_unsent() {
-            self.send_port_settings();
-        }
         if std::mem::take(&mut self.replication.acknowledgement_wanted)
             && !self.replication.replicas.is_empty()
         {
@@ -114,14 +111,6 @@ impl Server {
     /// Returns whether this node is passing its role to another process, which reads no more of the stream.
     pub fn is_handing_over(&self) -> bool {
         self.replication.is_stream_ended || self.waiting.pauses.writes.contains(WritePause::SWITCHOVER)
-    }
-
-    #[cold]
-    fn send_port_settings(&mut self) {
-        if !self.replication.replicas.is_empty() && self.may_append_to_stream() {
-            let message = self.replication.port_settings.take_message();
-            self.send_to_replicas(&[b"PING", message.as_bytes()]);
-        }
     }
 
     /// Runs once per second: sends heartbeats, disconnects timed-out replicas and expires the backlog.
