@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pycluster_testing::tier::case_count;
+use pycluster_testing::case_count;
 
 use super::recall::{DIMENSIONS, Source, recall};
 use super::*;
