@@ -8,9 +8,10 @@ import sys
 import click
 import pytest
 
-from pycluster.cli.commands.up import OPTION_GROUPS, up
+from pycluster.cli.commands.up import up
 from pycluster.cli.help_format import GroupedOptionsCommand, summary_of
 from pycluster.cli.main import COMMAND_GROUPS, COMMANDS, cli
+from pycluster.cli.options.up_command import OPTION_GROUPS
 
 SUMMARY_LENGTH_MAX = 65
 
