@@ -10,10 +10,24 @@ import tomllib
 from pathlib import Path
 
 from setuptools import find_packages, setup
+from setuptools.command.build_py import build_py
 from setuptools_rust import Binding, RustExtension
 
 FOLDERS = tomllib.loads(Path("pyproject.toml").read_text())["tool"]["setuptools"]["package-dir"]
 COMPILING = {"bdist_wheel", "build", "build_ext", "build_rust", "develop", "editable_wheel", "install"}
+# The modules of `pycluster bench`. The rest of bench/ is the comparative benchmarks, which need a checkout.
+BENCH_FILES = {Path("bench", f"{name}.py") for name in ("__init__", "affinity", "load", "load_report")}
+
+
+class BuildWithoutBenchmarks(build_py):
+    """Omits the comparative benchmarks. An editable installation maps whole folders, so it still has them."""
+
+    def find_package_modules(self, package: str, package_dir: str) -> list[tuple[str, str, str]]:
+        return [
+            (package, module, file)
+            for _, module, file in super().find_package_modules(package, package_dir)
+            if Path(file) in BENCH_FILES or not Path(file).is_relative_to("bench")
+        ]
 
 
 def missing() -> str:
@@ -52,6 +66,7 @@ if not os.environ.get("PYCLUSTER_SKIP_LOADGEN"):
     MODULES["pycluster.bench._loadgen"] = "crates/loadgen"
 
 setup(
+    cmdclass={"build_py": BuildWithoutBenchmarks},
     rust_extensions=[
         *(
             RustExtension(

@@ -5,10 +5,11 @@ import random
 import time
 from collections.abc import Iterator
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.errors import BenchError
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.runners.setup import choose_cores
-from pycluster.bench.servers import pinned_to_core, running_server, server_kind, wait_for
+from pycluster.bench.servers import running_server, server_kind, wait_for
 from pycluster.bench.wire import Connection, encode, execute
 
 PIPELINE_SIZE = 1_000

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import attrs
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.errors import BenchError
 from pycluster.bench.processes import cpu_ns
 from pycluster.bench.runners.setup import choose_cores
-from pycluster.bench.servers import pinned_to_core, running_server, server_kind
+from pycluster.bench.servers import running_server, server_kind
 from pycluster.bench.wire import Connection, encode
 
 DIMENSIONS = 384

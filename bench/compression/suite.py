@@ -6,6 +6,7 @@ from functools import partial
 
 import attrs
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.compression import hit_rates, pauses
 from pycluster.bench.compression.cpu import GET, SET_EXISTING, SET_NEW, CpuLoad
 from pycluster.bench.compression.datasets import CITIES, DATASETS, RANDOM, ZIP_CODES, Dataset
@@ -16,7 +17,6 @@ from pycluster.bench.definitions.kinds.metrics import Metric, absolute
 from pycluster.bench.hitrate.traces import fixed_traces
 from pycluster.bench.results import Comparison, RowResult, build_row_result
 from pycluster.bench.runners.setup import Cores, Measurements
-from pycluster.bench.servers import pinned_to_core
 
 _JSON = (CITIES, ZIP_CODES)
 _OPERATIONS = (GET, SET_NEW, SET_EXISTING)

@@ -4,6 +4,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.definitions.kinds.durability import Backup
 from pycluster.bench.errors import BenchError
 from pycluster.bench.fill import fill_dataset
@@ -13,7 +14,6 @@ from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import (
     WAIT_TIMEOUT_S,
     Server,
-    pinned_to_core,
     send_inline,
     stop,
     temporary_directory,

@@ -4,11 +4,11 @@ import contextlib
 from collections.abc import Iterator
 from functools import partial
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.definitions.kinds.loads import FullCache
 from pycluster.bench.fill import FILL_CONNECTIONS, FILL_PIPELINE
 from pycluster.bench.runners.laps import Lap, alternate, connect_load
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import pinned_to_core
 
 # Large enough that a random key almost never repeats, so every key is new.
 KEY_RANGE = 1_000_000_000

@@ -8,6 +8,7 @@ from typing import TypeAlias
 
 import attrs
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.definitions.kinds.base import Benchmark, PyclusterBenchmark
 from pycluster.bench.definitions.kinds.django import ApplicationLoad
 from pycluster.bench.definitions.kinds.loads import ClosedLoop, MemcachedLoad, SteadyLoad
@@ -22,7 +23,7 @@ from pycluster.bench.runners.laps import Lap, alternate, run_laps
 from pycluster.bench.runners.loads import floor_laps, steady_laps
 from pycluster.bench.runners.measure import LAP_RUNNERS, PINNED_RUNNERS, UNPINNED_LAPS, UNPINNED_RUNNERS
 from pycluster.bench.runners.setup import Cores, Measurements, Setup
-from pycluster.bench.servers import FLOOR, Server, ServerKind, pinned_to_core, temporary_directory
+from pycluster.bench.servers import FLOOR, Server, ServerKind, temporary_directory
 from pycluster.bench.tls_port import TlsPort
 
 BATCH_ROWS_MAX = 6

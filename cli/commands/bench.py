@@ -11,9 +11,9 @@ from urllib.parse import unquote
 import attrs
 import click
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.load import LoadSettings
 from pycluster.bench.load_report import to_tables
-from pycluster.bench.servers import pinned_to_core
 from pycluster.cli.options.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.terminal import Terminal

@@ -64,7 +64,7 @@ def _latest_python() -> tuple[str, str]:
 
 
 def _smoke_test_cluster(*program: str | Path, cwd: Path, **variables: str) -> None:
-    """Start and stop a cluster twice, and check that a value survives the restart."""
+    """Start and stop a cluster twice, and check that a value survives the restart and that `bench` runs."""
     port = find_free_port_range(1)
     options = ("--detach", "--nodes", "1", "--replicas", "0", "--port", str(port), "--appendonly", "yes")
     with redis.Redis(port=port, decode_responses=True) as client:
@@ -73,6 +73,9 @@ def _smoke_test_cluster(*program: str | Path, cwd: Path, **variables: str) -> No
                 _run(*program, "up", *options, cwd=cwd, **variables)
                 assert client.get("key") == (None if run == 0 else "value")
                 assert client.set("key", "value")
+                if run == 1:
+                    load = ("--ops", "10", "--keys", "10", "--warm-up", "0")
+                    _run(*program, "bench", f"127.0.0.1:{port}", *load, cwd=cwd, **variables)
             finally:
                 _run(*program, "down", cwd=cwd, **variables)
 
@@ -134,6 +137,7 @@ def test_wheel_contains_only_the_packages(wheel: Path) -> None:
         "pycluster/supervisor/metrics/console/page.html",
     }
     assert {"pycluster/__main__.py", "pycluster/py.typed", *others} < set(names)
+    assert "pycluster/bench/compare.py" not in names
     suffixes = {Path(name).suffix for name in names if "dist-info" not in name and name not in others}
     assert suffixes == {".py", ".pyi", ".typed"}
 

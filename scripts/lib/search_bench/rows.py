@@ -4,9 +4,10 @@ import statistics
 from collections.abc import Callable, Sequence, Set
 from pathlib import Path
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.setup import choose_cores
-from pycluster.bench.servers import pinned_to_core, temporary_directory
+from pycluster.bench.servers import temporary_directory
 from pycluster.bench.wire import encode
 from search_bench import corpus
 from search_bench.corpus import COMMON_WORD, Document

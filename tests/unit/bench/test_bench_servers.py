@@ -2,9 +2,10 @@ import os
 
 import pytest
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.lifecycle import running_cluster
-from pycluster.bench.servers import ServerKind, info, pinned_to_core, running_server, send_inline, server_kind
+from pycluster.bench.servers import ServerKind, info, running_server, send_inline, server_kind
 
 
 def test_cpu_affinity_is_restored_after_pinned_block() -> None:
