@@ -1,5 +1,6 @@
 """Formats `--help` pages whose commands or options are listed in titled groups."""
 
+import inspect
 import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -35,11 +36,51 @@ def write_groups(
 
 
 class GroupedOptionsCommand(click.Command):
-    """A command whose help lists its options in `option_groups`, which names them like `--port`."""
+    """A command whose help lists its options in `option_groups`, which names them like `--port`.
 
-    def __init__(self, *args: Any, option_groups: Groups | None = None, **kwargs: Any) -> None:
+    If there are `common_options`, `--help` lists only those rows, and `--help-all` prints the complete page.
+    """
+
+    def __init__(
+        self,
+        *args: Any,
+        option_groups: Groups | None = None,
+        common_options: Sequence[tuple[str, str]] = (),
+        **kwargs: Any,
+    ) -> None:
         super().__init__(*args, **kwargs)
         self.option_groups = option_groups or {}
+        self.common_options = common_options
+        if common_options:
+            self.params.append(
+                click.Option(
+                    ["--help-all"],
+                    is_flag=True,
+                    is_eager=True,
+                    expose_value=False,
+                    callback=self._print_full_help,
+                    help="Show all options and exit.",
+                )
+            )
+
+    def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the page of `--help`."""
+        if not self.common_options:
+            super().format_help(ctx, formatter)
+            return
+        self.format_usage(ctx, formatter)
+        formatter.write(f"\n  {summary_of(self)}\n")
+        with formatter.section("Common options"):
+            formatter.write_dl(self.common_options)
+        _description, _marker, examples = inspect.cleandoc(self.help or "").partition("\b")
+        formatter.write(examples)
+
+    def _print_full_help(self, ctx: click.Context, _option: click.Parameter, is_given: bool) -> None:
+        if is_given and not ctx.resilient_parsing:
+            formatter = ctx.make_formatter()
+            super().format_help(ctx, formatter)
+            click.echo(formatter.getvalue(), nl=False)
+            ctx.exit()
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the option sections of the help page."""

@@ -43,6 +43,7 @@ from pycluster.supervisor.changes.checks.machine import (
 )
 from pycluster.supervisor.changes.checks.ports import console_url
 from pycluster.supervisor.changes.claim import DirectoryClaim, claim_directory
+from pycluster.supervisor.changes.options.auto_nodes import auto_nodes_notes, unused_cores_notes
 from pycluster.supervisor.changes.options.backup_options import BackupOptions
 from pycluster.supervisor.changes.options.placement_options import PlacementOptions
 from pycluster.supervisor.changes.options.proxy_ports import cache_database_warnings
@@ -146,6 +147,11 @@ def up(
             *exposure_warnings(directory, config),
             *up_options.replicas_warnings(directory),
         ]
+        origin = claimed.origin if claimed else None
+        if up_options.has_auto_nodes:
+            notes += auto_nodes_notes(directory, config, is_new=origin in ("created", "joined"))
+        elif up_options.nodes is None and origin == "created":
+            notes += unused_cores_notes(config)
         if claimed is not None or settings.keys() & {"consistency", "ack-replicas"}:
             notes += ack_replicas_warnings(config, min_replica_count(directory, config))
         if settings.get("requirepass"):

@@ -49,3 +49,13 @@ def _duration_us(
         return parse_duration_us(str(value))
     except ValueError as exc:
         kind.fail(str(exc), param, ctx)
+
+
+class CountOrAuto(click.IntRange):
+    """An integer in a range, or `auto`."""
+
+    name = "number or auto"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        """Return the integer, or `auto` unchanged."""
+        return value if value == "auto" else super().convert(value, param, ctx)

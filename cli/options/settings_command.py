@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 # The command's own options that take multiple values, as settings do.
 MULTI_VALUE_OPTIONS = frozenset({"bind"})
+HELP_OPTIONS = frozenset({"h", "help", "help-all"})
 
 USED_CONFIG_FILE_KEY = "pycluster.has_files"
 """Key in the click context's `meta` that is set if options were read from a config file."""
@@ -52,8 +53,8 @@ class SettingsCommand(GroupedOptionsCommand):
         settings: list[str] = []
         for option in _merge_config_files(split_options(args, flags=flags), own, ctx):
             name, values = option.name, option.values
-            if name in ("help", "h"):
-                own_args = ["--help"]
+            if name in HELP_OPTIONS:
+                own_args = [f"--{name}" if name == "help-all" and name in own else "--help"]
                 break
             if name == STRAY_ARGS_NAME:
                 raise unexpected_argument_error(values[0], names)
@@ -105,7 +106,7 @@ def _merge_config_files(
     options.
     """
     files = [option for option in given if option.name == "config"] if "config" in own else []
-    if not files or any(option.name in ("help", "h") for option in given):
+    if not files or any(option.name in HELP_OPTIONS for option in given):
         return [*given]
     # Imported lazily, as few invocations use config files.
     from pycluster.cli.options.config_file import read_config_file

@@ -7,6 +7,7 @@ import click
 
 from pycluster.cli.options.common import YES_NO, host_options, tls_options
 from pycluster.cli.options.follow import FOLLOW_OPTIONS, follow_options
+from pycluster.cli.options.quantities import CountOrAuto
 from pycluster.cli.options.settings_command import SettingsCommand
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.node.proxy.spec import DERIVED_WORKERS_MAX, WORKERS_MAX
@@ -19,10 +20,27 @@ from pycluster.supervisor.changes.options.up_options import (
     REPLICAS_DEFAULT,
 )
 from pycluster.supervisor.confirmation import yes_option
+from pycluster.supervisor.hints import BIND_DEFAULT, DIRECTORY_DEFAULT
 
-# The sections of `pycluster up --help`.
+# The rows of `pycluster up --help`, which must fit on a screen of 80 by 24 characters.
+COMMON_OPTIONS = (
+    ("--nodes N|auto", f"Number of nodes, or one per core.  [default: {NODES_DEFAULT}]"),
+    ("--replicas N", f"Replicas per primary.  [default: {REPLICAS_DEFAULT}]"),
+    ("--cache SIZE|PERCENT%", "Run as a cache with this total memory."),
+    ("--redis-port PORT", "Drop-in for one Redis server, as for job queues."),
+    ("--cache-port PORT", "All shards, for clients without cluster support."),
+    ("--port PORT", f"Port of the first node.  [default: {PORT_DEFAULT}]"),
+    ("--bind ADDRESS...", f"Addresses to listen on.  [default: {BIND_DEFAULT}]"),
+    ("--requirepass-file FILE", "Require the password in this file."),
+    ("--tls", "Enable TLS with generated certificates."),
+    ("--dir DIRECTORY", f"Cluster directory.  [default: ./{DIRECTORY_DEFAULT}]"),
+    ("-d, --detach", "Run in the background."),
+    ("--help-all", "Show all options, such as for several hosts."),
+)
+
+# The sections of `pycluster up --help-all`.
 OPTION_GROUPS = {
-    "General": ("--dir", "--detach", "--config", "--yes", "--help"),
+    "General": ("--dir", "--detach", "--config", "--yes", "--help", "--help-all"),
     "Topology": ("--nodes", "--replicas", "--placement"),
     "Network": ("--bind", "--port", "--redis-port", "--cache-port", "--memcached-port", "--proxy-workers"),
     "Memory": ("--cache", "--maxmemory", "--maxmemory-policy"),
@@ -47,10 +65,11 @@ OPTION_GROUPS = {
 _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
     click.option(
         "--nodes",
-        metavar="N",
-        type=click.IntRange(1, NODE_COUNT_MAX),
-        help="Number of sharded nodes, including replicas. Each Redis port, and each memcached port with "
-        f"its own cache, adds its own nodes.  [default: {NODES_DEFAULT}]",
+        metavar="N|auto",
+        type=CountOrAuto(1, NODE_COUNT_MAX),
+        help="Number of sharded nodes, including replicas. Each Redis port, and each memcached port with its "
+        "own cache, adds its own nodes. With auto, a new host runs one node per usable core, as far as its "
+        f"memory allows.  [default: {NODES_DEFAULT}]",
     ),
     click.option(
         "--replicas",
@@ -208,4 +227,6 @@ def up_command(callback: Callable[..., None]) -> click.Command:
     """Return the `up` command, which passes the values of its options to `callback`."""
     for declare in reversed(_PARAMETERS):
         callback = declare(callback)
-    return click.command(cls=SettingsCommand, option_groups=OPTION_GROUPS)(callback)
+    return click.command(cls=SettingsCommand, option_groups=OPTION_GROUPS, common_options=COMMON_OPTIONS)(
+        callback
+    )

@@ -19,7 +19,6 @@ from pycluster.supervisor.configuration.settings import normalize_units
 from pycluster.supervisor.configuration.tls_settings import with_absolute_paths
 
 _UNPARSED_OPTIONS = (
-    "nodes",
     "replicas",
     "port",
     "bind",
@@ -49,7 +48,12 @@ def to_up_options(values: dict[str, Any], settings: dict[str, str]) -> UpOptions
     Raises `InputError`.
     """
     placement, console, cache = (values.pop(name) for name in ("placement", "console_port", "cache"))
-    options = UpOptions(**{name: values.pop(name) for name in _UNPARSED_OPTIONS})
+    nodes = values.pop("nodes")
+    options = UpOptions(
+        nodes=None if nodes == "auto" else nodes,
+        has_auto_nodes=nodes == "auto",
+        **{name: values.pop(name) for name in _UNPARSED_OPTIONS},
+    )
     options = attrs.evolve(
         _with_ports(options, values),
         placement=PlacementOptions(placement, options.replicas) if placement else PlacementOptions(),

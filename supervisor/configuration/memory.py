@@ -94,10 +94,15 @@ def cache_bytes(cache: str, pid: int | None = None) -> int:
     return int(total_memory_bytes(pid) * percent / 100)
 
 
+def shrinks_to_safe_size(cache: str) -> bool:
+    """True if a `--cache` value is a percentage of up to 80."""
+    return cache.endswith("%") and float(cache[:-1]) <= BUDGET_PERCENT_MAX
+
+
 def safe_cache_bytes(cache: str, nodes_count: int, pid: int | None = None) -> int:
     """Like `cache_bytes`, but a percentage of up to 80 yields at most `recommended_budget_bytes`."""
     size = cache_bytes(cache, pid)
-    if not cache.endswith("%") or float(cache[:-1]) > BUDGET_PERCENT_MAX:
+    if not shrinks_to_safe_size(cache):
         return size
     return min(size, recommended_budget_bytes(total_memory_bytes(pid), nodes_count))
 

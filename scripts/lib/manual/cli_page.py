@@ -14,8 +14,9 @@ from pycluster.cli.main import COMMAND_GROUPS, cli
 
 INTRODUCTION: Final = """\
 Run commands as `pycluster COMMAND`, or as `scripts/pycluster COMMAND` in a checkout.
-`pycluster COMMAND --help` prints the same text as this page. A `NODE` argument is a node's port, its ID, or
-at least the first 8 digits of its ID. See also [exit status and signals](processes.md), and
+`pycluster COMMAND --help` and `pycluster up --help-all` print the same text as this page.
+A `NODE` argument is a node's port, its ID, or at least the first 8 digits of its ID.
+See also [exit status and signals](processes.md), and
 [sizes and durations](configuration.md#sizes-and-durations)."""
 
 # The handwritten pages that explain each command. Paths are relative to the generated page.

@@ -13,6 +13,7 @@ from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.changes.checks.machine import check_socket_group
 from pycluster.supervisor.changes.checks.ports import check_port_range, with_http_ports
 from pycluster.supervisor.changes.joining import JoiningHost
+from pycluster.supervisor.changes.options.auto_nodes import auto_node_count
 from pycluster.supervisor.changes.options.host_options import HostOptions, check_bus_port_conflict
 from pycluster.supervisor.changes.options.placement_options import (
     PlacementOptions,
@@ -71,12 +72,14 @@ class UpOptions:
         proxy_workers: The proxy's threads per port; 0 for the default.
         port_settings: Setting overrides for the nodes of each plain port.
         cache: The memory budget that the nodes share.
+        has_auto_nodes: Whether `--nodes` is `auto`, which affects only a new host. `nodes` is then None.
         has_slots: Whether a new cluster starts with all slots assigned.
         makes_certificates: Whether hosts generate their own TLS certificates.
         tls_names: Additional names for the generated certificates.
     """
 
     nodes: int | None = None
+    has_auto_nodes: bool = False
     replicas: int | None = None
     placement: PlacementOptions = attrs.field(factory=PlacementOptions)
     port: int | None = None
@@ -118,6 +121,9 @@ class UpOptions:
         """
         nodes = NODES_DEFAULT if self.nodes is None else self.nodes
         replicas = REPLICAS_DEFAULT if self.replicas is None else self.replicas
+        if self.has_auto_nodes:
+            one_shard = self._with_nodes(1 + replicas).new_config()
+            nodes = auto_node_count(one_shard).count
         port = PORT_DEFAULT if self.port is None else self.port
         check_port_range(port, nodes)
         self._check_settings()
@@ -149,6 +155,9 @@ class UpOptions:
         check_maxmemory_share(config)
         return with_http_ports(config, self.metrics_port, self.console)
 
+    def _with_nodes(self, count: int) -> "UpOptions":
+        return attrs.evolve(self, nodes=count, has_auto_nodes=False)
+
     def contact_cluster(self) -> JoiningHost | None:
         """Contact the cluster given by `--join`, if any. Raises `InputError`."""
         port = PORT_DEFAULT if self.port is None else self.port
@@ -172,6 +181,10 @@ class UpOptions:
                 f"--redis-port {unknown[0]}: the cluster has no such port. A joining host inherits the "
                 "cluster's ports; add a new port after joining"
             )
+        if self.has_auto_nodes and (cluster_map := joiner.cluster.cluster_map).placement.is_auto:
+            smallest = self._with_nodes(max(self.hosts.primaries, 1)).config_for_join(joiner)
+            chosen = auto_node_count(smallest.with_cluster_wide_settings(cluster_map.settings), cluster_map)
+            return self._with_nodes(chosen.count).config_for_join(joiner)
         if self.nodes is not None and self.nodes < self.hosts.primaries:
             raise InputError(f"--primaries {self.hosts.primaries} cannot exceed --nodes {self.nodes}")
         self._check_settings()

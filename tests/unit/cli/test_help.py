@@ -7,11 +7,13 @@ import sys
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from pycluster.cli.commands.up import up
 from pycluster.cli.help_format import GroupedOptionsCommand, summary_of
 from pycluster.cli.main import COMMAND_GROUPS, COMMANDS, cli
 from pycluster.cli.options.up_command import OPTION_GROUPS
+from pycluster.supervisor.errors import InputError
 
 SUMMARY_LENGTH_MAX = 65
 
@@ -97,8 +99,29 @@ def test_every_up_option_is_in_exactly_one_group() -> None:
     assert sorted(name for names in OPTION_GROUPS.values() for name in names) == sorted(visible)
 
 
-def test_up_help_lists_options_under_group_titles() -> None:
-    page = _help(up)
+def test_up_help_fits_on_one_screen_and_names_existing_options() -> None:
+    # click leaves two columns of the terminal unused.
+    page = _help(up, 78)
+    assert len(page.splitlines()) < 24
+    assert max(map(len, page.splitlines())) <= 80
+    listed = set(re.findall(r"--[\w-]+", page))
+    assert (
+        {"--nodes", "--help-all"}
+        < listed
+        <= set(re.findall(r"--[\w-]+", CliRunner().invoke(up, ["--help-all"]).output))
+    )
+
+
+def test_options_outside_the_short_help_are_completed_and_suggested() -> None:
+    assert "--metrics-port" not in _help(up)
+    assert [each.value for each in up.shell_complete(click.Context(up), "--metrics-p")] == ["--metrics-port"]
+    with pytest.raises(InputError, match="metrics-port"):
+        up.make_context("up", ["--metric-port", "9121"])
+
+
+@pytest.mark.parametrize("args", [[], ["--config", "missing.conf", "--nodes", "many"]])
+def test_up_help_all_lists_options_under_group_titles(args: list[str]) -> None:
+    page = CliRunner().invoke(up, [*args, "--help-all"]).output
     for title, names in OPTION_GROUPS.items():
         listed = re.findall(r"^  (?:-\w, )?(--[\w-]+)", _section(page, title), re.MULTILINE)
         assert listed == list(names)
