@@ -8,6 +8,7 @@ import attrs
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.configuration.port_records import memcached_records, proxy_records
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.monitoring.connections import control
@@ -119,9 +120,9 @@ class Topology:
         config = self._configs[host_id]
         endpoints = [
             Endpoint(PortKind.PLAIN, Target.for_node(config, config.host, port), port)
-            for port in config.open_plain_ports
+            for port in config.port_numbers("plain")
         ]
-        for each in config.open_memcached_ports:
+        for each in memcached_records(config.open_ports):
             target = Target.for_node(config, config.host, each.port)
             endpoints.append(Endpoint(PortKind.MEMCACHED, target, each.plain_port, each.database))
         return endpoints
@@ -136,5 +137,5 @@ class Topology:
                 each.plain_port,
                 each.database,
             )
-            for each in config.proxy_ports
+            for each in proxy_records(config.open_ports)
         ]

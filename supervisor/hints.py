@@ -11,7 +11,7 @@ from pycluster.supervisor.configuration.settings import SAVE_POINTS_DEFAULT
 if TYPE_CHECKING:
     from pycluster.node.proxy.spec import ProxyPort
     from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-    from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
+    from pycluster.supervisor.configuration.port_records import MemcachedPort
 
 DIRECTORY_DEFAULT = "pycluster-data"
 

@@ -84,7 +84,7 @@ def endpoints_by_port(path: Path) -> dict[int, Endpoint]:
 def shards_target_warning(path: Path) -> str:
     """Return the warning for data that goes to the shards of a cluster; empty if it has no Redis port."""
     _directory, config = open_cluster(path)
-    options = " or ".join(f"--redis-port {port}" for port in config.redis_ports)
+    options = " or ".join(f"--redis-port {port}" for port in config.port_numbers("redis"))
     return options and (
         f"the target is the shards of the cluster in {path}, which may evict keys, and not its Redis port; "
         f"for job queues and other data of a Redis port, use {options}"
@@ -93,7 +93,7 @@ def shards_target_warning(path: Path) -> str:
 
 def shard_address(directory: "ClusterDirectory", config: "ClusterConfig", plain_port: int) -> tuple[str, int]:
     """Return the host and port at which the primary of a shard without slots accepts the cluster secret."""
-    if plain_port in (*config.redis_ports, *config.memcached_only_ports):
+    if plain_port in config.port_numbers("redis", "memcached"):
         # No node serves the Redis protocol at these ports.
         return _primary_address(directory, plain_port)
     if plain_port in config.relayed_ports:

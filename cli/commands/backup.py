@@ -141,7 +141,7 @@ def _cluster_sources(
     port_fields = {
         port: {
             "settings": port_settings_of(config, port),
-            "is_memcached": port in config.memcached_only_ports,
+            "is_memcached": port in config.port_numbers("memcached"),
         }
         for port in config.plain_ports
     }

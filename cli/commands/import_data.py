@@ -157,7 +157,7 @@ def _import_to_plain_port(
     if target is not None:
         raise InputError("--redis-port cannot be used with --to: it refers to the cluster in --dir")
     directory, config = open_cluster(path)
-    plain_ports = [port for port in config.plain_ports if port not in config.memcached_only_ports]
+    plain_ports = config.port_numbers("plain", "redis")
     if plain_port not in plain_ports:
         ports = ", ".join(map(str, plain_ports)) or "none"
         raise InputError(f"the cluster has no Redis or plain port {plain_port}; it has {ports}")

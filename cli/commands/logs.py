@@ -76,7 +76,8 @@ def log_files(directory: ClusterDirectory, config: ClusterConfig, name: str | No
     for host_name, file in host_logs:
         if name == host_name:
             return [(name, file)]
-    port_logs = [("proxy", directory.proxy_log)] if config.has_proxy_port(name) else []
+    is_proxied = any(str(each.number) == name for each in config.proxy_ports)
+    port_logs = [("proxy", directory.proxy_log)] if is_proxied else []
     port_logs += [(plan.name, directory.node_log(plan)) for plan in config.nodes_of_port(name)]
     if port_logs:
         return port_logs

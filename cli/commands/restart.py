@@ -95,7 +95,7 @@ def _find_nodes(config: ClusterConfig, name: str) -> list[NodePlan]:
     """Return the named node, or this host's nodes of the named port. Raise `InputError` if there is none."""
     if plans := config.nodes_of_port(name):
         return plans
-    if config.has_proxy_port(name):
+    if any(str(each.number) == name for each in config.proxy_ports):
         raise InputError(
             f"port {name} has no nodes of its own on this host; use `restart proxy` or `restart --rolling`"
         )

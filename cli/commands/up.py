@@ -31,6 +31,7 @@ from pycluster.supervisor.changes.change_messages import (
     describe_running_limits,
     print_notes,
 )
+from pycluster.supervisor.changes.checks.databases import cache_database_warnings
 from pycluster.supervisor.changes.checks.exposure import (
     exposure_warnings,
     memcached_auth_notes,
@@ -46,7 +47,6 @@ from pycluster.supervisor.changes.claim import DirectoryClaim, claim_directory
 from pycluster.supervisor.changes.options.auto_nodes import auto_nodes_notes, unused_cores_notes
 from pycluster.supervisor.changes.options.backup_options import BackupOptions
 from pycluster.supervisor.changes.options.placement_options import PlacementOptions
-from pycluster.supervisor.changes.options.proxy_ports import cache_database_warnings
 from pycluster.supervisor.changes.options.start_users import config_file_user_notes
 from pycluster.supervisor.changes.options.up_options import (
     UpOptions,
@@ -156,10 +156,9 @@ def up(
             notes += ack_replicas_warnings(config, min_replica_count(directory, config))
         if settings.get("requirepass"):
             notes += password_warnings(config, settings)
-        has_memcached = any(each.is_memcached for each in up_options.proxy_ports.ports)
-        if up_options.memcached_ports or has_memcached or settings.keys() & {"requirepass", "aclfile", USERS}:
+        if up_options.port_numbers("memcached") or settings.keys() & {"requirepass", "aclfile", USERS}:
             notes += memcached_auth_notes(config)
-        if up_options.cache_ports.opened:
+        if up_options.port_numbers("cache"):
             notes += cache_database_warnings(path, config)
         if USED_CONFIG_FILE_KEY in click.get_current_context().meta:
             notes += config_file_user_notes(path, config, settings)

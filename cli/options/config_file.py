@@ -4,7 +4,7 @@ Each line holds an option or setting name followed by its values. Lines are vali
 an error can name the offending line.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import click
@@ -15,10 +15,9 @@ from pycluster.runtime.redis_conf import ConfigFileError, Directive, parse
 from pycluster.runtime.secret_settings import SecretFileError, is_secret_file_option, read_secret_option
 from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS, SECRET_SETTINGS
 from pycluster.runtime.user_lines import USERS
-from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.configuration.memory import parse_cache_size, parse_plain_ports, split_closed_ports
-from pycluster.supervisor.configuration.proxy_ports import parse_proxy_ports
-from pycluster.supervisor.configuration.redis_cache_ports import parse_cache_ports, parse_redis_ports
+from pycluster.supervisor.configuration.memory import parse_cache_size
+from pycluster.supervisor.configuration.port_syntax import parse_ports
+from pycluster.supervisor.configuration.ports import PORT_KINDS
 from pycluster.supervisor.configuration.settings import EXAMPLE_VALUES, normalize_units
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.wording import did_you_mean_suffix
@@ -33,15 +32,7 @@ UNSUPPORTED_DIRECTIVES = {
     "slaveof": "not allowed, because the cluster manages replication itself",
 }
 """Directives that are not allowed in the file, with the error message for each."""
-_VALIDATORS: Mapping[str, Callable[[str], object]] = {
-    "cache": parse_cache_size,
-    "cache-port": lambda value: parse_cache_ports([value]),
-    "memcached-port": lambda value: parse_memcached_ports([value]),
-    "plain-port": lambda value: parse_plain_ports(split_closed_ports([value])[0]),
-    "proxy-port": lambda value: parse_proxy_ports([value]),
-    "redis-port": lambda value: parse_redis_ports([value]),
-}
-"""Validators for command options that click accepts as arbitrary strings."""
+_PORT_OPTIONS = {f"{kind}-port": kind for kind in PORT_KINDS}
 
 
 def read_config_file(
@@ -126,8 +117,10 @@ def _parse_directive(
                 raise InputError("must be yes or no")
             return [ParsedOption(name)] if value.lower() == "yes" else []
         option.process_value(ctx, [value] if option.multiple else value)
-        if (check := _VALIDATORS.get(name)) is not None:
-            check(value)
+        if name in _PORT_OPTIONS:
+            parse_ports({_PORT_OPTIONS[name]: [value]})
+        elif name == "cache":
+            parse_cache_size(value)
         elif name in facts_by_name():
             _check_setting(name, values, ())
         return [ParsedOption(name, [value])]

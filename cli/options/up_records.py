@@ -11,10 +11,9 @@ from pycluster.supervisor.changes.options.backup_options import BackupOptions
 from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret
 from pycluster.supervisor.changes.options.placement_options import PlacementOptions
 from pycluster.supervisor.changes.options.up_options import UpOptions
-from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.configuration.memory import parse_cache_size, parse_plain_ports, split_closed_ports
-from pycluster.supervisor.configuration.proxy_ports import parse_proxy_ports
-from pycluster.supervisor.configuration.redis_cache_ports import parse_cache_ports, parse_redis_ports
+from pycluster.supervisor.configuration.memory import parse_cache_size
+from pycluster.supervisor.configuration.port_syntax import parse_ports
+from pycluster.supervisor.configuration.ports import PORT_KINDS
 from pycluster.supervisor.configuration.settings import normalize_units
 from pycluster.supervisor.configuration.tls_settings import with_absolute_paths
 
@@ -54,8 +53,11 @@ def to_up_options(values: dict[str, Any], settings: dict[str, str]) -> UpOptions
         has_auto_nodes=nodes == "auto",
         **{name: values.pop(name) for name in _UNPARSED_OPTIONS},
     )
+    ports, port_settings = parse_ports({kind: values.pop(f"{kind}_ports") for kind in PORT_KINDS})
     options = attrs.evolve(
-        _with_ports(options, values),
+        options,
+        ports=ports,
+        port_settings=port_settings,
         placement=PlacementOptions(placement, options.replicas) if placement else PlacementOptions(),
         console=None if console is None else parse_console_port(console),
         cache=None if cache is None else parse_cache_size(cache),
@@ -66,19 +68,3 @@ def to_up_options(values: dict[str, Any], settings: dict[str, str]) -> UpOptions
     )
     settings = with_absolute_paths(normalize_units(settings | settings_from_options(values)))
     return attrs.evolve(options, settings=settings)
-
-
-def _with_ports(options: UpOptions, values: dict[str, Any]) -> UpOptions:
-    wanted_ports, closed_ports = split_closed_ports(values.pop("plain_ports"))
-    plain, memcached = parse_plain_ports(wanted_ports), parse_memcached_ports(values.pop("memcached_ports"))
-    proxy, redis = parse_proxy_ports(values.pop("proxy_ports")), parse_redis_ports(values.pop("redis_ports"))
-    return attrs.evolve(
-        options,
-        redis_ports=redis,
-        cache_ports=parse_cache_ports(values.pop("cache_ports")),
-        plain_ports=tuple(plain),
-        closed_ports=closed_ports,
-        memcached_ports=memcached.ports,
-        proxy_ports=attrs.evolve(proxy, ports=(*proxy.ports, *memcached.proxied)),
-        port_settings={**plain, **redis.settings, **memcached.settings},
-    )

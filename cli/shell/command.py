@@ -168,8 +168,7 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
     from pycluster.supervisor.monitoring.connections import probe
 
     _directory, config = open_running_cluster(path)
-    proxied = config.find_proxy_port(port or 0)
-    target = port if proxied is None else proxied.plain_port
+    target = config.ports[port].plain_port if port in config.ports else port
     plans = [plan for plan in config.nodes if target in (None, plan.port, plan.plain_port)]
     if not plans:
         raise InputError(f"this host has no node{f' on port {port}' if port else 's'}")
@@ -199,10 +198,10 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str
         if not endpoints:
             raise InputError(f"the host in {path} has no nodes; use --url with the address of another host")
         return endpoints[min(endpoints)], None
-    if port in endpoints and port not in config.redis_ports:
+    if port in endpoints and port not in config.port_numbers("redis"):
         return endpoints[port], None
     node_ports = [plan.port for plan in config.nodes]
-    proxy_ports = [each.port for each in config.proxy_ports if not each.is_memcached]
+    proxy_ports = config.port_numbers("redis", "cache", "proxy")
     if port not in (*node_ports, *proxy_ports):
         ports = ", ".join(map(str, sorted({*node_ports, *proxy_ports, *endpoints} - {0})))
         raise InputError(f"this cluster has no port {port}; its ports are {ports}")
@@ -224,7 +223,7 @@ def _proxy_password(directory: "ClusterDirectory", config: "ClusterConfig", port
     if password is not None or not stored:
         return password
     is_current = not find_default_user_line(config.settings) or accepts_password(config.settings, stored)
-    problem = f"port {port} is a {config.port_kind(port)} port, which needs the password in REDISCLI_AUTH"
+    problem = f"port {port} is a {config.ports[port].label} port, which needs the password in REDISCLI_AUTH"
     if not is_current:
         raise InputError(
             f"{problem}: only a hash of the current password is stored, as after `acl set` or "

@@ -41,16 +41,6 @@ class ProxyPort:
     timeout_ms: int = TIMEOUT_MS_DEFAULT
     purpose: Purpose = "general"
 
-    @classmethod
-    def for_redis(cls, port: int, timeout_ms: int = TIMEOUT_MS_DEFAULT) -> Self:
-        """Return the port of `--redis-port`, whose number also identifies its shard."""
-        return cls(port=port, plain_port=port, timeout_ms=timeout_ms, purpose="redis")
-
-    @classmethod
-    def for_cache(cls, port: int, timeout_ms: int = TIMEOUT_MS_DEFAULT) -> Self:
-        """Return the port of `--cache-port`."""
-        return cls(port=port, splits_transactions=True, timeout_ms=timeout_ms, purpose="cache")
-
     @property
     def kind(self) -> str:
         """The kind of port in messages: `Redis`, `cache`, `memcached` or `proxy`."""

@@ -11,6 +11,7 @@ from pycluster.supervisor.changes.checks.ports import console_url
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import PortEntry, port_entries
+from pycluster.supervisor.configuration.port_records import memcached_records, proxy_records
 from pycluster.supervisor.configuration.settings import describe_changes, setting_default
 from pycluster.supervisor.configuration.tls_settings import client_files
 from pycluster.supervisor.directory import adoption
@@ -87,11 +88,10 @@ def client_credentials(config: ClusterConfig) -> Credentials:
 
 def plain_port_addresses(config: ClusterConfig) -> dict[int, str]:
     """Map each plain, memcached or proxy port to the address that non-cluster clients connect to."""
-    has_tls = "tls-cert-file" in config.settings
-    memcached = {each.port: memcached_address(config.host, each) for each in config.open_memcached_ports}
-    plain = {port: plain_port_url(config.host, port, tls=has_tls) for port in config.open_plain_ports}
-    open_proxy_ports = (each for each in config.proxy_ports if each.port not in config.closing_ports)
-    proxy = {each.port: proxy_address(config.host, each, tls=has_tls) for each in open_proxy_ports}
+    has_tls, ports = "tls-cert-file" in config.settings, config.open_ports
+    memcached = {each.port: memcached_address(config.host, each) for each in memcached_records(ports)}
+    plain = {each.number: plain_port_url(config.host, each.number, tls=has_tls) for each in ports}
+    proxy = {each.port: proxy_address(config.host, each, tls=has_tls) for each in proxy_records(ports)}
     return plain | memcached | proxy
 
 

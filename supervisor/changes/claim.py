@@ -324,7 +324,7 @@ def _resume_cluster(
         )
     if closed := (config.closing_ports - before.closing_ports).intersection(up_options.closed_shard_ports):
         raise InputError(
-            f"a {config.port_kind(min(closed))} port can only be closed while the cluster is running, "
+            f"a {config.ports[min(closed)].label} port can only be closed while the cluster is running, "
             "because closing it deletes its data"
         )
     check_ports(directory, config)

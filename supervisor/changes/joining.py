@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 import attrs
 
-from pycluster.node.proxy.spec import ProxyPort
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.bind import PORT_MAX, is_loopback, main_host
@@ -26,6 +25,8 @@ from pycluster.runtime.setting_scopes import (
 from pycluster.runtime.user_lines import USERS, each_line, user_name, with_password
 from pycluster.runtime.zones import ZONE_SETTING
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.port_records import read_ports
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, file_error
 
@@ -252,14 +253,15 @@ class JoiningHost:
         return tuple(shard.plain_port for shard in self.cluster.cluster_map.shards if shard.plain_port)
 
     @property
-    def proxy_ports(self) -> tuple[ProxyPort, ...]:
-        """The ports that the contacted host's proxy serves."""
-        redis_ports, cache_ports = self.cluster.redis_ports.items(), self.cluster.cache_ports.items()
-        return (
-            *ProxyPort.deserialize_all(self.cluster.proxy_ports),
-            *(ProxyPort.for_redis(int(port), timeout_ms) for port, timeout_ms in redis_ports),
-            *(ProxyPort.for_cache(int(port), timeout_ms) for port, timeout_ms in cache_ports),
-        )
+    def ports(self) -> dict[int, Port]:
+        """The client ports of the contacted host."""
+        reply = self.cluster
+        ports = read_ports(self.plain_ports, reply.memcached_ports, reply.proxy_ports)
+        for number, timeout_ms in reply.redis_ports.items():
+            ports[int(number)] = Port(int(number), "redis", timeout_ms=timeout_ms)
+        for number, timeout_ms in reply.cache_ports.items():
+            ports[int(number)] = Port(int(number), "cache", timeout_ms=timeout_ms)
+        return ports
 
     def join(
         self, config: ClusterConfig, slots: Iterable["NodeSlots"] = (), *, timeout_ms: int = JOIN_TIMEOUT_MS

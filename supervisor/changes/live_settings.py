@@ -162,7 +162,7 @@ def apply_to_running_nodes(
 def _startup_inputs(config: ClusterConfig, plan: NodePlan) -> object:
     """Return the startup-only options that determine a node's announced address and its sockets."""
     port = plan.plain_port
-    return config.public_host, config.memcached_databases(port), port in config.redis_ports
+    return config.public_host, config.memcached_databases(port), port in config.port_numbers("redis")
 
 
 def _describe_silence(reason: str) -> str:

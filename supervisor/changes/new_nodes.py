@@ -96,7 +96,7 @@ class AddNodesOptions:
     def _choose_ports(self, config: ClusterConfig, count: int) -> list[int]:
         if len(config.nodes) + count > NODE_COUNT_MAX:
             raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
-        taken = {*(plan.port for plan in config.nodes), *config.held_ports}
+        taken = {*(plan.port for plan in config.nodes), *config.ports}
         if self.port is None:
             first = config.port or PORT_DEFAULT
             after = max((plan.port for plan in config.nodes), default=first - 1)

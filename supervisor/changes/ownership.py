@@ -55,7 +55,7 @@ class StartNeeds:
             return self
         if is_supervised(directory):
             return attrs.evolve(self, ports=(), pid_file="")
-        ports = (config.bus_port, config.metrics_port, config.console_port, *config.held_ports)
+        ports = (config.bus_port, config.metrics_port, config.console_port, *config.ports)
         backup_dir = self.backup_dir
         if backup_dir is None:
             # The supervisor reports a corrupt schedule.

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 
-from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.changes.change_messages import (
     already_running_message,
     client_credentials,
@@ -12,11 +11,11 @@ from pycluster.supervisor.changes.change_messages import (
     plain_port_addresses,
     print_notes,
 )
+from pycluster.supervisor.changes.configure_ports import encode_ports
 from pycluster.supervisor.changes.description.start import facts_for_other_hosts
 from pycluster.supervisor.changes.live_settings import drop_node_overrides
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
 from pycluster.supervisor.configuration.memory import POLICY_SETTING
 from pycluster.supervisor.configuration.port_entries import PortEntry, port_entries
 from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
@@ -55,13 +54,9 @@ def reconfigure_running_cluster(
         "t": "Configure",
         "settings": up_options.settings,
         "log_format": config.log_format,
-        "plain_ports": up_options.plain_ports,
-        "closed_ports": up_options.closed_ports,
-        "closed_redis_ports": up_options.redis_ports.closed,
+        **encode_ports(up_options.ports, before, config),
         "cache": up_options.cache,
         "port_settings": {str(port): dict(own) for port, own in up_options.port_settings.items()},
-        "memcached_ports": MemcachedPort.serialize_all(up_options.memcached_ports),
-        "proxy_ports": ProxyPort.serialize_all(config.proxy_ports),
         "proxy_workers": config.proxy_workers,
         "bus_port": config.bus_port,
         "bus_secret": config.bus_secret,
@@ -88,7 +83,7 @@ def reconfigure_running_cluster(
             # The proxy keeps its clients' connections open.
             clients = (
                 "clients of node ports and plain ports"
-                if before.redis_ports or before.cache_ports
+                if before.port_numbers("redis", "cache")
                 else "clients"
             )
             print_notes(

@@ -1,6 +1,6 @@
 """This host's part of the cluster configuration, as stored in `cluster.json`."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
@@ -9,14 +9,11 @@ import attrs
 
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.plan import assign_roles
-from pycluster.node.proxy.spec import ProxyPort
 from pycluster.node.settings.layers import Resolved
 from pycluster.runtime import clock
 from pycluster.runtime.bind import main_host, parse_bind
 from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
 from pycluster.runtime.reporting.logs import LogFormat
-from pycluster.supervisor.configuration.config_format import CONFIG_FORMAT_VERSION
-from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
 from pycluster.supervisor.configuration.port_entries import entries_for_settings
 from pycluster.supervisor.configuration.resolver import resolve_host
 from pycluster.supervisor.configuration.settings import (
@@ -25,6 +22,7 @@ from pycluster.supervisor.configuration.settings import (
     merge_partial_settings,
     snapshot_defaults,
 )
+from pycluster.supervisor.configuration.topology import NodePlan, Topology
 from pycluster.supervisor.configuration.users import with_users
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import join_truncated
@@ -32,13 +30,10 @@ from pycluster.supervisor.wording import join_truncated
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_settings import ClusterSettings
 
+__all__ = ["ClusterConfig", "ClusterWideValue", "NodePlan"]
+
 TLS_AUTH_CLIENTS = "tls-auth-clients"
 ANNOUNCE_HOST_OPTION = "announce-host"
-
-
-def settings_by_port(settings: Mapping[Any, Mapping[str, str]]) -> dict[int, dict[str, str]]:
-    """Convert the keys of per-port settings, which are strings in JSON, to port numbers."""
-    return {int(port): dict(overrides) for port, overrides in settings.items() if overrides}
 
 
 @attrs.frozen(kw_only=True)
@@ -61,28 +56,7 @@ def _to_name_tuple(names: Iterable[str]) -> tuple[str, ...]:
 
 
 @attrs.frozen(kw_only=True)
-class NodePlan:
-    """A node's static configuration. Its role may have changed since it was configured; its id and port never
-    change.
-
-    `plain_port` is the plain port of its shard, or 0 for a node of the sharded keyspace. A node with
-    `is_leaving` is being removed: it is no longer started, and the next supervisor resumes the removal.
-    """
-
-    node_id: str
-    port: int
-    replica_of: str | None = None
-    plain_port: int = 0
-    is_leaving: bool = False
-
-    @property
-    def name(self) -> str:
-        """The node's display name, which is its port."""
-        return str(self.port)
-
-
-@attrs.frozen(kw_only=True)
-class ClusterConfig:
+class ClusterConfig(Topology):
     """The contents of `cluster.json`.
 
     Ports, ids and the replica count are fixed when the cluster is created. A later `up` can change the rest.
@@ -95,18 +69,15 @@ class ClusterConfig:
         given: The settings passed to `up` on this host (`settings` in the file).
         defaulted: The names of settings that hold a default, not an explicit value. It includes
             `announce-host` if `announce_host` was detected when the host joined.
-        nodes_first: The initial number of sharded nodes; 0 if it is unchanged.
         bus_port: The port at which other hosts reach the bus; 0 if there is none.
         bus_secret: Authenticates buses to each other. It is rotated like `secret`.
         announce_host: The address at which other hosts reach this one, if it differs from `host`.
-        relayed_ports: Plain ports whose data is only on other hosts.
         takes_guests: Whether nodes may join by authenticating with the password of the cluster's nodes.
         metrics_port: The port of `/metrics`; 0 disables it.
         console_port: The port of the web console.
         console_bind: The address of the web console; empty means loopback.
         cache: The memory budget shared by this host's nodes, as a size or a percentage such as `80%`. If
             empty, the settings determine each node's limit.
-        port_settings: Setting overrides for the nodes of each plain port.
         common: The cluster-wide settings (`config set`) that this host has applied. They override `given`.
         common_version: Not stored. The `ClusterSettings.version` of `common`. None if `common` does not come
             from the cluster map, in which case running nodes may have newer settings.
@@ -114,8 +85,6 @@ class ClusterConfig:
         tls_names: Names for the certificate in addition to the host's addresses.
         supervisor_pid: Not stored. The running supervisor, whose cgroup determines the available memory. None
             means that this process is the supervisor or would become it.
-        memcached_ports: The ports that speak the memcached protocol, except those of the proxy.
-        proxy_ports: The ports that the proxy serves, for Redis and for memcached clients.
         proxy_workers: The proxy's threads per port; 0 for the default.
     """
 
@@ -125,28 +94,22 @@ class ClusterConfig:
     bind: str = attrs.Factory(lambda self: self.host, takes_self=True)
     port: int
     replicas: int
-    nodes: tuple[NodePlan, ...]
     given: dict[str, str] = attrs.field(factory=dict, converter=hash_passwords, alias="settings")
     defaulted: tuple[str, ...] = ()
     log_format: LogFormat = "text"
-    nodes_first: int = 0
     bus_port: int = 0
     bus_secret: str = attrs.field(default="", repr=False)
     announce_host: str = ""
-    relayed_ports: tuple[int, ...] = ()
     takes_guests: bool = False
     metrics_port: int = 0
     console_port: int = 0
     console_bind: str = ""
     cache: str = ""
-    port_settings: dict[int, dict[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
     common: dict[str, ClusterWideValue] = attrs.field(factory=dict, converter=_cluster_wide_values)
     common_version: int | None = attrs.field(default=None, eq=False)
     makes_certificates: bool = False
     tls_names: tuple[str, ...] = attrs.field(default=(), converter=_to_name_tuple)
     supervisor_pid: int | None = attrs.field(default=None, eq=False)
-    memcached_ports: tuple[MemcachedPort, ...] = ()
-    proxy_ports: tuple[ProxyPort, ...] = ()
     proxy_workers: int = 0
 
     @cached_property
@@ -199,66 +162,6 @@ class ClusterConfig:
             log_format=log_format,
         )
 
-    def with_plain_port(
-        self, plain_port: int, ports: Sequence[int], *, primary_id: str | None = None
-    ) -> Self:
-        """Return a copy with nodes for another plain port. The nodes themselves listen on `ports`.
-
-        They form a new shard, or replicate from `primary_id`, the shard's primary on another host.
-        """
-        ids = [clock.new_node_id() for _ in ports]
-        primary = primary_id or ids[0]
-        plans = tuple(
-            NodePlan(
-                node_id=node_id,
-                port=port,
-                replica_of=None if node_id == primary else primary,
-                plain_port=plain_port,
-            )
-            for node_id, port in zip(ids, ports, strict=True)
-        )
-        return self._replace_nodes((*self.nodes, *plans))
-
-    def with_nodes(self, plans: Iterable[NodePlan]) -> Self:
-        """Return a copy with these nodes added, replacing existing nodes with the same id."""
-        changed = {plan.node_id: plan for plan in (*self.nodes, *plans)}
-        return self._replace_nodes(changed.values())
-
-    def without_nodes(self, node_ids: Collection[str]) -> Self:
-        """Return a copy without the given nodes."""
-        return self._replace_nodes(plan for plan in self.nodes if plan.node_id not in node_ids)
-
-    def without_shards(self, plain_ports: Collection[int]) -> Self:
-        """Return a copy without the configuration of these plain ports, after their shards and nodes were
-        removed.
-        """
-        return attrs.evolve(
-            self,
-            relayed_ports=tuple(port for port in self.relayed_ports if port not in plain_ports),
-            memcached_ports=tuple(
-                each for each in self.memcached_ports if each.plain_port not in plain_ports
-            ),
-            proxy_ports=tuple(each for each in self.proxy_ports if each.plain_port not in plain_ports),
-            port_settings={
-                port: overrides for port, overrides in self.port_settings.items() if port not in plain_ports
-            },
-        )
-
-    def _replace_nodes(self, plans: Iterable[NodePlan]) -> Self:
-        nodes_first = self.nodes_first or len(self.sharded_nodes)
-        changed = attrs.evolve(self, nodes=tuple(plans), relayed_ports=())
-        # When a port's last local node is removed, its data still exists on other hosts.
-        relayed_ports = tuple(port for port in self.plain_ports if port not in changed.plain_ports)
-        changed = attrs.evolve(changed, relayed_ports=relayed_ports)
-        return attrs.evolve(
-            changed, nodes_first=0 if nodes_first == len(changed.sharded_nodes) else nodes_first
-        )
-
-    @property
-    def active_nodes(self) -> tuple[NodePlan, ...]:
-        """The nodes that are not being removed."""
-        return tuple(plan for plan in self.nodes if not plan.is_leaving)
-
     @property
     def is_announce_host_detected(self) -> bool:
         """Whether `announce_host` was detected instead of given with `--announce-host`."""
@@ -276,94 +179,6 @@ class ClusterConfig:
     def public_host(self) -> str:
         """The address that this host advertises to clients and other hosts."""
         return self.announce_host or self.host
-
-    @property
-    def plain_ports(self) -> tuple[int, ...]:
-        """The ports that identify the shards without slots, including those of Redis and memcached ports."""
-        ports = (plan.plain_port for plan in self.nodes if plan.plain_port)
-        return tuple(dict.fromkeys((*ports, *self.relayed_ports)))
-
-    @property
-    def open_plain_ports(self) -> tuple[int, ...]:
-        """`plain_ports`, excluding Redis ports, memcached-only ports and `closing_ports`."""
-        excluded = {*self.closing_ports, *self.redis_ports, *self.memcached_only_ports}
-        return tuple(port for port in self.plain_ports if port not in excluded)
-
-    @property
-    def closing_ports(self) -> set[int]:
-        """The `plain_ports` whose local nodes are all being removed."""
-        leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
-        return leaving - {0, *(plan.plain_port for plan in self.active_nodes)}
-
-    @property
-    def redis_ports(self) -> tuple[int, ...]:
-        """The ports of `--redis-port`. Each is a proxy port that has a shard of its own."""
-        return tuple(each.port for each in self.proxy_ports if each.purpose == "redis")
-
-    @property
-    def cache_ports(self) -> tuple[int, ...]:
-        """The ports of `--cache-port`."""
-        return tuple(each.port for each in self.proxy_ports if each.purpose == "cache")
-
-    @property
-    def memcached_only_ports(self) -> tuple[int, ...]:
-        """The memcached ports that have a shard of their own."""
-        return tuple(each.port for each in self.memcached_ports if each.has_own_shard)
-
-    @property
-    def open_memcached_ports(self) -> tuple[MemcachedPort, ...]:
-        """The memcached ports, excluding those whose nodes are being removed."""
-        leaving = {plan.plain_port for plan in self.nodes if plan.is_leaving}
-        return tuple(
-            each for each in self.memcached_ports if not (each.has_own_shard and each.port in leaving)
-        )
-
-    @property
-    def shared_ports(self) -> tuple[int, ...]:
-        """All plain and memcached ports. Their listening sockets are shared by several processes."""
-        ports = dict.fromkeys((*self.plain_ports, *(each.port for each in self.memcached_ports)))
-        return tuple(port for port in ports if port not in self.redis_ports)
-
-    @property
-    def proxy_port_numbers(self) -> tuple[int, ...]:
-        """The numbers of `proxy_ports`."""
-        return tuple(each.port for each in self.proxy_ports)
-
-    @property
-    def held_ports(self) -> tuple[int, ...]:
-        """All plain, memcached and proxy ports. The supervisor holds their listening sockets."""
-        return (*self.shared_ports, *self.proxy_port_numbers)
-
-    def find_proxy_port(self, port: int) -> ProxyPort | None:
-        """Return the proxy port with this number, or None."""
-        return next((each for each in self.proxy_ports if each.port == port), None)
-
-    def port_option(self, port: int) -> str:
-        """Return the `up` option that configures one of `held_ports`."""
-        return f"--{self.port_kind(port).lower()}-port"
-
-    def port_kind(self, port: int) -> str:
-        """Classify one of `held_ports` as `plain` or as a `ProxyPort.kind`, after the option that sets it."""
-        kinds = {each.port: each.kind for each in self.proxy_ports}
-        return (kinds | {each.port: "memcached" for each in self.memcached_ports}).get(port, "plain")
-
-    def client_ports(self, plain_port: int) -> tuple[int, ...]:
-        """Return the client ports of the shard at `plain_port`; empty if `plain_port` is 0."""
-        memcached = (each.port for each in self.memcached_ports if each.plain_port == plain_port)
-        return tuple(dict.fromkeys((plain_port, *memcached))) if plain_port else ()
-
-    def node_listener_ports(self, plain_port: int) -> tuple[int, ...]:
-        """Return the `client_ports` whose listening sockets the shard's nodes hold."""
-        return tuple(port for port in self.client_ports(plain_port) if port not in self.redis_ports)
-
-    def memcached_databases(self, plain_port: int) -> dict[int, int]:
-        """Map each memcached port of a shard to the database that it serves."""
-        return {each.port: each.database for each in self.memcached_ports if each.plain_port == plain_port}
-
-    @property
-    def sharded_nodes(self) -> tuple[NodePlan, ...]:
-        """The primaries and replicas of the sharded keyspace."""
-        return tuple(plan for plan in self.nodes if not plan.plain_port)
 
     def with_settings(self, up_options: Mapping[str, str]) -> Self:
         """Return a copy with these settings merged in. Explicit TLS files replace a generated certificate."""
@@ -449,14 +264,6 @@ class ClusterConfig:
             del settings["maxmemory-policy"]
         return attrs.evolve(self, settings=settings, cache=cache)
 
-    def with_port_settings(self, port_settings: Mapping[int, Mapping[str, str]]) -> Self:
-        """Return a copy with these per-port settings merged in. An empty value removes the override."""
-        ports = {**self.port_settings}
-        for port, given in port_settings.items():
-            overrides = {**ports.get(port, {}), **given}
-            ports[port] = {name: value for name, value in overrides.items() if value}
-        return attrs.evolve(self, port_settings=ports)
-
     @property
     def ack_replicas(self) -> int:
         """The number of replicas that must acknowledge a write; 0 in eventual mode."""
@@ -479,14 +286,6 @@ class ClusterConfig:
         """
         return "save" not in self.settings and not self.has_persistence
 
-    def nodes_of_port(self, name: str) -> list[NodePlan]:
-        """Return this host's nodes of the Redis port or plain port with the number `name`."""
-        return [plan for plan in self.active_nodes if plan.plain_port and str(plan.plain_port) == name]
-
-    def has_proxy_port(self, name: str) -> bool:
-        """Return whether the proxy serves a port with the number `name`."""
-        return any(str(each.port) == name for each in self.proxy_ports)
-
     def find_node(self, name: str) -> NodePlan:
         """Find a node by port, address, id or id prefix.
 
@@ -506,61 +305,3 @@ class ClusterConfig:
             remote_hint = " (for a node of another host, run the command on that host)" if ":" in name else ""
             raise InputError(f"no node {name!r} on this host; {known}{remote_hint}")
         return found[0]
-
-
-def to_plain(config: ClusterConfig) -> dict[str, Any]:
-    """Serialize a config for `cluster.json`."""
-    nodes = [_without_defaults(attrs.asdict(plan), *_OPTIONAL_NODE_FIELDS) for plan in config.nodes]
-    fields = attrs.asdict(config)
-    fields["settings"] = fields.pop("given")
-    fields["proxy_ports"] = ProxyPort.serialize_all(config.proxy_ports)
-    del fields["supervisor_pid"], fields["common_version"]
-    return {"format": CONFIG_FORMAT_VERSION, **_without_defaults(fields, *_OPTIONAL_FIELDS), "nodes": nodes}
-
-
-_OPTIONAL_FIELDS = (
-    "nodes_first",
-    "bus_port",
-    "bus_secret",
-    "announce_host",
-    "relayed_ports",
-    "takes_guests",
-    "metrics_port",
-    "console_port",
-    "console_bind",
-    "cache",
-    "port_settings",
-    "common",
-    "memcached_ports",
-    "makes_certificates",
-    "tls_names",
-    "proxy_ports",
-    "proxy_workers",
-)
-_OPTIONAL_NODE_FIELDS = ("plain_port", "is_leaving")
-
-
-def _without_defaults(fields: dict[str, Any], *names: str) -> dict[str, Any]:
-    """Omit the named fields if they have default values, because older versions reject them."""
-    return {key: value for key, value in fields.items() if key not in names or value}
-
-
-def from_plain(fields: Any) -> ClusterConfig:
-    """Parse the contents of `cluster.json`. Raises `ValueError`, `KeyError` or `TypeError` if they are
-    invalid for this version.
-    """
-    if not isinstance(fields, dict) or fields.pop("format", None) != CONFIG_FORMAT_VERSION:
-        raise ValueError(f"expected format {CONFIG_FORMAT_VERSION}")
-    if unknown := sorted(fields.keys() - {field.alias for field in attrs.fields(ClusterConfig)}):
-        # Fields with default values are omitted, so the cluster depends on any unknown field that is present.
-        raise ValueError(f"it contains {join_truncated(unknown)}, which requires a newer version")
-    nodes = tuple(NodePlan(**plan) for plan in fields.pop("nodes"))
-    defaulted, relayed_ports = (tuple(fields.pop(name, ())) for name in ("defaulted", "relayed_ports"))
-    return ClusterConfig(
-        nodes=nodes,
-        defaulted=defaulted,
-        relayed_ports=relayed_ports,
-        memcached_ports=MemcachedPort.deserialize_all(fields.pop("memcached_ports", ())) or (),
-        proxy_ports=ProxyPort.deserialize_all(fields.pop("proxy_ports", ())),
-        **fields,
-    )

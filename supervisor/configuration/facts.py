@@ -31,7 +31,7 @@ def received_facts(config: "ClusterConfig") -> dict[str, str]:
 
 def is_redis_shard(config: "ClusterConfig", port: int) -> bool:
     """Return whether any host serves the shard of `port` at a Redis port."""
-    if port in config.redis_ports:
+    if port in config.port_numbers("redis"):
         return True
     if definition := config.common.get(f"{FACT_PREFIX}port {port}"):
         return definition.value == "redis"

@@ -1,15 +1,10 @@
-"""Memory settings: the available memory, the `--cache` budget and per-port overrides."""
+"""Memory settings: the available memory and the `--cache` budget."""
 
 import os
-import re
-from collections.abc import Iterable, Mapping, Sequence
 
-from pycluster.runtime.bind import PORT_MAX
-from pycluster.runtime.setting_scopes import CUMULATIVE_SETTINGS, PER_PORT_SETTINGS
 from pycluster.supervisor.configuration.cgroups import memory_limit_bytes
-from pycluster.supervisor.configuration.settings import check_settings, normalize_units
+from pycluster.supervisor.configuration.settings import normalize_units
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.wording import did_you_mean_suffix, join_with_and
 
 POLICY_SETTING = "maxmemory-policy"
 NOEVICTION = "noeviction"
@@ -31,7 +26,6 @@ RESIDENT_FACTOR = 1.1
 BUDGET_PERCENT_MAX = 80
 RESERVE_SHARE, RESERVE_BYTES_MAX = 1 / 16, 2 << 30
 """The memory that the nodes and the proxy keep free by limiting their buffers: see `spare_memory.rs`."""
-_SETTING_SEPARATOR_PATTERN = re.compile(r",(?=[\w-]+=)")
 
 
 def total_memory_bytes(pid: int | None = None) -> int:
@@ -112,79 +106,6 @@ def parse_cache_size(text: str) -> str:
     `InputError`.
     """
     return normalize_units({"maxmemory": text})["maxmemory"] if cache_bytes(text) else "0"
-
-
-def parse_plain_ports(values: Sequence[str]) -> dict[int, dict[str, str]]:
-    """Parse `--plain-port` values of the form `PORT[,NAME=VALUE...]` into overrides by port.
-
-    An empty value removes an override. Raises `InputError`.
-    """
-    ports: dict[int, dict[str, str]] = {}
-    for text in values:
-        port, given = split_port_settings(text)
-        if not is_port(port):
-            raise InputError(
-                f"--plain-port {text!r}: expected PORT or PORT,maxmemory=2gb; PORT=0 closes the port"
-            )
-        overrides = parse_port_overrides(f"--plain-port {port}", given)
-        ports[int(port)] = merge_repeated_settings([*ports.get(int(port), {}).items(), *overrides.items()])
-    return ports
-
-
-def split_closed_ports(values: Sequence[str]) -> tuple[list[str], tuple[int, ...]]:
-    """Split `--plain-port` values into two groups: the values that open a port, and the ports that `PORT=0`
-    closes.
-
-    Raises `InputError` if a port is in both groups.
-    """
-    closed = {text: text.removesuffix("=0") for text in values if text.endswith("=0") and "," not in text}
-    ports = {text: int(port) for text, port in closed.items() if is_port(port)}
-    wanted = [text for text in values if text not in ports]
-    if both := {split_port_settings(text)[0] for text in wanted} & set(map(str, ports.values())):
-        raise InputError(f"--plain-port {min(both)} cannot be both opened and closed")
-    return wanted, tuple(ports.values())
-
-
-def split_port_settings(text: str) -> tuple[str, dict[str, str]]:
-    """Split `PORT,NAME=VALUE...` into the port part and the settings."""
-    port, *settings = _SETTING_SEPARATOR_PATTERN.split(text)
-    parts = (each.partition("=") for each in settings)
-    return port, merge_repeated_settings((name.lower(), value) for name, _, value in parts)
-
-
-def merge_repeated_settings(given: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Collect settings by name. The last value of a repeated setting wins, unless the setting is
-    cumulative.
-    """
-    settings: dict[str, str] = {}
-    for name, value in given:
-        before = settings.get(name) if name in CUMULATIVE_SETTINGS else ""
-        settings[name] = f"{before} {value}" if before and value else value
-    return settings
-
-
-def is_port(text: str) -> bool:
-    """True if `text` is a valid port number."""
-    return text.isdecimal() and 0 < int(text) <= PORT_MAX
-
-
-def parse_port_overrides(option: str, settings: Mapping[str, str]) -> dict[str, str]:
-    """Validate and normalize a port's overrides. Raises `InputError` with a message that names `option`."""
-    for name in settings:
-        if name not in PER_PORT_SETTINGS:
-            candidate = next((each for each in PER_PORT_SETTINGS if each.endswith(f"-{name}")), name)
-            hint = (
-                did_you_mean_suffix(candidate, PER_PORT_SETTINGS)
-                or f"; the per-port settings are {join_with_and(PER_PORT_SETTINGS)}"
-            )
-            raise InputError(f"{option}: {name} cannot be set per port{hint}")
-    try:
-        given = normalize_units(settings)
-        check_settings({name: value for name, value in given.items() if value})
-        check_node_limit(given.get("maxmemory") or "0")
-    except InputError as exc:
-        raise InputError(f"{option}: {str(exc).removeprefix('--')}") from exc
-    return given
 
 
 def check_node_limit(maxmemory: str) -> None:

@@ -57,7 +57,9 @@ def bus_startup_settings(config: ClusterConfig) -> dict[str, Any]:
     return {
         "rules": spec_fields_from_settings(config.settings),
         "plain_ports": [*config.shared_ports],
-        "memcached_ports": [str(each) for each in config.memcached_ports],
+        "memcached_ports": [
+            str(each) for each in config.ports.values() if each.kind == "memcached" and each.plain_port
+        ],
         "tls": tls_settings_of(config.settings) if config.bus_port else {},
         "place": f"{config.public_host} {config.bus_port}" if config.bus_port else "",
         "certificate_names": [*config.certificate_names],

@@ -6,7 +6,7 @@ from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.shared_state.state_format import FORMAT_VERSION
-from pycluster.supervisor.configuration.config_format import CONFIG_FORMAT_VERSION
+from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 
 RDB_VERSION = 80
 """The highest RDB version that nodes write. Must match the engine's `rdb/opcode.rs`."""

@@ -31,7 +31,8 @@ from pycluster.runtime.files import make_private, replace_file
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.own_tls_files import FOLDER_NAME
 from pycluster.runtime.sockets.shared_sockets import OFFER_SOCKET_GLOB
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan, from_plain, to_plain
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.errors import InputError, file_error
 

@@ -36,7 +36,7 @@ def _configured_settings(config: ClusterConfig, plain_port: int, cache_share: st
         config.resolved,
         cache_share=cache_share,
         is_plain=bool(plain_port),
-        is_memcached_only=plain_port in config.memcached_only_ports,
+        is_memcached_only=plain_port in config.port_numbers("memcached"),
         overrides=config.port_settings.get(plain_port, {}),
         is_redis_port=is_redis_shard(config, plain_port),
         cache_policy=received_facts(config).get(CACHE_POLICY, ""),

@@ -25,8 +25,8 @@ COUNTERS = {
 def add_proxy_metrics(page: MetricsPage, sample: Sample[NodeInfo]) -> None:
     """Add the metrics of each configured proxy port."""
     for each in sample.config.proxy_ports:
-        port = page.series(instance=instance_label(sample.config.public_host, each.port))
-        stats = sample.proxy_stats.get(each.port)
+        port = page.series(instance=instance_label(sample.config.public_host, each.number))
+        stats = sample.proxy_stats.get(each.number)
         port.gauge("pycluster_proxy_up", "Whether the proxy serves the port", int(stats is not None))
         kind = port.with_labels(kind=each.kind.lower())
         kind.gauge("pycluster_proxy_port_info", "The kind of port: redis, cache, memcached or proxy", 1)

@@ -62,7 +62,7 @@ class HostState:
     @property
     def unserved_proxy_ports(self) -> list[int]:
         """The configured proxy ports that the proxy does not serve."""
-        return [port for port in self.config.proxy_port_numbers if port not in self.proxy_stats]
+        return [each.number for each in self.config.proxy_ports if each.number not in self.proxy_stats]
 
     @cached_property
     def nodes(self) -> dict[str, adoption.RunningNode]:

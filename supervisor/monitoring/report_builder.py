@@ -7,6 +7,7 @@ import attrs
 
 from pycluster.cluster.view import Health, NodeRecord, Role
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.port_records import memcached_records, proxy_records
 from pycluster.supervisor.monitoring.data_files import describe_disk_problem
 from pycluster.supervisor.monitoring.meters import CommandRateMeter
 from pycluster.supervisor.monitoring.node_info import ClusterNodesEntry, NodeInfo
@@ -83,8 +84,8 @@ def build_report(
         bus=bus,
         nodes=tuple(map(local_report, config.active_nodes)),
         elsewhere=tuple(sorted(remote, key=lambda node: (node.host, node.port))),
-        memcached_ports=config.open_memcached_ports,
-        proxy_ports=config.proxy_ports,
+        memcached_ports=memcached_records(config.open_ports),
+        proxy_ports=proxy_records(config.proxy_ports),
     )
 
 

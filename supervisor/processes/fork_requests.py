@@ -7,6 +7,7 @@ from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.port_records import memcached_records
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
@@ -72,7 +73,8 @@ def bus_request(directory: ClusterDirectory, config: ClusterConfig) -> dict[str,
             "tls": tls_settings_of(config.settings),
             "certificate_names": config.certificate_names,
             "memcached_ports": [
-                (each.port, (each.plain_port, each.database)) for each in config.memcached_ports
+                (each.port, (each.plain_port, each.database))
+                for each in memcached_records(config.ports.values())
             ],
             **spec_fields_from_settings(config.settings),
             # Omit the default, because a fork server of an earlier release does not know this field.

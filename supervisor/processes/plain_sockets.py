@@ -44,8 +44,8 @@ class PlainSockets:
         Raises:
             InputError: a process outside the cluster listens on a port.
         """
-        self._proxy_ports = config.proxy_port_numbers
-        for port in self._by_port.keys() - set(config.held_ports):
+        self._proxy_ports = [each.number for each in config.proxy_ports]
+        for port in self._by_port.keys() - set(config.ports):
             _close_and_unlink(self._by_port.pop(port))
         self._fetch_held_ports(directory, config)
         for sockets in self._by_port.values():
@@ -66,7 +66,7 @@ class PlainSockets:
         self._by_port.clear()
 
     def _missing_ports(self, config: ClusterConfig) -> set[int]:
-        return set(config.held_ports) - self._by_port.keys()
+        return set(config.ports) - self._by_port.keys()
 
     def _fetch_held_ports(self, directory: ClusterDirectory, config: ClusterConfig) -> None:
         """Fetch the missing ports' sockets from the running processes that hold them."""

@@ -25,6 +25,7 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.member_login import secrets_of
 from pycluster.supervisor.configuration.cgroups import usable_cores_count
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.port_records import proxy_records
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.directory.records import lock_holder, read_record
@@ -214,7 +215,7 @@ class ProxyManager(HelperManager):
         with ExitStack() as stack:
             # Send duplicates, because a port may be closed while the thread runs.
             descriptors = []
-            for each in self._sockets.descriptors(config.proxy_port_numbers):
+            for each in self._sockets.descriptors([each.number for each in config.proxy_ports]):
                 descriptors.append(duplicate := os.dup(each))
                 stack.callback(os.close, duplicate)
             await trio.to_thread.run_sync(configure_proxy, proxy, proxy_config(config), descriptors)
@@ -224,7 +225,7 @@ def proxy_config(config: ClusterConfig) -> ProxyConfig:
     """Extract the proxy's configuration from the host's."""
     targets = {each.plain_port for each in config.proxy_ports}
     return ProxyConfig(
-        ports=config.proxy_ports,
+        ports=proxy_records(config.proxy_ports),
         workers=config.proxy_workers or default_workers(usable_cores_count()),
         settings={port: member_settings(shard_settings(config, port).values) for port in targets},
         secret=secrets_of(config.secret)[0],

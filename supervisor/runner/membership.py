@@ -136,7 +136,7 @@ class Membership:
     ) -> None:
         """Add and start nodes, and wait until they serve.
 
-        The memcached and proxy ports of `ports_of` replace the cluster's in the same step. With
+        The ports of `ports_of` replace the cluster's in the same step. With
         `defers_shares`, existing nodes keep their share of `--cache` until the caller updates it. `on_joined`
         runs once the nodes are in the cluster map.
 
@@ -146,9 +146,7 @@ class Membership:
         before = self._tree.config
         after = before.with_nodes(plans)
         if ports_of is not None:
-            after = attrs.evolve(
-                after, memcached_ports=ports_of.memcached_ports, proxy_ports=ports_of.proxy_ports
-            )
+            after = after.with_ports(ports_of.ports.values())
         self._tree.open_ports(after)
         try:
             self._directory.write_config(after)
@@ -220,7 +218,7 @@ class Membership:
 
     async def _complete_removal(self, leaving: Sequence[NodePlan], *, drops_data: bool = False) -> None:
         node_ids = [plan.node_id for plan in leaving]
-        caches = self._tree.config.memcached_only_ports
+        caches = self._tree.config.port_numbers("memcached")
         drops_data = drops_data or any(plan.plain_port in caches for plan in leaving)
         try:
             await self._request_change(RemoveNodesRequest(nodes=tuple(node_ids), drops_data=drops_data))
@@ -245,7 +243,7 @@ class Membership:
             config = config.without_shards(ports - {shard.plain_port for shard in cluster_map.shards})
         self._directory.write_config(config)
         self._tree.apply_config(config)
-        if before.held_ports != config.held_ports:
+        if before.ports != config.ports:
             # Close the sockets of the removed ports.
             self._tree.open_ports(config)
         if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(config):

@@ -6,13 +6,10 @@ from typing import Any
 import attrs
 import trio
 
-from pycluster.node.proxy.spec import ProxyPort
+from pycluster.supervisor.changes.configure_ports import decode_ports
 from pycluster.supervisor.changes.live_settings import ApplyResult, ack_replicas_delta
-from pycluster.supervisor.changes.options.shared_ports import ports_with_existing_shards
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
-from pycluster.supervisor.configuration.redis_cache_ports import PortRequests
 from pycluster.supervisor.directory.adoption import bus_startup_settings, bus_supports_proxy
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
@@ -48,13 +45,8 @@ class Reconfiguration:
             }
             is_placed = cluster_map.placement.is_auto and len(cluster_map.hosts) > 1
             wanted = given.with_ports(after, primaries, is_placed=is_placed)
-            after = attrs.evolve(
-                after,
-                memcached_ports=ports_with_existing_shards(wanted.memcached_ports, after),
-                proxy_ports=tuple(
-                    each for each in after.proxy_ports if each.plain_port in (0, *after.plain_ports)
-                ),
-            )
+            shards = (0, *after.plain_ports)
+            after = after.with_ports(each for each in wanted.ports.values() if each.plain_port in shards)
             self._users.record_change(before, after)
             self._commit_config(after)
             self._users.dismiss_refusals(given.settings)
@@ -119,10 +111,7 @@ def _parse_request(request: dict[str, Any], before: ClusterConfig) -> tuple[UpOp
         settings=request["settings"],
         cache=request.get("cache"),
         port_settings=request.get("port_settings", {}),
-        plain_ports=tuple(request.get("plain_ports", ())),
-        closed_ports=tuple(request.get("closed_ports", ())),
-        redis_ports=PortRequests(closed=tuple(request.get("closed_redis_ports", ()))),
-        memcached_ports=MemcachedPort.deserialize_all(request.get("memcached_ports")),
+        ports=decode_ports(request, before),
         makes_certificates=request.get("makes_certificates", False),
         tls_names=request.get("tls_names"),
     )
@@ -141,6 +130,4 @@ def _parse_request(request: dict[str, Any], before: ClusterConfig) -> tuple[UpOp
         is_unchanged = before.is_announce_host_detected and host == before.announce_host
         is_detected = request.get("is_announce_host_detected", is_unchanged)
         after = after.with_announce_host(host, is_detected=is_detected)
-    if "proxy_ports" in request:
-        after = attrs.evolve(after, proxy_ports=ProxyPort.deserialize_all(request["proxy_ports"]))
     return given, after

@@ -24,7 +24,7 @@ def test_top_counts_each_application_connection_once(cli):
         return json.loads(cli.succeed("top", "--once", "--json"))["clients"]
 
     wait_until(lambda: count() == 0, "no clients in an unused cluster")
-    ports = (*cli.config.redis_ports, *cli.config.cache_ports, cli.config.nodes[0].port)
+    ports = (*cli.config.port_numbers("redis"), *cli.config.port_numbers("cache"), cli.config.nodes[0].port)
     clients = [redis.Redis(port=port) for port in ports]
     assert [client.dbsize() for client in clients] == [0, 0, 0]
     wait_until(lambda: count() == 3, "one client for each port")
@@ -33,7 +33,7 @@ def test_top_counts_each_application_connection_once(cli):
 
 
 def test_logs_and_restart_accept_the_number_of_a_redis_port(cli):
-    [port], [cache_port] = cli.config.redis_ports, cli.config.cache_ports
+    [port], [cache_port] = cli.config.port_numbers("redis"), cli.config.port_numbers("cache")
     names = {plan.name for plan in cli.config.nodes if plan.plain_port == port}
     assert {line.split()[0] for line in cli.succeed("logs", str(port)).splitlines()} == {"proxy", *names}
     before = cli.pids()

@@ -92,7 +92,7 @@ def test_concurrent_configuration_changes_are_serialized(
         for done in pool.map(lambda change: command_line.run(*change), changes):
             assert (done.returncode, "older version" in done.stderr) == (0, False), done.stderr
     config = command_line.config
-    assert {each.port for each in config.memcached_ports} == {port, other}
+    assert {*config.port_numbers("memcached")} == {port, other}
     assert (config.metrics_port, config.settings["maxmemory-samples"]) == (metrics_port, "7")
     assert client_of(port).set("kept", b"1", noreply=False)
     command_line.succeed("up", "--memcached-port", f"{other}=0")

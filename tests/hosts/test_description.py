@@ -19,7 +19,7 @@ def up(host: Host, *args: str) -> str:
 
 
 def timeouts(host: Host) -> dict[int, int]:
-    return {each.port: each.timeout_ms for each in host.cli.config.proxy_ports}
+    return {each.number: each.timeout_ms for each in host.cli.config.proxy_ports}
 
 
 def schedule_of(host: Host) -> tuple[int, int]:

@@ -136,7 +136,7 @@ def test_converted_port_inherits_no_eviction_policy_on_any_host(hosts: tuple[Hos
     assert policies() == ["noeviction"] * 3
 
     second.cli.succeed("up", "--plain-port", str(PLAIN_PORT))
-    assert [host.cli.config.open_plain_ports for host in hosts] == [(PLAIN_PORT,)] * 3
+    assert [host.cli.config.port_numbers("plain") for host in hosts] == [(PLAIN_PORT,)] * 3
     assert policies() == ["noeviction"] * 3
     for host in hosts:
         assert host.machine.run(partial(read_job, host)) == "queued"

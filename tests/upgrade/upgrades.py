@@ -199,7 +199,7 @@ def test_hosts_share_one_description_through_an_upgrade_and_a_rollback(
 
     def described(host: Host) -> tuple[object, ...]:
         config, schedule = host.cli.config, Schedule.load(host.cli.path)
-        ports = config.redis_ports, sorted(config.cache_ports)
+        ports = config.port_numbers("redis"), sorted(config.port_numbers("cache"))
         return *ports, eviction_policy(config, 6379), schedule.every_s, schedule.keep
 
     first.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379", "--cache-port", "6380")
@@ -213,7 +213,7 @@ def test_hosts_share_one_description_through_an_upgrade_and_a_rollback(
 
     switch(second, installed[1], CHECKOUT)
     second.cli.succeed("up", "--cache-port", "6381")
-    wait_until(lambda: 6381 in first.cli.config.cache_ports, "the older host to open the port")
+    wait_until(lambda: 6381 in first.cli.config.port_numbers("cache"), "the older host to open the port")
 
     switch(first, installed[0], CHECKOUT)
     wanted = ((6379,), [6380, 6381], "noeviction", 3_600, 2)

@@ -61,7 +61,7 @@ def port_settings_of(config: ClusterConfig, port: int) -> dict[str, str]:
     """Return a port's own settings. A Redis port's default policy is included, because a plain port that
     receives its data would otherwise inherit the cluster's policy.
     """
-    defaults = {POLICY_SETTING: NOEVICTION} if port in config.redis_ports else {}
+    defaults = {POLICY_SETTING: NOEVICTION} if port in config.port_numbers("redis") else {}
     return defaults | config.port_settings.get(port, {})
 
 

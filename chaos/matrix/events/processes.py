@@ -78,7 +78,7 @@ def change_ports(stage: Stage) -> None:
         for definition, is_open in ((value, True), (f"{spare}=0", False)):
             stage.run("up", option, definition)
             for directory in deployment.directories:
-                if (spare in open_cluster(directory.path)[1].held_ports) != is_open:
+                if (spare in open_cluster(directory.path)[1].ports) != is_open:
                     raise NotCarriedOutError(f"{directory.path} has not applied {option} {definition}")
 
 

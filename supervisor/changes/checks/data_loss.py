@@ -216,7 +216,11 @@ def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]
     nodes = []
     for shard in cluster_map.shards:
         primary = cluster_map.members_by_id.get(shard.primary_id)
-        if primary is None or primary.node_id in local or shard.plain_port in config.memcached_only_ports:
+        if (
+            primary is None
+            or primary.node_id in local
+            or shard.plain_port in config.port_numbers("memcached")
+        ):
             continue
         node = _remote_node(config, primary, shard.plain_port)
         if "maxmemory" not in port_overrides(config, node.plan) and maxmemory_bytes(config, shard.plain_port):

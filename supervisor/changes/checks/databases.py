@@ -7,9 +7,11 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig, Nod
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.hints import format_command
 
 # The engine's default, which matches Redis.
 DATABASES_DEFAULT = 16
+CLUSTER_DATABASES = "cluster-databases"
 
 
 def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
@@ -57,7 +59,18 @@ def databases_count(settings: Mapping[str, str]) -> int:
 
 def cluster_databases_count(settings: Mapping[str, str]) -> int:
     """Return the number of databases of the sharded nodes under these settings."""
-    return int(settings.get("cluster-databases", 1))
+    return int(settings.get(CLUSTER_DATABASES, 1))
+
+
+def cache_database_warnings(path: Path, config: ClusterConfig) -> list[str]:
+    """Warn if the cache ports lack database 1, which frameworks select by default."""
+    if not (ports := config.port_numbers("cache")) or cluster_databases_count(config.settings) > 1:
+        return []
+    command = format_command(f"up --{CLUSTER_DATABASES} {DATABASES_DEFAULT}", path)
+    return [
+        f"warning: cache port {ports[0]} has only database 0, so clients that select another "
+        f"database fail. To add databases, run `{command}` on every host before clients use them"
+    ]
 
 
 def _option(plan: NodePlan) -> str:

@@ -25,7 +25,7 @@ def ports_needing_noeviction(before: ClusterConfig, after: ClusterConfig) -> lis
     ports = [
         port
         for port in _ports_inheriting_policy(before, after)
-        if port in after.open_plain_ports and (before.cache or port in before.redis_ports)
+        if port in after.port_numbers("plain") and (before.cache or port in before.port_numbers("redis"))
     ]
     # Another host may still use `--cache`, and later set a cluster-wide policy that is meant for its cache.
     return [port for port in ports if after.bus_port or eviction_policy(after, port) != NOEVICTION]
@@ -97,11 +97,12 @@ def _ports_inheriting_policy(before: ClusterConfig, after: ClusterConfig) -> lis
     """Return the ports that have no policy override in either config, and are plain ports in both configs or
     are converted between a plain port and a Redis port.
     """
-    converted = (port for port in after.redis_ports if port in before.open_plain_ports)
+    converted = (port for port in after.port_numbers("redis") if port in before.port_numbers("plain"))
     return [
         port
-        for port in (*after.open_plain_ports, *converted)
-        if port in (*before.open_plain_ports, *before.redis_ports)
+        for port in (*after.port_numbers("plain"), *converted)
+        if port in before.port_numbers("plain", "redis")
+        and port not in after.closing_ports
         and not any(POLICY_SETTING in each.port_settings.get(port, {}) for each in (before, after))
     ]
 

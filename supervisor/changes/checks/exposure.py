@@ -47,8 +47,7 @@ def password_warnings(config: ClusterConfig, options: Mapping[str, str]) -> list
 
 def memcached_auth_notes(config: ClusterConfig) -> list[str]:
     """Return a note on how memcached clients authenticate, if they have to."""
-    ports = [str(each.port) for each in config.open_memcached_ports]
-    ports += [str(each.port) for each in config.proxy_ports if each.is_memcached]
+    ports = [str(each.number) for each in config.open_ports if each.kind == "memcached"]
     if not ports or DEFAULT_USER in passwordless_users({**config.settings, "protected-mode": "no"}):
         return []
     return [

@@ -54,7 +54,7 @@ def check_ports(
     """Raise `InputError` if the nodes that still have to start cannot listen on their ports.
 
     `advice` is appended to the error for node ports in use. `plain_advice` is appended to the error for a
-    client port, with `{kind}` and `{option}` replaced by its `port_kind` and `port_option`. `holder` names
+    client port, with `{kind}` and `{option}` replaced by its `label` and `option`. `holder` names
     the process that holds the ports, as ` by PROCESS`, if the caller knows it.
     """
     alive = adoption.running_nodes(directory, config)
@@ -74,12 +74,12 @@ def check_ports(
         check_bus_port(config)
         # Only checked if nothing is running: the cluster's own processes would pass these sockets on.
         has_proxy = adoption.lock_holder(directory.proxy_pid_file) is not None
-        for port in config.shared_ports if has_proxy else config.held_ports:
+        for port in config.shared_ports if has_proxy else config.ports:
             problem = bind_errno(config.bind, port)
             if problem == errno.EACCES:
                 raise _listen_error(config.bind, port, errno.EACCES)
             if problem == errno.EADDRINUSE:
-                advice = plain_advice.format(kind=config.port_kind(port), option=config.port_option(port))
+                advice = plain_advice.format(kind=config.ports[port].label, option=config.port_option(port))
                 raise InputError(f"port {port} is in use{port_owner_suffix(port)}{advice}")
 
 
@@ -112,7 +112,7 @@ def with_http_ports(
         config = attrs.evolve(config, metrics_port=metrics_port)
     if console is not None:
         config = attrs.evolve(config, console_bind=console[0], console_port=console[1])
-    taken = {config.bus_port, *(plan.port for plan in config.nodes), *config.held_ports}
+    taken = {config.bus_port, *(plan.port for plan in config.nodes), *config.ports}
     for option, port in (("--metrics-port", config.metrics_port), ("--console-port", config.console_port)):
         if port and port in taken:
             raise InputError(f"port {port} is already assigned in this cluster; choose another {option}")
@@ -144,7 +144,7 @@ def check_http_ports(before: ClusterConfig | None, config: ClusterConfig) -> Non
 
 def check_added_proxy_ports(before: ClusterConfig, config: ClusterConfig) -> None:
     """Raise `InputError` if a new Redis port or cache port cannot be bound."""
-    for port in sorted({*config.redis_ports, *config.cache_ports} - {*before.held_ports}):
+    for port in sorted({*config.port_numbers("redis", "cache")} - {*before.ports}):
         _check_option_port(config.port_option(port), config.bind, port)
 
 

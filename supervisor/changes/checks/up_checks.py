@@ -5,7 +5,11 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.shared_state.join_files import read_probation
-from pycluster.supervisor.changes.checks.databases import DATABASES_DEFAULT, check_databases
+from pycluster.supervisor.changes.checks.databases import (
+    CLUSTER_DATABASES,
+    DATABASES_DEFAULT,
+    check_databases,
+)
 from pycluster.supervisor.changes.checks.eviction_policies import (
     ports_needing_noeviction,
     replica_ports_needing_noeviction,
@@ -18,7 +22,6 @@ from pycluster.supervisor.changes.checks.ports import (
     check_ports,
 )
 from pycluster.supervisor.changes.description.start import facts_for_other_hosts, losses_on_other_hosts
-from pycluster.supervisor.changes.options.proxy_ports import CLUSTER_DATABASES
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
@@ -65,7 +68,7 @@ def plan_change(
 
     Returns the config, the options including those additions, and the ports with new overrides.
     """
-    adds_cache_port = {*up_options.cache_ports.opened} - {*before.cache_ports}
+    adds_cache_port = up_options.port_numbers("cache") - {*before.port_numbers("cache")}
     # All hosts must have the same number of databases, so one host cannot change it implicitly.
     if adds_cache_port and CLUSTER_DATABASES not in before.settings and not has_other_hosts(directory):
         settings = {CLUSTER_DATABASES: str(DATABASES_DEFAULT), **up_options.settings}
@@ -102,14 +105,16 @@ def validated_config(
     if config.bus_port != before.bus_port:
         check_bus_port(config)
     leaving = {plan.plain_port for plan in config.nodes if plan.is_leaving and plan not in before.nodes}
-    leaving |= {*up_options.closed_shard_ports} & {*before.relayed_ports}
+    leaving |= {*before.plain_ports} - {*config.plain_ports}
     if leaving and has_other_hosts(directory):
         ports = join_with_and(sorted(map(str, leaving)))
         raise InputError(
             f"cannot close port {ports}: other hosts hold replicas of its data and still serve it; to free "
             "its memory, send it FLUSHALL and lower its maxmemory"
         )
-    if {*config.redis_ports} - {*before.redis_ports} or {*config.cache_ports} - {*before.cache_ports}:
+    if {*config.port_numbers("redis")} - {*before.port_numbers("redis")} or {
+        *config.port_numbers("cache")
+    } - {*before.port_numbers("cache")}:
         check_port_purposes_supported(directory, before)
         check_added_proxy_ports(before, config)
     check_http_ports(before, config)
@@ -121,8 +126,7 @@ def _remote_primaries(
     directory: ClusterDirectory, before: ClusterConfig, up_options: UpOptions
 ) -> dict[int, "MemberRecord"]:
     """Return the remote primaries of the ports that the options add to this host."""
-    ports = {*up_options.opened_shard_ports, *(each.port for each in up_options.memcached_ports or ())}
-    ports -= {*before.shared_ports, *before.plain_ports}
+    ports = {*up_options.opened_shard_ports} - {*before.shared_ports, *before.plain_ports}
     if not ports or not has_other_hosts(directory):
         return {}
     cluster_map = load_cluster_map(directory)

@@ -8,22 +8,18 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import CACHE_POLICY, Facts, differences
 from pycluster.supervisor.configuration.port_facts import describe_ports, port_of, setting_fact
-from pycluster.supervisor.configuration.redis_cache_ports import PortRequests
 
 
 def stated_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:
     """Return the facts that `options` state explicitly. They change `before` into `after`."""
     old, new = describe_ports(before), describe_ports(after)
-    requests, proxied = (options.redis_ports, options.cache_ports), options.proxy_ports.ports
     ports = [
-        *(port for each in requests for port in (*each.opened, *each.closed)),
-        *(each.port for each in proxied),
-        *(each.port for each in options.memcached_ports or ()),
-        *options.plain_ports,
-        *options.proxy_ports.closed,
+        *(each.number for each in options.ports if each.number),
         *(port_of(name) for name in old if name not in new and name == f"port {port_of(name)}"),
     ]
-    timed = [*(port for each in requests for port in each.timeouts_ms), *(each.port for each in proxied)]
+    timed = [
+        each.number for each in options.ports if each.is_proxied and each.timeout_ms and not each.is_closed
+    ]
     names = [
         *(f"port {port}" for port in ports),
         *(f"port {port} timeout" for port in timed),
@@ -63,25 +59,6 @@ def without_port_options(options: UpOptions, ports: Collection[int]) -> UpOption
     """Return `options` without the options that open or close `ports`. Per-port settings are kept."""
     if not ports:
         return options
-
-    def remaining(numbers: tuple[int, ...]) -> tuple[int, ...]:
-        return tuple(port for port in numbers if port not in ports)
-
-    def remaining_requests(requests: PortRequests) -> PortRequests:
-        return attrs.evolve(requests, opened=remaining(requests.opened), closed=remaining(requests.closed))
-
-    proxy = options.proxy_ports
     return attrs.evolve(
-        options,
-        redis_ports=remaining_requests(options.redis_ports),
-        cache_ports=remaining_requests(options.cache_ports),
-        plain_ports=remaining(options.plain_ports),
-        memcached_ports=tuple(each for each in options.memcached_ports or () if each.port not in ports)
-        or None,
-        proxy_ports=attrs.evolve(
-            proxy,
-            ports=tuple(each for each in proxy.ports if each.port not in ports),
-            closed=remaining(proxy.closed),
-            closes_all=False,
-        ),
+        options, ports=tuple(each for each in options.ports if each.number not in (0, *ports))
     )

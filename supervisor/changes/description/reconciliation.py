@@ -39,7 +39,7 @@ def port_obstacles(config: ClusterConfig, facts: Facts, cluster_map: ClusterMap)
     """Return why this host cannot serve a port as `facts` describe it, by port. Tries to bind new ports."""
     obstacles = {port: f"it serves other data at port {port}" for port in conflicting_ports(config, facts)}
     shard_ports = {0, *(shard.plain_port for shard in cluster_map.shards)}
-    for port in {*map(port_of, facts)} - {0, *config.held_ports}:
+    for port in {*map(port_of, facts)} - {0, *config.ports}:
         if not facts.get(f"port {port}"):
             continue
         if shard_port(facts, port) not in shard_ports:

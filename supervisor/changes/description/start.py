@@ -45,7 +45,7 @@ def review_start(
         return options, attrs.evolve(start, stated=stated)
     # Only a running host can create a shard. If another host has created it meanwhile, this host catches up.
     new_shards, wanted = {*after.plain_ports} - {*before.plain_ports}, describe_ports(after)
-    deferred = {port for port in after.held_ports if shard_port(wanted, port) in new_shards}
+    deferred = {port for port in after.ports if shard_port(wanted, port) in new_shards}
     if (previous := start.last.stated) is not None:
         # Forget a closed port once the command omits it, so that a later command can open it again.
         kept = {

@@ -102,10 +102,7 @@ def obsolete_port_entries(
     def is_obsolete(entry: PortEntry) -> bool:
         port, name = entry
         if port not in open_ports:
-            return port in (
-                *up_options.opened_shard_ports,
-                *(each.port for each in up_options.memcached_ports or ()),
-            )
+            return port in up_options.opened_shard_ports
         if name in up_options.port_settings.get(port, {}):
             return up_options.port_settings[port][name] != config.port_settings.get(port, {}).get(name)
         if name == COMPRESSION_SETTING and is_compression_on({name: config.common[entry.name].value}):

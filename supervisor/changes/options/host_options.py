@@ -147,7 +147,7 @@ class HostOptions:
 
 def check_bus_port_conflict(config: ClusterConfig) -> None:
     """Raise `InputError` if the bus port is also a node port or a client port."""
-    if config.bus_port in {*(plan.port for plan in config.nodes), *config.held_ports} - {0}:
+    if config.bus_port in {*(plan.port for plan in config.nodes), *config.ports} - {0}:
         raise InputError(f"port {config.bus_port} is already assigned to a node; choose another --bus-port")
 
 

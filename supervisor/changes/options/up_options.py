@@ -7,11 +7,13 @@ import attrs
 
 from pycluster.cluster.plan import PlanError
 from pycluster.cluster.view import NODE_COUNT_MAX
+from pycluster.runtime import clock
 from pycluster.runtime.bind import main_host
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.zones import zone_of
+from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES, DATABASES_DEFAULT
 from pycluster.supervisor.changes.checks.machine import check_socket_group
-from pycluster.supervisor.changes.checks.ports import check_port_range, with_http_ports
+from pycluster.supervisor.changes.checks.ports import bind_errno, check_port_range, with_http_ports
 from pycluster.supervisor.changes.joining import JoiningHost
 from pycluster.supervisor.changes.options.auto_nodes import auto_node_count
 from pycluster.supervisor.changes.options.host_options import HostOptions, check_bus_port_conflict
@@ -20,30 +22,12 @@ from pycluster.supervisor.changes.options.placement_options import (
     describe_missing_replicas,
     describe_replicas_mismatch,
 )
-from pycluster.supervisor.changes.options.proxy_ports import (
-    check_proxy_targets,
-    with_default_databases,
-    with_proxy_ports,
-)
-from pycluster.supervisor.changes.options.redis_cache_ports import (
-    check_closed_kind,
-    check_distinct_ports,
-    with_cache_ports,
-    with_redis_ports,
-    without_proxy_ports,
-)
-from pycluster.supervisor.changes.options.shared_ports import (
-    with_memcached_ports,
-    with_plain_ports,
-    with_redis_shards,
-    without_plain_ports,
-)
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan, settings_by_port
-from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
-from pycluster.supervisor.configuration.proxy_ports import ProxyPortOptions
-from pycluster.supervisor.configuration.redis_cache_ports import PortRequests
+from pycluster.supervisor.changes.options.port_requests import apply_ports
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.ports import Port, PortKind
 from pycluster.supervisor.configuration.settings import check_combination, check_settings
 from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
+from pycluster.supervisor.configuration.topology import settings_by_port
 from pycluster.supervisor.configuration.users import check_password, check_user_source
 from pycluster.supervisor.directory.bus_state import load_cluster_map, places_replicas, saved_placement
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -64,11 +48,7 @@ class UpOptions:
     """The options that the user passed. An omitted option is None.
 
     Attributes:
-        redis_ports: Redis ports to open and close. Closing one deletes its data.
-        cache_ports: Cache ports to open and close.
-        closed_ports: Plain ports to close, deleting their data.
-        memcached_ports: Memcached ports to add. An empty tuple closes all of them.
-        proxy_ports: Proxy ports to open and close, including new memcached ports that the proxy serves.
+        ports: The client ports to open, change and close.
         proxy_workers: The proxy's threads per port; 0 for the default.
         port_settings: Setting overrides for the nodes of each plain port.
         cache: The memory budget that the nodes share.
@@ -85,12 +65,7 @@ class UpOptions:
     port: int | None = None
     bind: str | None = None
     log_format: logs.LogFormat | None = None
-    redis_ports: PortRequests = attrs.field(factory=PortRequests)
-    cache_ports: PortRequests = attrs.field(factory=PortRequests)
-    plain_ports: tuple[int, ...] = ()
-    closed_ports: tuple[int, ...] = ()
-    memcached_ports: tuple[MemcachedPort, ...] | None = None
-    proxy_ports: ProxyPortOptions = attrs.field(factory=ProxyPortOptions)
+    ports: tuple[Port, ...] = ()
     proxy_workers: int | None = None
     port_settings: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
     cache: str | None = None
@@ -106,14 +81,11 @@ class UpOptions:
     def opened_ports(self) -> tuple[int, ...]:
         """The ports that these options open. Of the nodes' ports, only the lowest is included."""
         single = (self.port, self.hosts.bus_port, self.metrics_port, self.console[1] if self.console else 0)
-        return (
-            *(port for port in single if port),
-            *self.redis_ports.opened,
-            *self.cache_ports.opened,
-            *self.plain_ports,
-            *(each.port for each in self.proxy_ports.ports),
-            *(each.port for each in self.memcached_ports or () if not each.is_close_request),
-        )
+        return (*filter(None, single), *(each.number for each in self.ports if not each.is_closed))
+
+    def port_numbers(self, kind: PortKind) -> set[int]:
+        """Return the ports of one kind to open or change."""
+        return {each.number for each in self.ports if each.kind == kind and not each.is_closed}
 
     def new_config(self) -> ClusterConfig:
         """Build the config of a new cluster from these options and the defaults. Raises `InputError` if they
@@ -148,10 +120,9 @@ class UpOptions:
         except ValueError as exc:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
-        config = with_default_databases(self._with_proxy(config))
-        port_replicas = 0 if awaits_hosts else replicas
-        config = self.with_ports(attrs.evolve(self._with_memory_settings(config), replicas=port_replicas))
-        config = self.hosts.applied_to(attrs.evolve(config, replicas=replicas))
+        config = self._with_default_databases(attrs.evolve(config, replicas=replicas))
+        config = self.with_ports(self._with_memory_settings(config), is_placed=awaits_hosts)
+        config = self.hosts.applied_to(config)
         check_maxmemory_share(config)
         return with_http_ports(config, self.metrics_port, self.console)
 
@@ -170,13 +141,10 @@ class UpOptions:
 
     def config_for_join(self, joiner: JoiningHost) -> ClusterConfig:
         """Build the config of a host that is joining a cluster. Raises `InputError`."""
-        if (
-            (self.replicas is not None and not self.placement.is_auto)
-            or self.plain_ports
-            or self.memcached_ports
-        ):
+        opens_shared_port = any(not (each.is_proxied or each.is_closed) for each in self.ports)
+        if opens_shared_port or (self.replicas is not None and not self.placement.is_auto):
             raise InputError("--replicas, --plain-port and --memcached-port cannot be combined with --join")
-        if unknown := sorted({*self.redis_ports.opened} - {*joiner.plain_ports}):
+        if unknown := sorted(self.port_numbers("redis") - {*joiner.plain_ports}):
             raise InputError(
                 f"--redis-port {unknown[0]}: the cluster has no such port. A joining host inherits the "
                 "cluster's ports; add a new port after joining"
@@ -200,26 +168,24 @@ class UpOptions:
             port=port,
             nodes=nodes,
             log_format=self.log_format or LOG_FORMAT_DEFAULT,
-            relayed_ports=tuple(set(joiner.plain_ports) - {plan.plain_port for plan in nodes}),
             cache="" if "maxmemory" in self.settings else joiner.cluster.cache,
             port_settings=joiner.cluster.port_settings,
-            memcached_ports=MemcachedPort.deserialize_all(joiner.cluster.memcached_ports) or (),
-            proxy_ports=joiner.proxy_ports,
+            ports=joiner.ports,
             proxy_workers=joiner.cluster.proxy_workers,
         )
         entries = [each.name for each in joiner.cluster.cluster_map.settings.entries if each.value]
         check_user_source(joiner.cluster.settings, config.settings, self.settings, entries)
         self.placement.check(config, joiner.cluster.cluster_map.placement)
-        config = self._with_proxy(config)
-        check_proxy_targets(config)
+        opened = tuple(each for each in self.ports if not each.is_closed)
+        config = attrs.evolve(self, ports=opened).with_ports(config)
         config = self.with_certificate(joiner.with_certificate(self._with_memory_settings(config)))
         check_maxmemory_share(config)
         check_socket_group(config.settings)
         for plan in nodes:
-            if plan.port in config.held_ports:
+            if plan.port in config.ports:
                 raise InputError(
-                    f"port {plan.port} is a {config.port_kind(plan.port)} port of the cluster; choose other "
-                    "node ports with --port"
+                    f"port {plan.port} is a {config.ports[plan.port].label} port of the cluster; choose "
+                    "other node ports with --port"
                 )
         check_bus_port_conflict(config)
         return with_http_ports(config, self.metrics_port, self.console)
@@ -282,7 +248,7 @@ class UpOptions:
         changed = self.hosts.applied_to(
             self.with_ports(changed, remote_primaries, is_placed=places_replicas(directory))
         )
-        if self.cache or self.port_settings or self.opened_shard_ports or self.memcached_ports:
+        if self.cache or self.port_settings or self.opened_shard_ports:
             check_maxmemory_share(changed)
         return with_http_ports(changed, self.metrics_port, self.console)
 
@@ -323,50 +289,36 @@ class UpOptions:
         """Return `config` with these client ports. `remote_primaries` maps ports to primaries on other
         hosts. With `is_placed`, a new shard gets only its primary.
         """
-        if is_placed:
-            changed = self.with_ports(attrs.evolve(config, replicas=0), remote_primaries)
-            return attrs.evolve(changed, replicas=config.replicas)
-        # Proxy ports come first, so that new nodes do not take their numbers.
-        config = with_plain_ports(self._with_proxy(config), self.plain_ports, remote_primaries)
-        config = with_redis_shards(config, remote_primaries)
-        config = with_memcached_ports(config, self.memcached_ports, remote_primaries)
-        config = without_plain_ports(config, self.closed_shard_ports)
-        check_proxy_targets(config)
-        return config
-
-    def _with_proxy(self, config: ClusterConfig) -> ClusterConfig:
-        """Return `config` with the changes to the ports that the proxy serves. Adds no nodes."""
-        check_distinct_ports(self._ports_by_option())
-        check_closed_kind(config, {*self.closed_ports} & {*config.redis_ports, *config.cache_ports}, "plain")
         if self.proxy_workers is not None:
             config = attrs.evolve(config, proxy_workers=self.proxy_workers)
-        config = without_proxy_ports(config, {*self.plain_ports} & {*config.redis_ports})
-        config = with_proxy_ports(config, self.proxy_ports, self.memcached_ports)
-        return with_cache_ports(with_redis_ports(config, self.redis_ports), self.cache_ports)
+        return apply_ports(
+            config,
+            self.ports,
+            is_free=lambda port: bind_errno(config.bind, port) is None,
+            new_id=clock.new_node_id,
+            replicas=0 if is_placed else config.replicas,
+            remote_primaries=remote_primaries,
+        )
 
-    def _ports_by_option(self) -> dict[str, list[int]]:
-        proxied = self.proxy_ports.ports
-        memcached = [each.port for each in self.memcached_ports or ()]
-        return {
-            "--redis-port": [*self.redis_ports.opened, *self.redis_ports.closed],
-            "--cache-port": [*self.cache_ports.opened, *self.cache_ports.closed],
-            "--plain-port": [*self.plain_ports, *self.closed_ports],
-            "--memcached-port": [*memcached, *(each.port for each in proxied if each.is_memcached)],
-            "--proxy-port": [
-                *self.proxy_ports.closed,
-                *(each.port for each in proxied if not each.is_memcached),
-            ],
-        }
+    def _with_default_databases(self, config: ClusterConfig) -> ClusterConfig:
+        """Return a new cluster's `config` with a standalone server's databases, if a port serves its slots.
+
+        The URLs of clients without cluster support often name a database.
+        """
+        if CLUSTER_DATABASES in config.given or all(each.plain_port or each.is_closed for each in self.ports):
+            return config
+        settings = {**config.given, CLUSTER_DATABASES: str(DATABASES_DEFAULT)}
+        return attrs.evolve(config, settings=settings, defaulted=(*config.defaulted, CLUSTER_DATABASES))
 
     @property
     def opened_shard_ports(self) -> tuple[int, ...]:
-        """The plain and Redis ports to open or change."""
-        return (*self.plain_ports, *self.redis_ports.opened)
+        """The ports with their own shard to open or change."""
+        return tuple(each.number for each in self.ports if each.has_own_shard and not each.is_closed)
 
     @property
     def closed_shard_ports(self) -> tuple[int, ...]:
         """The plain and Redis ports to close, deleting their data."""
-        return (*self.closed_ports, *self.redis_ports.closed)
+        return tuple(each.number for each in self.ports if each.is_closed and each.kind in ("plain", "redis"))
 
     def with_settings(self, config: ClusterConfig) -> ClusterConfig:
         """Return an existing `config` with the general, memory and certificate options applied."""
@@ -403,7 +355,7 @@ class UpOptions:
     def affects_memory(self) -> bool:
         """True if the options include a memory limit, an eviction policy or a port to open."""
         names_limit = self.cache is not None or bool(self.settings.keys() & {"maxmemory", "maxmemory-policy"})
-        return names_limit or bool(self.opened_shard_ports or self.memcached_ports)
+        return names_limit or bool(self.opened_shard_ports or self.port_numbers("memcached"))
 
     def settings_for(self, plan: NodePlan) -> Mapping[str, str]:
         """Return the settings in these options that apply to one node."""

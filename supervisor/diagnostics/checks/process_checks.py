@@ -72,7 +72,7 @@ def check_exits(cluster: CheckContext, report: ClusterReport) -> Iterator[Findin
             yield Finding("killed", name, problem, remedy, is_note=True)
         elif name == "proxy":
             problem = f"crashed in the last ten minutes ({describe_exit_status(status)}) and lost all clients"
-            affects = _clients_of(cluster.config.proxy_port_numbers)
+            affects = _clients_of([each.number for each in cluster.config.proxy_ports])
             yield Finding("proxy-crash", name, problem, proxy_bug_remedy(format_cmd), affects)
 
 

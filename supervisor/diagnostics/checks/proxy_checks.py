@@ -25,7 +25,7 @@ def check_proxy_ports(
 ) -> Iterator[Finding]:
     """Report the problems of the ports that the proxy serves. Release 0.6.0 omits some stats."""
     format_cmd = cluster.format_cmd
-    targets = {each.port: each.plain_port for each in cluster.config.proxy_ports}
+    targets = {each.number: each.plain_port for each in cluster.config.proxy_ports}
     counts = {port: stats.get("connected_clients", 0) for port, stats in stats_by_port.items()}
     total = sum(counts.values())
     for port, stats in stats_by_port.items():

@@ -110,7 +110,8 @@ class ClusterMonitor:
         self._page_data = {
             **summary.to_plain(),
             "keyspaces": [
-                attrs.asdict(each) for each in keyspaces(summary.rows, sample.config.memcached_only_ports)
+                attrs.asdict(each)
+                for each in keyspaces(summary.rows, sample.config.port_numbers("memcached"))
             ],
             "slots_of": {shard: " ".join(map(str, each.slots)) for shard, each in sample.primaries.items()},
             "events": [event_fields(each) for each in reversed(self._poller.events)],

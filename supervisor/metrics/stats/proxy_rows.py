@@ -12,7 +12,7 @@ from pycluster.supervisor.monitoring.sample import Sample
 class ProxyRow:
     """One proxy port. Unknown values are None. `retries` and `timeouts` count from the start of the port.
 
-    `plain_port` is the plain port whose shard it serves, or 0 for all slots. `kind` is its `ProxyPort.kind`.
+    `plain_port` is the plain port whose shard it serves, or 0 for all slots. `kind` is its `Port.label`.
     """
 
     port: int
@@ -32,16 +32,16 @@ def proxy_rows(
     """Build a row for each proxy port. `before` holds the stats from `seconds` before the sample."""
     rows = []
     for each in sample.config.proxy_ports:
-        stats, rate = sample.proxy_stats.get(each.port, {}), None
-        if stats and each.port in before and seconds > 0:
+        stats, rate = sample.proxy_stats.get(each.number, {}), None
+        if stats and each.number in before and seconds > 0:
             # A lower counter means that the proxy has restarted.
-            old, new = before[each.port]["requests"], stats["requests"]
+            old, new = before[each.number]["requests"], stats["requests"]
             rate = (new - old if new >= old else new) / seconds
         rows.append(
             ProxyRow(
-                port=each.port,
-                kind=each.kind,
-                protocol="memcached" if each.is_memcached else "redis",
+                port=each.number,
+                kind=each.label,
+                protocol="memcached" if each.kind == "memcached" else "redis",
                 plain_port=each.plain_port,
                 is_serving=bool(stats),
                 requests_per_s=rate,

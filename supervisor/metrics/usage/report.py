@@ -159,9 +159,12 @@ def _describe_failures(nodes: Sequence[SampledNode]) -> list[str]:
 
 def _port_name(config: ClusterConfig, plain_port: int) -> str:
     """Name a keyspace by the ports at which clients of this host reach it."""
-    ports = {each.port for each in config.proxy_ports if each.plain_port == plain_port}
-    ports |= {each.port for each in config.memcached_ports if each.plain_port == plain_port}
-    names = [f"{config.port_kind(port)} port {port}" for port in sorted(ports)]
+    ports = {
+        each.number
+        for each in config.ports.values()
+        if each.plain_port == plain_port and each.kind != "plain"
+    }
+    names = [f"{config.ports[port].label} port {port}" for port in sorted(ports)]
     if plain_port not in ports:
         names.insert(0, f"port {plain_port}" if plain_port else "cluster")
     return join_with_and(names)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
+from pycluster.supervisor.configuration.port_records import MemcachedPort
 from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.wording import join_truncated, join_with_and
 

@@ -7,7 +7,7 @@ import attrs
 
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.node.proxy.spec import ProxyPort
-from pycluster.supervisor.configuration.memcached_ports import MemcachedPort
+from pycluster.supervisor.configuration.port_records import MemcachedPort
 
 if TYPE_CHECKING:
     from pycluster.cluster.messages.local import BusStatus

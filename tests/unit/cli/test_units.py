@@ -9,7 +9,8 @@ from pycluster.cli.options.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.cli.redis_server.configuration import Configuration
 from pycluster.node._engine import read_setting
 from pycluster.node.setting_facts import facts_by_name
-from pycluster.supervisor.configuration.memory import parse_cache_size, parse_plain_ports
+from pycluster.supervisor.configuration.memory import parse_cache_size
+from pycluster.supervisor.configuration.port_syntax import parse_ports
 from pycluster.supervisor.configuration.settings import normalize_units
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.errors import InputError
@@ -58,7 +59,7 @@ def test_ambiguous_or_inexact_duration_is_refused(typed: str, cause: str) -> Non
 
 def test_stored_sizes_use_units_that_earlier_releases_parse() -> None:
     assert parse_cache_size("2GiB") == "2gb"
-    assert parse_plain_ports(["6379,maxmemory=64MiB"]) == {6379: {"maxmemory": "64mb"}}
+    assert parse_ports({"plain": ["6379,maxmemory=64MiB"]})[1] == {6379: {"maxmemory": "64mb"}}
 
 
 def test_backup_interval_units_are_case_insensitive_except_ambiguous_m() -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.transfer.backup.evictions import eviction_exposure_error
 
 POLICY, PROTECT = "maxmemory-policy", "eviction-protect"
@@ -28,5 +29,7 @@ LRU = {POLICY: "allkeys-lru"}
 def test_settings_that_widen_eviction_are_detected(
     port: int, old: dict[str, str], running: str, new: dict[str, str], is_exposed: bool
 ) -> None:
-    before, after = (UpOptions(plain_ports=(6379,), settings=each).new_config() for each in (old, new))
+    before, after = (
+        UpOptions(ports=(Port(6379, "plain"),), settings=each).new_config() for each in (old, new)
+    )
     assert bool(eviction_exposure_error(before, after, port, running)) == is_exposed

@@ -6,6 +6,7 @@ from pathlib import Path
 import attrs
 import pytest
 from unit.cluster.test_recovery import LOST, two_host_cluster_map
+from unit.supervisor.port_options import port_options
 
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.setting_changes import ChangeSettings
@@ -21,11 +22,9 @@ from pycluster.supervisor.changes.description.reconciliation import facts_to_com
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import CACHE_POLICY, Facts, as_entries, differences
-from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.configuration.port_entries import port_entries
 from pycluster.supervisor.configuration.port_facts import conflicting_ports, describe_ports, with_port_facts
-from pycluster.supervisor.configuration.proxy_ports import ProxyPortOptions, parse_proxy_ports
-from pycluster.supervisor.configuration.redis_cache_ports import parse_cache_ports, parse_redis_ports
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory.duties import check_duties_continue, ended_duties
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
@@ -36,16 +35,14 @@ from pycluster.supervisor.errors import InputError
 LRU = {"maxmemory-policy": "allkeys-lru"}
 POLICY = "port 6379 setting maxmemory-policy"
 STAYING = next(host.host_id for host in two_host_cluster_map().hosts if host.host_id != LOST)
-REDIS = UpOptions(redis_ports=parse_redis_ports(["6379,timeout=9"]))
+REDIS = port_options("redis:6379,timeout=9")
 VARIANTS = [
     REDIS,
-    UpOptions(plain_ports=(6379,), port_settings={6379: LRU}),
-    UpOptions(plain_ports=(6379,), memcached_ports=parse_memcached_ports(["6380=6379/3"]).ports),
-    attrs.evolve(REDIS, cache_ports=parse_cache_ports(["6380,timeout=2"])),
-    attrs.evolve(REDIS, proxy_ports=parse_proxy_ports(["6380=6379", "6381,transactions=per-shard"])),
-    attrs.evolve(
-        REDIS, proxy_ports=ProxyPortOptions(ports=parse_memcached_ports(["6380=cluster/2"]).proxied)
-    ),
+    port_options("plain:6379,maxmemory-policy=allkeys-lru"),
+    port_options("plain:6379 memcached:6380=6379/3"),
+    port_options("redis:6379 cache:6380,timeout=2"),
+    port_options("redis:6379 proxy:6380=6379 proxy:6381,transactions=per-shard"),
+    port_options("redis:6379 memcached:6380=cluster/2"),
 ]
 
 
@@ -67,7 +64,7 @@ def test_host_with_any_ports_reaches_any_description() -> None:
         facts = describe_ports(new) | differences(describe_ports(old), describe_ports(new))
         after = with_port_facts(old, facts)
         assert describe_ports(after) == describe_ports(new)
-        assert ({*after.proxy_ports}, after.memcached_ports) == ({*new.proxy_ports}, new.memcached_ports)
+        assert after.ports == new.ports
         assert after.nodes == old.nodes
         assert with_port_facts(after, facts) == after
 
@@ -87,8 +84,8 @@ def test_facts_are_no_settings_of_nodes() -> None:
 
 
 def test_cache_policy_applies_to_sharded_nodes_of_a_host_without_the_option() -> None:
-    cache = describe_ports(config_of(UpOptions(cache="200mb", plain_ports=(6379,))))
-    other = config_of(UpOptions(plain_ports=(6379,))).with_cluster_wide_change(as_entries(cache))
+    cache = describe_ports(config_of(UpOptions(cache="200mb", ports=(Port(6379, "plain"),))))
+    other = config_of(UpOptions(ports=(Port(6379, "plain"),))).with_cluster_wide_change(as_entries(cache))
     assert (eviction_policy(other, 0), eviction_policy(other, 6379)) == ("allkeys-s3fifo", "noeviction")
     assert eviction_policy(other.with_settings({"maxmemory-policy": "noeviction"}), 0) == "noeviction"
 
@@ -99,7 +96,7 @@ def test_joining_or_upgraded_host_commits_only_missing_facts() -> None:
 
 
 def test_mark_of_the_previous_release_holds_until_the_port_is_described() -> None:
-    config = config_of(UpOptions(plain_ports=(6379,), settings=LRU))
+    config = config_of(UpOptions(ports=(Port(6379, "plain"),), settings=LRU))
     marked = config.with_cluster_wide_change({"port 6379 is-redis-port": "yes"})
     assert describe_ports(marked)[POLICY] == eviction_policy(marked, 6379) == "noeviction"
     converted = marked.with_cluster_wide_change(as_entries({"port 6379": "plain"}))

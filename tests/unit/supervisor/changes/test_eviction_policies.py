@@ -16,6 +16,7 @@ from pycluster.supervisor.changes.description.start import adopt_description
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.memory import POLICY_SETTING
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
@@ -29,7 +30,7 @@ LRU = {POLICY_SETTING: "allkeys-lru"}
 
 def make_config(cache: str | None, settings: dict[str, str]) -> ClusterConfig:
     return UpOptions(
-        nodes=1, replicas=0, plain_ports=(QUEUE_PORT,), cache=cache, settings=settings
+        nodes=1, replicas=0, ports=(Port(QUEUE_PORT, "plain"),), cache=cache, settings=settings
     ).new_config()
 
 

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import attrs
 import pytest
+from unit.supervisor.port_options import port_options
 
 from pycluster.cli.commands.node import node
 from pycluster.supervisor.changes.checks.exposure import (
@@ -12,7 +13,6 @@ from pycluster.supervisor.changes.checks.exposure import (
     password_warnings,
 )
 from pycluster.supervisor.changes.options.up_options import UpOptions
-from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
 from pycluster.supervisor.configuration.open_users import passwordless_users
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
@@ -87,8 +87,7 @@ def test_password_that_a_user_line_overrides_causes_warning(password: str, warns
 def test_memcached_port_with_password_prints_authentication_note(
     settings: dict[str, str], warns: bool
 ) -> None:
-    ports = parse_memcached_ports(["11211"]).ports
-    config = UpOptions(memcached_ports=ports, settings=settings).new_config()
+    config = port_options("memcached:11211", settings=settings).new_config()
     assert bool(memcached_auth_notes(config)) is warns
     assert memcached_auth_notes(UpOptions(settings=settings).new_config()) == []
 

@@ -11,26 +11,27 @@ from pycluster.supervisor.changes.checks import settings_validation
 from pycluster.supervisor.changes.live_settings import changed_settings
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration import memory
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.memory import (
     cache_bytes,
     parse_cache_size,
-    parse_plain_ports,
-    split_closed_ports,
 )
+from pycluster.supervisor.configuration.port_syntax import parse_ports
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.diagnostics.checks.setting_checks import check_cache_overrides
 from pycluster.supervisor.directory import adoption, node_settings
+from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 
 
 def make_config(*, cache: str | None = None, ports: str = "", **settings: str) -> ClusterConfig:
     """Return a cluster with four sharded nodes, plus two for each plain port."""
-    port_settings = parse_plain_ports(ports.split())
+    requests, port_settings = parse_ports({"plain": ports.split()})
     return UpOptions(
         nodes=4,
         replicas=1,
-        plain_ports=tuple(port_settings),
+        ports=requests,
         port_settings=port_settings,
         cache=cache,
         settings={name.replace("_", "-"): value for name, value in settings.items()},
@@ -61,10 +62,11 @@ def test_cache_size_is_split_across_nodes() -> None:
 
 
 def test_plain_port_is_closed_by_assigning_it_zero() -> None:
-    assert split_closed_ports(["6379=0", "6380,maxmemory=0"]) == (["6380,maxmemory=0"], (6379,))
-    assert split_closed_ports(["x=0", "6379"]) == (["x=0", "6379"], ())
+    ports, settings = parse_ports({"plain": ["6379=0", "6380,maxmemory=0"]})
+    assert ports == (Port(6379, "plain", is_closed=True), Port(6380, "plain"))
+    assert settings == {6380: {"maxmemory": "0"}}
     with pytest.raises(InputError, match="6379 cannot be both opened and closed"):
-        split_closed_ports(["6379=0", "6379,maxmemory=1gb"])
+        parse_ports({"plain": ["6379=0", "6379,maxmemory=1gb"]})
 
 
 def test_plain_ports_inherit_global_settings_if_no_cache_size_is_set() -> None:
@@ -123,6 +125,7 @@ def test_invalid_cache_size_is_rejected_with_example(text: str) -> None:
     [
         ("abc", "expected PORT or PORT,maxmemory=2gb"),
         ("0", "expected PORT or"),
+        ("x=0", "expected PORT or"),
         ("6380,maxmemory", "expected PORT or"),
         ("6380;maxmemory=1gb", "expected PORT or"),
         ("6380,maxmemory=lots", "6380: maxmemory 'lots': argument must be a memory value"),
@@ -135,21 +138,23 @@ def test_invalid_cache_size_is_rejected_with_example(text: str) -> None:
 )
 def test_invalid_plain_port_setting_is_named(text: str, problem: str) -> None:
     with pytest.raises(InputError) as refused:
-        parse_plain_ports([text])
+        parse_ports({"plain": [text]})
     assert problem in str(refused.value)
 
 
 def test_patterns_may_contain_spaces_and_commas() -> None:
-    read = parse_plain_ports(["6379", "6380,eviction-protect=celery* a[,]b*,maxmemory=1gb"])
-    assert read == {6379: {}, 6380: {"eviction-protect": "celery* a[,]b*", "maxmemory": "1gb"}}
+    read = parse_ports({"plain": ["6379", "6380,eviction-protect=celery* a[,]b*,maxmemory=1gb"]})[1]
+    assert read == {6380: {"eviction-protect": "celery* a[,]b*", "maxmemory": "1gb"}}
 
 
 def test_repeated_patterns_accumulate() -> None:
     both = {"eviction-protect": "a:* b:*"}
     assert parse_options(["--eviction-protect", "a:*", "--eviction-protect", "b:*"]) == both
     assert redis_conf.settings_of(redis_conf.parse("eviction-protect a:*\neviction-protect b:*")) == both
-    assert parse_plain_ports(["6380,eviction-protect=a:*,eviction-protect=b:*"]) == {6380: both}
-    assert parse_plain_ports(["6380,eviction-protect=a:*", "6380,eviction-protect=b:*"]) == {6380: both}
+    assert parse_ports({"plain": ["6380,eviction-protect=a:*,eviction-protect=b:*"]})[1] == {6380: both}
+    assert parse_ports({"plain": ["6380,eviction-protect=a:*", "6380,eviction-protect=b:*"]})[1] == {
+        6380: both
+    }
 
 
 def test_cache_size_is_rejected_if_undersized_or_combined_with_maxmemory() -> None:

@@ -14,6 +14,7 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration import memory
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.memory import recommended_budget_bytes
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.diagnostics.checks.context import CheckContext
 from pycluster.supervisor.diagnostics.checks.resource_checks import check_memory_budget, check_node_memory
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
@@ -36,7 +37,13 @@ def make_config(cache: str | None, *ports: int, **settings: str) -> ClusterConfi
     """Return eight nodes: two for each port, which does not evict, and the rest for the shards."""
     named = {name.replace("_", "-"): value for name, value in settings.items()}
     nodes = 8 - 2 * len(ports)
-    return UpOptions(nodes=nodes, replicas=1, plain_ports=ports, cache=cache, settings=named).new_config()
+    return UpOptions(
+        nodes=nodes,
+        replicas=1,
+        ports=tuple(Port(port, "plain") for port in ports),
+        cache=cache,
+        settings=named,
+    ).new_config()
 
 
 def limits_mib(config: ClusterConfig) -> list[int]:

@@ -3,7 +3,8 @@
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.changes.options.up_options import UpOptions
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.directory.node_settings import effective_settings
 
 

@@ -4,36 +4,38 @@ import json
 
 import attrs
 import pytest
+from unit.supervisor.port_options import port_options
 
 from pycluster.supervisor.changes.live_settings import changed_settings
 from pycluster.supervisor.changes.options.up_options import UpOptions
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
-from pycluster.supervisor.configuration.memcached_ports import MemcachedPort, parse_memcached_ports
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory import node_settings
+from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.errors import InputError
 
-DEDICATED_PORT = MemcachedPort(port=11211, plain_port=11211)
-MAPPED_PORT = MemcachedPort(port=11212, plain_port=6379, database=1)
+DEDICATED_PORT = Port(11211, "memcached")
+MAPPED_PORT = Port(11212, "memcached", 6379, database=1)
 
 
 def options(*specs: str, **more: object) -> UpOptions:
     """Return the `up` options for these `--memcached-port` values."""
-    given = parse_memcached_ports(specs)
-    return UpOptions(memcached_ports=given.ports, port_settings=given.settings, **more)  # type: ignore[arg-type]
+    return port_options(" ".join(f"memcached:{each}" for each in specs), **more)
 
 
 def make_config(*specs: str, **more: object) -> ClusterConfig:
     """Return a new cluster with one primary, one replica and a plain port."""
-    return options(*specs, nodes=2, replicas=1, plain_ports=(6379,), **more).new_config()
+    given = options(*specs, nodes=2, replicas=1, **more)
+    return attrs.evolve(given, ports=(*given.ports, Port(6379, "plain"))).new_config()
 
 
 def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
-    given = parse_memcached_ports(["11211,maxmemory=1.5gb", "11212=6379/1", "11213=6379"])
-    assert given.ports == (DEDICATED_PORT, MAPPED_PORT, MemcachedPort(port=11213, plain_port=6379))
-    assert given.settings == {11211: {"maxmemory": "1536mb"}}
+    given = options("11211,maxmemory=1.5gb", "11212=6379/1", "11213=6379")
+    assert given.ports == (DEDICATED_PORT, MAPPED_PORT, Port(11213, "memcached", 6379))
+    assert given.port_settings == {11211: {"maxmemory": "1536mb"}}
     assert [str(each) for each in given.ports] == ["11211", "11212=6379/1", "11213=6379/0"]
-    assert parse_memcached_ports([]).ports is None
-    assert parse_memcached_ports(["0"]).ports == ()
+    assert options().ports == ()
+    assert options("0").ports == (Port(0, "memcached", is_closed=True),)
 
 
 @pytest.mark.parametrize(
@@ -63,7 +65,7 @@ def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
 )
 def test_invalid_port_spec_is_rejected_in_one_line(text: str, problem: str) -> None:
     with pytest.raises(InputError) as refused:
-        parse_memcached_ports(text.split())
+        options(*text.split())
     assert problem in str(refused.value)
     assert "\n" not in str(refused.value)
 
@@ -93,7 +95,7 @@ def test_dedicated_cache_is_bounded_and_evicts_regardless_of_global_settings() -
 
 def test_each_shard_gets_the_ports_mapped_to_it() -> None:
     config = make_config("11211", "11212=6379/1")
-    assert (config.plain_ports, config.memcached_only_ports) == ((6379, 11211), (11211,))
+    assert config.plain_ports == (6379, 11211)
     assert config.shared_ports == (6379, 11211, 11212)
     assert [config.client_ports(port) for port in (0, 6379, 11211)] == [(), (6379, 11212), (11211,)]
     assert [config.memcached_databases(port) for port in (0, 6379, 11211)] == [{}, {11212: 1}, {11211: 0}]
@@ -128,7 +130,7 @@ def test_port_in_use_or_with_invalid_target_is_rejected(specs: str, problem: str
 def test_memcached_port_can_change_its_target_but_not_its_kind() -> None:
     config = make_config("11211", "11212=6379/1")
     moved = options("11212=6379/2").with_ports(config)
-    assert moved.memcached_ports == (DEDICATED_PORT, attrs.evolve(MAPPED_PORT, database=2))
+    assert moved.ports == config.ports | {11212: attrs.evolve(MAPPED_PORT, database=2)}
     assert options("11211").with_ports(config) == config
     for specs, closes in (
         ("11211=6379/1", "11211=0`, "),
@@ -139,7 +141,7 @@ def test_memcached_port_can_change_its_target_but_not_its_kind() -> None:
     with pytest.raises(
         InputError, match="port 11211 is already a memcached port; choose another --plain-port"
     ):
-        UpOptions(plain_ports=(11211,)).with_ports(config)
+        UpOptions(ports=(Port(11211, "plain"),)).with_ports(config)
     with pytest.raises(InputError, match="between 0 and 0"):
         options().with_ports(config.with_settings({"databases": "1"}))
 
@@ -148,7 +150,7 @@ def test_dedicated_nodes_are_removed_with_their_port() -> None:
     config = make_config("11211,maxmemory=1gb", "11212=6379/1")
     closing = options("0").with_ports(config)
     assert [plan.is_leaving for plan in closing.nodes] == [False] * 4 + [True] * 2
-    assert closing.memcached_ports == (DEDICATED_PORT,)
+    assert closing.port_numbers("memcached") == (11211,)
     leaving = [plan.node_id for plan in closing.nodes if plan.is_leaving]
     closed = closing.without_nodes(leaving).without_shards({11211})
     assert (closed.shared_ports, closed.relayed_ports, closed.port_settings) == ((6379,), (), {})
@@ -159,10 +161,10 @@ def test_closing_one_port_keeps_the_others() -> None:
     config = make_config("11211,maxmemory=1gb", "11212=6379/1", "11213,maxmemory=2gb")
     closing = options("11211=0").with_ports(config)
     assert [plan.plain_port for plan in closing.nodes if plan.is_leaving] == [11211, 11211]
-    assert [each.port for each in closing.open_memcached_ports] == [11212, 11213]
+    assert [each.number for each in closing.open_ports] == [6379, 11212, 11213]
     assert closing.port_settings == {11213: {"maxmemory": "2gb"}}
     closing = options("11212=0", "11214=0").with_ports(config)
-    assert [each.port for each in closing.open_memcached_ports] == [11211, 11213]
+    assert [each.number for each in closing.open_ports] == [6379, 11211, 11213]
     assert closing.nodes == config.nodes
     with pytest.raises(InputError, match="6379=0: that is a plain port"):
         options("6379=0").with_ports(config)
@@ -170,12 +172,12 @@ def test_closing_one_port_keeps_the_others() -> None:
 
 def test_plain_port_closes_only_if_no_memcached_port_maps_to_it() -> None:
     config = make_config("11211", "11212=6379/1")
-    closes = UpOptions(closed_ports=(6379, 6380))
+    closes = port_options("plain:6379=0 plain:6380=0")
     with pytest.raises(InputError, match="`--memcached-port 11212=0`"):
         closes.with_ports(config)
     closing = closes.with_ports(options("11212=0").with_ports(config))
     assert [plan.plain_port for plan in closing.nodes if plan.is_leaving] == [6379, 6379]
-    assert (config.open_plain_ports, closing.open_plain_ports) == ((6379,), ())
+    assert closing.open_ports == [DEDICATED_PORT]
 
 
 def test_dedicated_cache_accepts_writes_after_failed_save() -> None:

@@ -6,44 +6,43 @@ from typing import Any
 import attrs
 import pytest
 
-from pycluster.node.proxy.spec import ProxyConfig, ProxyPort
+from pycluster.node.proxy.spec import ProxyConfig
 from pycluster.runtime.frames import HEADER_BYTES, decode_body, encode_frame
 from pycluster.supervisor.changes.options.up_options import UpOptions
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
-from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.configuration.proxy_ports import parse_proxy_ports
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.port_records import proxy_records
+from pycluster.supervisor.configuration.port_syntax import parse_ports
+from pycluster.supervisor.configuration.ports import Port
+from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.metrics.stats.proxy_rows import proxy_rows
 from pycluster.supervisor.monitoring.sample import Sample
 from pycluster.supervisor.processes.proxy import proxy_config
 
 
-def options(proxy: str = "", memcached: str = "", **more: Any) -> UpOptions:
-    """Return the `up` options for these space-separated `--proxy-port` and `--memcached-port` values."""
-    redis_ports, memcached_ports = parse_proxy_ports(proxy.split()), parse_memcached_ports(memcached.split())
-    proxy_ports = attrs.evolve(redis_ports, ports=(*redis_ports.ports, *memcached_ports.proxied))
-    return UpOptions(proxy_ports=proxy_ports, memcached_ports=memcached_ports.ports, **more)
+def options(proxy: str = "", memcached: str = "", plain: str = "", **more: Any) -> UpOptions:
+    """Return the `up` options for the space-separated values of three port options."""
+    ports, _ = parse_ports({"proxy": proxy.split(), "memcached": memcached.split(), "plain": plain.split()})
+    return UpOptions(ports=ports, **more)
 
 
 @pytest.fixture
 def config() -> ClusterConfig:
     """A cluster with a plain port, two proxy ports for Redis clients and two kinds of memcached port."""
-    given = options("6380,transactions=per-shard 6381=6379", "11211=cluster 11212=6379", plain_ports=(6379,))
+    given = options("6380,transactions=per-shard 6381=6379", "11211=cluster 11212=6379", plain="6379")
     return attrs.evolve(given, nodes=2, replicas=1).new_config()
 
 
 def test_port_syntax() -> None:
-    given = parse_proxy_ports(["6379", "6380=6390,timeout=0.5", "6381,transactions=per-shard", "6382=0"])
-    assert given.ports == (
-        ProxyPort(port=6379),
-        ProxyPort(port=6380, plain_port=6390, timeout_ms=500),
-        ProxyPort(port=6381, splits_transactions=True),
+    assert options("6379 6380=6390,timeout=0.5 6381,transactions=per-shard 6382=0").ports == (
+        Port(6379, "proxy"),
+        Port(6380, "proxy", 6390, timeout_ms=500),
+        Port(6381, "proxy", splits_transactions=True),
+        Port(6382, "proxy", is_closed=True),
     )
-    assert (given.closed, given.closes_all) == ((6382,), False)
-    assert parse_proxy_ports(["6379=cluster,timeout=500ms"]).ports == (ProxyPort(port=6379, timeout_ms=500),)
-    memcached = parse_memcached_ports(["11211=cluster/2,timeout=10"])
-    assert memcached.proxied == (ProxyPort(port=11211, is_memcached=True, database=2, timeout_ms=10_000),)
-    assert memcached.ports is None, "the other memcached ports must stay open"
+    assert options("6379=cluster,timeout=500ms").ports == (Port(6379, "proxy", timeout_ms=500),)
+    memcached = options(memcached="11211=cluster/2,timeout=10")
+    assert memcached.ports == (Port(11211, "memcached", 0, database=2, timeout_ms=10_000),)
 
 
 @pytest.mark.parametrize(
@@ -66,11 +65,11 @@ def test_port_syntax() -> None:
         ({"proxy": "11211"}, "port 11211 is already a memcached port"),
         ({"proxy": "6379=0"}, "6379=0: that is a plain port"),
         ({"proxy": "11211=0"}, "11211=0: that is a memcached port"),
-        ({"proxy": "6390=6380"}, "the cluster has no plain port 6380 (plain ports: 6379)"),
+        ({"proxy": "6390=6380"}, "the cluster has no Redis or plain port 6380 (available: 6379)"),
         ({"proxy": "6390", "memcached": "6390=cluster"}, "port 6390 is already a proxy port"),
         ({"proxy": " ".join(map(str, range(6390, 6401)))}, "at most 15 client ports"),
-        ({"plain_ports": (6380,)}, "port 6380 is already a proxy port; choose another --plain-port"),
-        ({"memcached": "11212=0", "closed_ports": (6379,)}, "close it with `--proxy-port 6381=0`"),
+        ({"plain": "6380"}, "port 6380 is already a proxy port; choose another --plain-port"),
+        ({"memcached": "11212=0", "plain": "6379=0"}, "close it with `--proxy-port 6381=0`"),
         ({"memcached": "11213=6380"}, "port 6380 is a proxy port; serve all shards with"),
         ({"memcached": "11213=cluster/99"}, "11213=cluster/99: cluster-databases is"),
         ({"memcached": "11213=cluster,maxmemory=1gb"}, "unknown option maxmemory"),
@@ -96,7 +95,7 @@ def test_proxy_port_cannot_be_the_metrics_port() -> None:
         (options("6380"), "16"),
         (options(memcached="11211=cluster/15"), "16"),
         (options("6380", settings={"cluster-databases": "2"}), "2"),
-        (options("6380=6379", plain_ports=(6379,)), None),
+        (options("6380=6379", plain="6379"), None),
         (options(), None),
     ],
 )
@@ -110,7 +109,7 @@ def test_adding_a_proxy_port_changes_no_node_setting() -> None:
 
 
 def test_new_nodes_skip_proxy_ports() -> None:
-    created = options("7002", nodes=2, replicas=1, plain_ports=(6379,)).new_config()
+    created = options("7002", nodes=2, replicas=1, plain="6379").new_config()
     assert 7002 not in {plan.port for plan in created.nodes}
 
 
@@ -126,13 +125,15 @@ def test_new_nodes_skip_proxy_ports() -> None:
 def test_each_option_closes_only_its_own_ports(
     config: ClusterConfig, proxy: str, memcached: str, remaining: tuple[int, ...]
 ) -> None:
-    assert options(proxy, memcached).with_ports(config).proxy_port_numbers == remaining
+    assert (
+        tuple(each.number for each in options(proxy, memcached).with_ports(config).proxy_ports) == remaining
+    )
 
 
 def test_repeating_a_port_replaces_its_options(config: ClusterConfig) -> None:
     assert options("6380,transactions=per-shard", "11211=cluster").with_ports(config) == config
     changed = options("6380,timeout=1").with_ports(config)
-    assert changed.proxy_ports == (ProxyPort(port=6380, timeout_ms=1_000), *config.proxy_ports[1:])
+    assert changed.proxy_ports == [Port(6380, "proxy", timeout_ms=1_000), *config.proxy_ports[1:]]
 
 
 def test_config_file_names_the_proxy_only_while_it_is_used(config: ClusterConfig) -> None:
@@ -144,7 +145,7 @@ def test_proxy_gets_the_settings_of_each_target_and_the_current_secret(config: C
     config = attrs.evolve(config.with_port_settings({6379: {"item-size-max": "2mb"}}), secret="new\nold")
     frame = encode_frame(proxy_config(config).to_plain())
     received = ProxyConfig.from_plain(decode_body(frame[HEADER_BYTES:]))
-    assert (received.ports, received.secret) == (config.proxy_ports, "new")
+    assert (received.ports, received.secret) == (proxy_records(config.proxy_ports), "new")
     assert [received.settings[port].get("item-size-max") for port in (0, 6379)] == [None, "2mb"]
 
 

@@ -7,20 +7,18 @@ from pathlib import Path
 import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map
+from unit.supervisor.port_options import port_options
 
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.cluster.messages.join import ClusterInfoReply
 from pycluster.node.proxy.spec import ProxyPort
+from pycluster.supervisor.changes.checks.databases import cache_database_warnings
 from pycluster.supervisor.changes.checks.up_checks import plan_change
 from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
-from pycluster.supervisor.changes.options.proxy_ports import cache_database_warnings
-from pycluster.supervisor.changes.options.up_options import UpOptions
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig, from_plain, to_plain
-from pycluster.supervisor.configuration.memcached_ports import parse_memcached_ports
-from pycluster.supervisor.configuration.memory import parse_plain_ports, split_closed_ports
-from pycluster.supervisor.configuration.proxy_ports import parse_proxy_ports
-from pycluster.supervisor.configuration.redis_cache_ports import parse_cache_ports, parse_redis_ports
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.diagnostics import versions
+from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
@@ -30,47 +28,29 @@ from pycluster.transfer.backup.saved_settings import port_settings_of
 Change = Callable[[str], ClusterConfig]
 
 
-def options(text: str) -> UpOptions:
-    """Parse values such as `redis:6379 cache:6380`, which stand for the port options of `up`."""
-    given = [each.split(":") for each in text.split()]
-    redis, cache, plain, proxy, memcached = (
-        [value for name, value in given if name == kind]
-        for kind in ("redis", "cache", "plain", "proxy", "memcached")
-    )
-    opened, closed = split_closed_ports(plain)
-    redis_ports, plain_ports = parse_redis_ports(redis), parse_plain_ports(opened)
-    proxy_ports, memcached_ports = parse_proxy_ports(proxy), parse_memcached_ports(memcached)
-    return UpOptions(
-        redis_ports=redis_ports,
-        cache_ports=parse_cache_ports(cache),
-        plain_ports=(*plain_ports,),
-        closed_ports=closed,
-        proxy_ports=attrs.evolve(proxy_ports, ports=(*proxy_ports.ports, *memcached_ports.proxied)),
-        memcached_ports=memcached_ports.ports,
-        port_settings={**plain_ports, **redis_ports.settings},
-    )
-
-
 @pytest.fixture
 def config() -> ClusterConfig:
     """An evicting cluster with every kind of port."""
-    given = options("redis:6379,timeout=2 cache:6380 plain:6381 proxy:6382=6381 proxy:6383 memcached:11211")
+    given = port_options(
+        "redis:6379,timeout=2 cache:6380 plain:6381 proxy:6382=6381 proxy:6383 memcached:11211"
+    )
     return attrs.evolve(given, nodes=2, settings={"maxmemory-policy": "allkeys-lru"}).new_config()
 
 
 @pytest.fixture
 def change(config: ClusterConfig, tmp_path: Path) -> Change:
     """A function that plans a later `up` with these port options."""
-    return lambda text: plan_change(ClusterDirectory(tmp_path), config, options(text))[0]
+    return lambda text: plan_change(ClusterDirectory(tmp_path), config, port_options(text))[0]
 
 
 def test_only_the_proxy_listens_on_a_redis_port(config: ClusterConfig) -> None:
-    assert ProxyPort(port=6379, plain_port=6379, timeout_ms=2_000, purpose="redis") in config.proxy_ports
-    assert ProxyPort(port=6380, splits_transactions=True, purpose="cache") in config.proxy_ports
+    assert (
+        ProxyPort(port=6379, plain_port=6379, timeout_ms=2_000, purpose="redis") in proxy_config(config).ports
+    )
+    assert ProxyPort(port=6380, splits_transactions=True, purpose="cache") in proxy_config(config).ports
     assert sum(plan.plain_port == 6379 for plan in config.nodes) == 2
     assert config.shared_ports == (6381, 11211)
     assert config.node_listener_ports(6379) == ()
-    assert config.held_ports.count(6379) == 1
     assert config.settings["cluster-databases"] == "16"
 
 
@@ -78,7 +58,7 @@ def test_repeated_options_change_only_the_given_values(config: ClusterConfig, ch
     assert change("redis:6379 cache:6380 redis:6390=0 cache:6391=0") == config
     changed = change("redis:6379,maxmemory=1gb")
     assert (changed.proxy_ports, changed.port_settings) == (config.proxy_ports, {6379: {"maxmemory": "1gb"}})
-    assert change("cache:6380,timeout=1").find_proxy_port(6380) == ProxyPort.for_cache(6380, 1_000)
+    assert change("cache:6380,timeout=1").ports[6380] == Port(6380, "cache", timeout_ms=1_000)
 
 
 def test_redis_port_evicts_only_under_its_own_policy(config: ClusterConfig, change: Change) -> None:
@@ -102,8 +82,8 @@ def test_conversion_keeps_the_nodes_and_starts_no_eviction(
     config: ClusterConfig, change: Change, text: str, port: int, kind: str
 ) -> None:
     changed = change(text)
-    assert changed.port_kind(port) == kind
-    assert (changed.nodes, sorted(changed.held_ports)) == (config.nodes, sorted(config.held_ports))
+    assert changed.ports[port].label == kind
+    assert (changed.nodes, sorted(changed.ports)) == (config.nodes, sorted(config.ports))
     assert eviction_policy(changed, 6379) == "noeviction"
 
 
@@ -138,7 +118,7 @@ def test_conversion_keeps_the_nodes_and_starts_no_eviction(
         ("proxy:6379=0", "that is a Redis port"),
         ("memcached:6379=0", "that is a Redis port"),
         ("redis:6379=0 proxy:6390=6379", "--redis-port 6379=0: proxy port 6390 still serves this data"),
-        ("redis:6379=0 memcached:11212=6379/1", "--redis-port 6379=0: memcached clients still use this data"),
+        ("redis:6379=0 memcached:11212=6379/1", "--redis-port 6379=0: memcached port 11212 still serves"),
         ("memcached:11212=6380", "port 6380 is a cache port; serve all shards with"),
     ],
 )
@@ -149,7 +129,7 @@ def test_invalid_change_is_rejected(change: Change, text: str, problem: str) -> 
 
 
 def test_closing_all_proxy_ports_keeps_redis_and_cache_ports(change: Change) -> None:
-    assert change("proxy:0").proxy_port_numbers == (6379, 6380)
+    assert [each.number for each in change("proxy:0").proxy_ports] == [6379, 6380]
 
 
 def test_nodes_of_a_redis_port_hold_its_memcached_port(change: Change) -> None:
@@ -193,8 +173,8 @@ def test_joining_host_inherits_both_ports() -> None:
     identity = PeerIdentity(host_id="b" * 40, bus_host="127.0.0.1", bus_port=17001)
     joiner = JoiningHost(JoinTarget(host="127.0.0.1", port=17000, secret="secret"), identity, reply)
     for text in ("", "redis:6379 cache:6380"):
-        joined = options(text).config_for_join(joiner)
-        assert joined.proxy_ports == (ProxyPort.for_redis(6379, 2_000), ProxyPort.for_cache(6380))
+        joined = port_options(text).config_for_join(joiner)
+        assert joined.proxy_ports == [Port(6379, "redis", timeout_ms=2_000), Port(6380, "cache")]
         assert joined.shared_ports == ()
     with pytest.raises(InputError, match="--redis-port 6390: the cluster has no such port"):
-        options("redis:6390").config_for_join(joiner)
+        port_options("redis:6390").config_for_join(joiner)

@@ -4,13 +4,14 @@ import pytest
 
 from pycluster.cli.slots.slot_costs import MemoryUsage
 from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.confirmation import Impact, confirm_impact
 from pycluster.supervisor.diagnostics.decompression import NodeGrowth, describe_growth, nodes_switching_off
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.monitoring.node_problems import find_problems
 
 MIB = 1 << 20
-CONFIG = UpOptions(nodes=2, replicas=0, port=7000, plain_ports=(6379,)).new_config()
+CONFIG = UpOptions(nodes=2, replicas=0, port=7000, ports=(Port(6379, "plain"),)).new_config()
 
 
 def growth(*, used: int, saved: int, limit: int, evicts: bool = True, available: int = 1_000) -> list[str]:

@@ -11,6 +11,7 @@ import pytest
 
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets, socket_path
 from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
@@ -19,7 +20,7 @@ from pycluster.supervisor.processes.plain_sockets import PlainSockets
 def test_listening_socket_picks_up_changed_mode_and_group(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    config = attrs.evolve(UpOptions(nodes=1, replicas=0).new_config(), relayed_ports=(port,))
+    config = attrs.evolve(UpOptions(nodes=1, replicas=0).new_config(), ports={port: Port(port, "plain")})
     own = os.getegid()
     other = max([own, *os.getgroups()]) if os.geteuid() else own + 1
     with closing(PlainSockets()) as sockets:
