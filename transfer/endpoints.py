@@ -9,7 +9,7 @@ from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
-from pycluster.transfer.errors import StaleDataError, TransferError
+from pycluster.transfer.errors import DisconnectedError, StaleDataError, TransferError
 
 if TYPE_CHECKING:
     from pycluster.client import Cluster
@@ -174,27 +174,39 @@ def _no_shard_error(directory: "ClusterDirectory", plain_port: int) -> Superviso
 
 def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
     """Build the message for a failure to connect to any seed. ``error`` is the NoNodeReachableError."""
-    from pycluster.client.errors import AuthenticationError, NoPermissionError
+    from ssl import SSLCertVerificationError
 
-    if any(isinstance(cause, AuthenticationError) for _address, cause in error.causes):
+    from pycluster.client.errors import (
+        AuthenticationError,
+        ConnectionLostError,
+        DeadlineExceededError,
+        NoPermissionError,
+        ProtocolError,
+    )
+    from pycluster.transfer.replies import is_unknown_database
+
+    if _has_cause(error, AuthenticationError):
         detail = "wrong username or password" if "password" in settings else "a password is required"
         return f"authentication to the {side} failed: {detail}; the URL format is redis://[USER:PASSWORD@]HOST:PORT"
-    if any(isinstance(cause, NoPermissionError) for _address, cause in error.causes):
+    if _has_cause(error, NoPermissionError):
         user = settings.get("username") or "default"
         return (
             f"the {side} does not allow the user {user} to run CLUSTER SLOTS, which is needed to locate "
             f"keys; add the ACL rule '+cluster|slots' to that user"
         )
     reasons = "; ".join(str(cause) for _address, cause in error.causes)
-    if "DB index is out of range" in reasons or "SELECT is not allowed" in reasons:
+    if is_unknown_database(reasons):
         database = settings.get("database", 0)
         return (
             f"the {side} has no database {database}: start it with --cluster-databases {database + 1} or "
             "more (--databases for a Redis port or standalone server)"
         )
-    if "CERTIFICATE_VERIFY_FAILED" in reasons and "ssl_ca_certs" not in settings:
+    if _has_cause(error, SSLCertVerificationError) and "ssl_ca_certs" not in settings:
         reasons += f"; pass the CA certificate with {TLS_URL_EXAMPLE} (after `up --tls`, it is tls/ca.crt)"
-    elif "Protocol error" in reasons or "handshake failed" in reasons:
+    elif _has_cause(error, ProtocolError) or any(
+        isinstance(cause.__cause__, ConnectionLostError | DeadlineExceededError)
+        for _address, cause in error.causes
+    ):
         reasons += "; check that this port serves Redis clients, and is not a memcached, HTTP or bus port"
     return f"the {side} cannot be reached: {reasons}"
 
@@ -217,7 +229,7 @@ def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> It
         TransferError: no seed accepted the connection. The message names ``side``.
     """
     from pycluster.client import Cluster
-    from pycluster.client.errors import NoNodeReachableError
+    from pycluster.client.errors import ConnectionLostError, NoNodeReachableError
 
     ((host, port), *others), settings = endpoint
     settings = {"connect_timeout_s": CONNECT_TIMEOUT_S, **settings, **extra_settings}
@@ -228,5 +240,12 @@ def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> It
         try:
             client.connect()
         except NoNodeReachableError as exc:
-            raise TransferError(unreachable_message(side, exc, settings)) from exc
+            is_closed = _has_cause(exc, ConnectionLostError, ConnectionResetError, BrokenPipeError)
+            error_type = DisconnectedError if is_closed else TransferError
+            raise error_type(unreachable_message(side, exc, settings)) from exc
         yield client
+
+
+def _has_cause(error: Any, *kinds: type[Exception]) -> bool:
+    """Whether an attempt of a `NoNodeReachableError` failed with, or because of, one of these errors."""
+    return any(isinstance(each, kinds) for _, cause in error.causes for each in (cause, cause.__cause__))

@@ -5,6 +5,10 @@ class TransferError(Exception):
     """The transfer failed. The message gives the cause and what the user can do."""
 
 
+class DisconnectedError(TransferError):
+    """The server closed a new connection, as it does at its client limit."""
+
+
 class SourceError(TransferError):
     """The source cannot be replicated, or its data cannot be transferred."""
 
@@ -26,6 +30,10 @@ class VerificationError(TransferError):
 
 class TargetFullError(TargetError):
     """The target's `maxmemory` is too low for the data, and the target cannot evict enough keys."""
+
+
+class TargetFilledError(TargetFullError):
+    """The target passed the capacity check, but then refused a key with OOM."""
 
 
 class NotPersistedError(TargetError):

@@ -25,7 +25,7 @@ from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll, retry_on
 from pycluster.transfer.errors import StaleDataError
 from pycluster.transfer.proxy_ports import is_proxy
-from pycluster.transfer.replies import reply_to_dict
+from pycluster.transfer.replies import is_unknown_command, reply_to_dict
 from pycluster.transfer.slot_ownership import SlotOwnership, format_slot_bitmap
 
 T = TypeVar("T")
@@ -230,7 +230,7 @@ class _Node:
         [reply] = self._connection.call_many([args], self._timeout_ms)
         if not isinstance(reply, ResponseError):
             return reply
-        if args[0] == "SENTINEL" and "unknown command" in reply.message:
+        if args[0] == "SENTINEL" and is_unknown_command(reply.message):
             return None
         if reply.code == "NOPERM":
             raise StaleDataError(self.address, f"the check needs {' '.join(args[:2])}: {reply}") from reply

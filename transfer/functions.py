@@ -2,7 +2,7 @@
 
 from pycluster.client import AsyncCluster, ResponseError
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.replies import as_target_error, raise_first_error
+from pycluster.transfer.replies import as_target_error, is_unknown_command, raise_first_error
 
 EMPTY_DUMP_BYTES = 10
 """The size of a FUNCTION DUMP payload without libraries: only the version and checksum."""
@@ -20,7 +20,7 @@ async def copy_functions(source: AsyncCluster[bytes], target: AsyncCluster[bytes
         # All primaries of a cluster have the same libraries.
         payload = await source.execute("FUNCTION", "DUMP", node=source.primaries[0])
     except ResponseError as exc:
-        if "unknown command" in exc.message.lower():
+        if is_unknown_command(exc.message):
             # Servers before 7.0 have no functions.
             return False
         raise SourceError(f"cannot read the source's functions: {exc}") from exc

@@ -18,6 +18,16 @@ def decode(value: bytes | str) -> str:
     return value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
 
 
+def is_unknown_command(message: str) -> bool:
+    """Whether a server's error names a command that it lacks. Redis has no error code for this."""
+    return "unknown command" in message.lower()
+
+
+def is_unknown_database(message: str) -> bool:
+    """Whether a server's error refuses the database of SELECT. Redis has no error code for this."""
+    return "DB index is out of range" in message or "SELECT is not allowed" in message
+
+
 def raise_first_error(replies: Mapping[Any, Any]) -> list[Any]:
     """Return the replies of `execute_all`, or raise the error of the first node that failed."""
     for reply in replies.values():

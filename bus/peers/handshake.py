@@ -17,7 +17,7 @@ from typing import Any, Protocol, TypeVar, cast
 import attrs
 from attrs.validators import and_, instance_of, max_len, min_len, optional
 
-from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
+from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR, OUTDATED_HOST_ERROR, WRONG_SECRET
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.view import is_counter, is_hex_id, is_host, is_port
 from pycluster.cluster.wire import LATER
@@ -29,6 +29,7 @@ from pycluster.runtime.frames import (
     decode_body,
     encode_frame,
 )
+from pycluster.runtime.lifecycle.release import PREVIOUS_RELEASE, is_outdated
 from pycluster.runtime.member_login import secrets_of
 
 UNAUTHENTICATED_FRAME_BYTES_MAX = 1_024
@@ -39,13 +40,46 @@ SHARE_BYTES_MAX = 100
 ENCRYPTION_NONCE_BYTES = 12
 VERSION_CHARS_MAX = 40
 
-WRONG_SECRET = "authentication failed, because the cluster secrets differ"
+ONLY_TLS = "TLS is required: the connecting host needs --tls-cert-file and --tls-cluster yes"
 
 M = TypeVar("M")
 
 
 class PeerError(Exception):
     """The peer failed authentication, rejected this host or violated the protocol."""
+
+    wire_reason = ""
+    """The `reason` that identifies this class in `PeerRefused`, and must not change; empty if it has none."""
+
+
+class WrongSecretError(PeerError):
+    """The two sides have different secrets or passwords."""
+
+    wire_reason = "the secret is another one"
+
+    def __init__(self) -> None:
+        super().__init__(WRONG_SECRET)
+
+
+class PlaintextError(PeerError):
+    """The client does not use TLS, which the server requires."""
+
+    wire_reason = "the caller has to use TLS, and does not: it needs --tls-cert-file, and --tls-cluster yes"
+
+    def __init__(self) -> None:
+        super().__init__(ONLY_TLS)
+
+
+class ReplacedHostError(PeerError):
+    """The server at a host's address belongs to another cluster. That server raises `OtherClusterError`."""
+
+    wire_reason = OTHER_CLUSTER_ERROR
+
+    def __init__(self) -> None:
+        super().__init__(OTHER_CLUSTER_ERROR)
+
+
+_REFUSALS = {each.wire_reason: each for each in (WrongSecretError, PlaintextError, ReplacedHostError)}
 
 
 class InterruptedHandshakeError(PeerError):
@@ -65,10 +99,9 @@ class PeerIdentity:
     """A host's identity and bus address. A port of 0 means that it has no address.
 
     ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
-    ``token`` is random; together they distinguish two buses with the same host id. ``knows`` is the protocol
-    level (``MESSAGE_SET_REVISION``). ``version`` is the pycluster version, for display only. ``reads_hidden``
-    is true if the host can decrypt the output of :meth:`_Handshake.encrypt`. ``dialed_host`` is the
-    address to which a client has connected.
+    ``token`` is random; together they distinguish two buses with the same host id. ``version`` is the
+    pycluster version, and ``dialed_host`` is the address to which a client has connected. Release 0.6.0 needs
+    ``knows`` (``MESSAGE_SET_REVISION``) to send deltas, and ``reads_hidden`` to encrypt the secrets.
     """
 
     host_id: str = attrs.field(validator=is_hex_id)
@@ -81,6 +114,16 @@ class PeerIdentity:
     version: str = attrs.field(default="", validator=max_len(VERSION_CHARS_MAX), metadata={LATER: True})
     reads_hidden: bool = attrs.field(default=False, metadata={LATER: True})
     dialed_host: str = attrs.field(default="", validator=is_host, metadata={LATER: True})
+
+
+def release_problem(host: PeerIdentity) -> str:
+    """Return why a host is too old to run in one cluster with this release, or an empty string."""
+    if not is_outdated(host.version):
+        return ""
+    return (
+        f"{OUTDATED_HOST_ERROR}: host {host.host_id:.8} runs a release before {PREVIOUS_RELEASE}. Stop the "
+        "older hosts and start them with the newer release, or upgrade all hosts one release at a time"
+    )
 
 
 _is_nonce = and_(instance_of(bytes), min_len(NONCE_BYTES), max_len(NONCE_BYTES))
@@ -265,7 +308,7 @@ class _Handshake:
         except (FrameError, MessageError) as exc:
             raise PeerError(f"the peer does not speak the bus protocol ({exc})") from exc
         if isinstance(message, PeerRefused):
-            raise PeerError(message.reason)
+            raise _REFUSALS[message.reason]() if message.reason in _REFUSALS else PeerError(message.reason)
         if not isinstance(message, kinds):
             raise PeerError(f"the peer sent {type(message).__name__} instead of {kinds[0].__name__}")
         self._transcript.update(body)
@@ -293,7 +336,7 @@ class _Handshake:
             self._secret = secret.encode()
             if hmac.compare_digest(message.proof, self._derive_key("proof", transcript.digest())):
                 return True
-        raise PeerError(WRONG_SECRET)
+        raise WrongSecretError
 
     def _derive_key(self, purpose: str, transcript: bytes = b"") -> bytes:
         """Derive a key or proof from the secret and the transcript."""

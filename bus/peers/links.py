@@ -12,13 +12,12 @@ from collections.abc import Callable
 import attrs
 import trio
 
-from pycluster.bus.peers.handshake import PeerError, PeerIdentity
+from pycluster.bus.peers.handshake import PeerError, PeerIdentity, ReplacedHostError, release_problem
 from pycluster.bus.peers.queue import PeerQueue
 from pycluster.bus.peers.stream import PeerStream, call, reason_of
 from pycluster.bus.peers.tls import HostTls, TlsHandshakeError
 from pycluster.cluster.consensus.outbox import Envelope
 from pycluster.cluster.map.cluster_map import HostId
-from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import (
     MESSAGE_SET_REVISION,
@@ -122,12 +121,15 @@ class PeerLinks:
             stream = await call(*address, identity, self._secret, self._tls)
         except TlsHandshakeError as exc:
             if await self._is_other_cluster(address):
-                raise PeerError(OTHER_CLUSTER_ERROR) from exc
+                raise ReplacedHostError from exc
             raise
         if stream.peer.host_id != host_id:
             await stream.aclose()
             self.on_other_host(stream.peer.host_id, address)
             raise PeerError(f"that address belongs to host {stream.peer.host_id:.8}")
+        if problem := release_problem(stream.peer):
+            await stream.aclose()
+            raise PeerError(problem)
         return stream
 
     async def _is_other_cluster(self, address: Address) -> bool:
@@ -139,7 +141,7 @@ class PeerLinks:
             async with await call(*address, self._identity, clock.new_secret(), HostTls({})):
                 return False
         except (PeerError, OSError) as exc:
-            return str(exc) == OTHER_CLUSTER_ERROR
+            return isinstance(exc, ReplacedHostError)
 
     async def _maintain_link(self, host_id: HostId, link: "_Link") -> None:
         """Send to one host, reconnecting with exponential backoff, for as long as its address is known."""

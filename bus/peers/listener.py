@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import attrs
 import trio
 
-from pycluster.bus.peers.handshake import OtherClusterError, PeerError, PeerIdentity
+from pycluster.bus.peers.handshake import OtherClusterError, PeerError, PeerIdentity, release_problem
 from pycluster.bus.peers.password_auth import PasswordAuthenticator
 from pycluster.bus.peers.stream import PeerStream, accept_peer
 from pycluster.bus.peers.tls import HostTls
@@ -130,6 +130,9 @@ class PeerListener:
             return "a host cannot be its own peer: both ends have the same host id"
         if client.cluster_id not in (None, self._identity.cluster_id):
             return f"this is cluster {self._identity.cluster_id:.8}, not {client.cluster_id:.8}"
+        # A client without an address only sends requests, and may omit its version.
+        if client.bus_port and (problem := release_problem(client)):
+            return problem
         return self._duplicate_host_error(client)
 
     def _duplicate_host_error(self, client: PeerIdentity) -> str:

@@ -12,17 +12,18 @@ import trio
 
 from pycluster.bus.peers.handshake import (
     NONCE_BYTES,
-    WRONG_SECRET,
     ClientHandshake,
     Exchange,
     InterruptedHandshakeError,
     PeerError,
     PeerIdentity,
+    PlaintextError,
     ServerHandshake,
+    WrongSecretError,
 )
 from pycluster.bus.peers.liveness import RELAXED_PROBE_IDLE_S, StallDetector
 from pycluster.bus.peers.password_exchange import PasswordExchange
-from pycluster.bus.peers.tls import ONLY_TLS, HostTls, TlsStream
+from pycluster.bus.peers.tls import HostTls, TlsStream
 from pycluster.runtime.frames import RECEIVE_BYTES, FrameError, encode_frame
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.sockets.tcp_links import (
@@ -40,12 +41,6 @@ CONNECT_TIMEOUT_S = 1.0
 FRAME_TIMEOUT_S = 10.0
 """Timeout for receiving the rest of a partially received frame."""
 
-_REFUSALS_ON_WIRE = {
-    WRONG_SECRET: "the secret is another one",
-    ONLY_TLS: "the caller has to use TLS, and does not: it needs --tls-cert-file, and --tls-cluster yes",
-}
-"""The wire names of the refusals whose exact text hosts of release 0.4.0 match."""
-_REFUSALS_BY_WIRE_NAME = {wire_name: reason for reason, wire_name in _REFUSALS_ON_WIRE.items()}
 
 Connection = trio.SocketStream | TlsStream
 
@@ -196,11 +191,8 @@ async def call(host: str, port: int, me: PeerIdentity, secret: str, tls: HostTls
     """
     *newer, oldest = secrets_of(secret)
     for each in newer:
-        try:
+        with suppress(WrongSecretError):
             return await _connect(host, port, me, each, tls)
-        except PeerError as exc:
-            if str(exc) != WRONG_SECRET:
-                raise
     return await _connect(host, port, me, oldest, tls)
 
 
@@ -210,10 +202,8 @@ async def call_as_guest(host: str, port: int, me: PeerIdentity, password: str, t
     """
     try:
         return await _connect(host, port, me, "", tls, PasswordExchange(password))
-    except PeerError as exc:
-        if str(exc) == WRONG_SECRET:
-            raise PeerError("the remote nodes use a different password") from exc
-        raise
+    except WrongSecretError as exc:
+        raise PeerError("the remote nodes use a different password") from exc
 
 
 async def _connect(
@@ -238,11 +228,6 @@ async def _connect(
     except trio.BrokenResourceError as exc:
         await trio.aclose_forcefully(connected)
         raise InterruptedHandshakeError("the connection was lost") from exc
-    except PeerError as exc:
-        await trio.aclose_forcefully(connected)
-        if reason := _REFUSALS_BY_WIRE_NAME.get(str(exc)):
-            raise PeerError(reason) from exc
-        raise
     except BaseException:
         await trio.aclose_forcefully(connected)
         raise
@@ -286,7 +271,7 @@ async def accept_peer(
             while handshake.client is None:
                 reply = handshake.feed(await _receive_some(stream))
                 if handshake.has_received_hello and tls.is_required and stream is connected:
-                    raise PeerError(ONLY_TLS)
+                    raise PlaintextError
                 if handshake.password_share is not None and not handshake.uses_password:
                     timeout_scope.deadline += PASSWORD_EXCHANGE_TIMEOUT_S
                     local_exchange = await exchange(str(stream.socket.getpeername()[0]))
@@ -302,7 +287,7 @@ async def accept_peer(
         except PeerError as exc:
             if handshake.has_received_hello:
                 with suppress(trio.BrokenResourceError):
-                    await stream.send_all(handshake.refuse(_REFUSALS_ON_WIRE.get(str(exc), str(exc))))
+                    await stream.send_all(handshake.refuse(exc.wire_reason or str(exc)))
             raise
         except trio.BrokenResourceError as exc:
             raise PeerError("the peer disconnected before authenticating") from exc

@@ -28,7 +28,6 @@ HANDSHAKE_CLOSED = (
     "the peer closed the connection during the TLS handshake; its bus.log reports whether the handshake "
     "timed out or that host has no certificate"
 )
-ONLY_TLS = "TLS is required: the connecting host needs --tls-cert-file and --tls-cluster yes"
 UNEXPECTED_TLS = "the peer uses TLS, but this host has no --tls-cert-file and --tls-ca-cert-file"
 
 
@@ -182,9 +181,9 @@ def _describe_tls_error(error: ssl.SSLError) -> str:
     reason = ssl_error_reason(error)
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the peer's certificate was rejected: {error.verify_message}"
-    if reason == "wrong version number":
+    if error.reason == "WRONG_VERSION_NUMBER":
         return NO_TLS
-    if reason == "peer did not return a certificate":
+    if error.reason == "PEER_DID_NOT_RETURN_A_CERTIFICATE":
         return "the peer presented no certificate"
     if " alert " in reason:
         return f"the peer rejected this host's certificate: {reason.partition(' alert ')[2]}"

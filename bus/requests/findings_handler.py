@@ -8,7 +8,7 @@ import trio
 from pycluster.cluster.messages.findings import Finding, FindingsReply, Remedy
 from pycluster.cluster.wire import from_plain
 from pycluster.runtime.sockets.supervisor_request import (
-    NO_SUPERVISOR_ERROR,
+    NoSupervisorError,
     RefusedError,
     UnknownOutcomeError,
     request_supervisor,
@@ -31,10 +31,10 @@ async def query_supervisor_findings(directory: Path) -> FindingsReply:
         return FindingsReply(problem="its checks timed out")
     except UnknownOutcomeError:
         state, remedy = "suspended or hung", Remedy("follow the local advice", f"pycluster doctor {option}")
-    except RefusedError as exc:
-        if str(exc) != NO_SUPERVISOR_ERROR:
-            return FindingsReply(problem=str(exc))
+    except NoSupervisorError:
         state, remedy = "not running", Remedy("start a supervisor", f"pycluster up --detach {option}")
+    except RefusedError as exc:
+        return FindingsReply(problem=str(exc))
     else:
         return FindingsReply(
             findings=tuple(from_plain(Finding, each, "finding") for each in reply["findings"])

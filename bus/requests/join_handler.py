@@ -30,11 +30,8 @@ CONFIG_FILE_NAME = "cluster.json"
 """The supervisor's configuration file, which includes the node settings."""
 HostRequest = ClusterInfoRequest | JoinRequest
 SECRET_ROTATION_ERROR = (
-    "the cluster secret is being rotated; retry once all of the cluster's nodes run this version"
+    "the cluster secret is being rotated; retry once all of the cluster's nodes are running"
 )
-PLACEMENT_RELEASE_ERROR = "the cluster uses automatic placement, which needs pycluster 0.5.0 on every host"
-OLD_RELEASE_ERROR = "the cluster has a Redis port or a cache port, which needs pycluster 0.5.0 on every host"
-ZONES_RELEASE_ERROR = "the cluster has zones, which need pycluster 0.5.0 on every host"
 
 
 class JoinHandler:
@@ -60,13 +57,6 @@ class JoinHandler:
         credentials = ClusterSecrets(**{name: config[name] for name in names})
         proxy_ports = config.get("proxy_ports", ())
         if isinstance(request, JoinRequest):
-            # A joining host of release 0.4.0 reports no version.
-            if not stream.peer.version and any("purpose" in each for each in proxy_ports):
-                return JoinReply(problem=OLD_RELEASE_ERROR)
-            if not stream.peer.version and self._runner.host.cluster_map.placement.is_auto:
-                return JoinReply(problem=PLACEMENT_RELEASE_ERROR)
-            if not stream.peer.version and self._runner.host.cluster_map.has_zones:
-                return JoinReply(problem=ZONES_RELEASE_ERROR)
             if stream.uses_password and len(secrets_of(credentials.secret)) > 1:
                 return JoinReply(problem=SECRET_ROTATION_ERROR)
             handle = await self._join(stream.peer, request)
@@ -75,16 +65,13 @@ class JoinHandler:
             secrets_only = attrs.evolve(credentials, settings={})
             return attrs.evolve(handle, encrypted_secrets=await _encrypt(stream, secrets_only))
         host = self._runner.host
-        withhold_plaintext = stream.uses_password or stream.peer.reads_hidden
         return ClusterInfoReply(
             cluster_map=host.cluster_map,
             coordinator=host.coordinator,
             replicas=config["replicas"],
-            settings={} if withhold_plaintext else credentials.settings,
-            secret="" if withhold_plaintext else credentials.secret,
-            encrypted_secrets=await _encrypt(stream, credentials)
-            if withhold_plaintext and not stream.uses_password
-            else b"",
+            settings={},
+            secret="",
+            encrypted_secrets=b"" if stream.uses_password else await _encrypt(stream, credentials),
             cache=config.get("cache", ""),
             port_settings=config.get("port_settings", {}),
             memcached_ports=tuple(config.get("memcached_ports", ())),

@@ -24,10 +24,6 @@ from pycluster.cluster.wire import from_plain
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.sockets.supervisor_request import RefusedError, request_supervisor
 
-OLDER_SUPERVISOR_ERROR = (
-    "its supervisor runs an older version; run `pycluster restart --rolling` to upgrade it"
-)
-
 
 async def stream_settings(runner: HostRunner, frames: FrameStream) -> None:
     """Send the cluster-wide settings now and after each change, until the peer disconnects."""
@@ -59,9 +55,8 @@ async def query_supervisor_settings(directory: Path, query: SettingsRequest) -> 
     try:
         reply = await request_supervisor(directory, request)
     except RefusedError as exc:
-        is_older = "unknown request" in str(exc)
         is_failure = isinstance(query, ValidateSettings) and not exc.is_input_error
-        return SettingsReply(problem=OLDER_SUPERVISOR_ERROR if is_older else str(exc), is_failure=is_failure)
+        return SettingsReply(problem=str(exc), is_failure=is_failure)
     return SettingsReply(
         problem=str(reply.get("problem", "")),
         is_failure=bool(reply.get("is_refused")),

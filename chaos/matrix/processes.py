@@ -42,8 +42,7 @@ def _fork_server(deployment: Deployment) -> ProcessIdentity | None:
     with suppress(psutil.NoSuchProcess):
         for child in psutil.Process(supervisor.pid).children():
             with suppress(psutil.NoSuchProcess):
-                # The fork server of release 0.4.0 keeps its command line.
-                if child.name() == "fork-server" or "pycluster.supervisor.nursery" in child.cmdline():
+                if child.name() == "fork-server":
                     return ProcessIdentity.from_pid(child.pid)
     return None
 

@@ -18,6 +18,7 @@ from pycluster.supervisor.changes.checks.settings_validation import check_maxmem
 from pycluster.supervisor.changes.new_nodes import AddNodesOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
+from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.bus_state import has_auto_placement, has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
@@ -84,6 +85,7 @@ def add_node(
 
     ignore_hangup()
     directory, config = open_cluster(path)
+    check_process_versions(directory, config)
     with control.require_supervisor(path, "nodes cannot be added"):
         control.request(directory.control_socket, {"t": "Ping"})
     new_nodes = AddNodesOptions(count=count, replicas=replicas, replica_of=replica_of, port=port)
@@ -115,11 +117,7 @@ def add_node(
     elif has_auto_placement(directory):
         click.echo(f"{join_with_and(joined)} {_conjugate_verb(joined, 'has')} joined; placement is automatic")
     elif replica_of is not None:
-        # Older supervisors do not report which primary the new nodes replicate.
-        click.echo(
-            f"{join_with_and(joined)} {_conjugate_verb(joined, 'replicates')} "
-            f"{reply.get('replicated', replica_of)}"
-        )
+        click.echo(f"{join_with_and(joined)} {_conjugate_verb(joined, 'replicates')} {reply['replicated']}")
     else:
         click.echo(f"{join_with_and(joined)} {_conjugate_verb(joined, 'has')} joined")
         click.echo(f"run `{format_command('rebalance', path)}` to move slots to the new primaries")

@@ -14,10 +14,12 @@ from pycluster.cli.options.common import directory_option
 from pycluster.cluster.messages.findings import Finding, Remedy, format_findings
 from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
 from pycluster.runtime.reporting.escaping import escape_line
-from pycluster.supervisor.changes.checks.exposure import LEGACY_SECRET_WARNING, exposure_warnings
+from pycluster.supervisor.changes.checks.exposure import (
+    open_user_warnings,
+    weak_secret_warnings,
+)
 from pycluster.supervisor.changes.ownership import switch_to_owner
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.diagnostics.checks.remedies import CommandFormatter
 from pycluster.supervisor.diagnostics.doctor import STOPPED_KIND, run_checks
 from pycluster.supervisor.diagnostics.history import describe_emptied_shards
 from pycluster.supervisor.diagnostics.history_gaps import collect_gaps, collect_recent_history
@@ -72,10 +74,7 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
         findings = _diagnose(directory, config)
     notes = [each for each in findings if each.is_note] + _history_notes(directory)
     findings = [each for each in findings if not each.is_note]
-    exposure = [
-        _exposure_finding(each, partial(_format_command, directory.path))
-        for each in exposure_warnings(directory, config)
-    ]
+    exposure = _exposure_findings(directory, config)
     if as_json:
         lists = {"findings": _to_json(findings), "fixed": repairs, "notes": _to_json([*notes, *exposure])}
         click.echo(json.dumps(lists, indent=2))
@@ -108,14 +107,16 @@ def _history_notes(directory: ClusterDirectory) -> list[Finding]:
     ]
 
 
-def _exposure_finding(warning: str, format_cmd: CommandFormatter) -> Finding:
-    """Convert a warning of `exposure_warnings` to a finding."""
-    if warning == LEGACY_SECRET_WARNING:
-        remedy = Remedy("start or restart every node with this release; the nodes then replace their secret")
-    else:
-        command = format_cmd("acl set USER resetpass '>PASSWORD'")
-        remedy = Remedy(f"set a password for every user with `{command}`, or in the ACL file if you use one")
-    return Finding(kind="exposure", where="network", problem=warning, remedy=remedy, is_note=True)
+def _exposure_findings(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
+    """Return the warnings of `exposure_warnings` as findings."""
+    command = format_command("acl set USER resetpass '>PASSWORD'", directory.path)
+    remedy = Remedy(f"set a password for every user with `{command}`, or in the ACL file if you use one")
+    rotation = Remedy("start or restart every node with this release; the nodes then replace their secret")
+    note = partial(Finding, "exposure", "network", is_note=True)
+    return [
+        *(note(each, remedy) for each in open_user_warnings(directory, config)),
+        *(note(each, rotation) for each in weak_secret_warnings(config)),
+    ]
 
 
 def _to_json(findings: Sequence[Finding]) -> list[dict[str, str]]:

@@ -16,12 +16,13 @@ from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
+from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.bus_state import load_cluster_map, load_persistent_state
 from pycluster.supervisor.directory.host_names import find_host, matching_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
-from pycluster.supervisor.hints import down_warning, format_command
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections import control
 
 if TYPE_CHECKING:
@@ -64,6 +65,7 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
       pycluster recover --lost 10.0.0.2 --lost 10.0.0.3
     """
     directory, config = open_cluster(path)
+    check_process_versions(directory, config)
     if is_removed(directory):
         raise InputError(REMOVED_MESSAGE)
     state = load_persistent_state(directory)
@@ -200,11 +202,7 @@ def _check_supervisor(directory: ClusterDirectory, config: ClusterConfig, path: 
     """Raise `SupervisorError` unless this host can recreate shards."""
     if not config.nodes:
         raise InputError("a witness cannot recreate lost shards: run `recover` on a host with nodes")
-    if not _request(directory, path, {"t": "Ping"}).get("recreates_shards"):
-        raise SupervisorError(
-            "this host runs a release that cannot recreate lost shards: first restart it with "
-            f"`{format_command('down', path)} && {format_command('up --detach', path)}`{down_warning(config)}"
-        )
+    _request(directory, path, {"t": "Ping"})
 
 
 def _describe_recreation(
@@ -311,10 +309,6 @@ def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"], los
             hint = ""
             if not all(each.is_fenced for each in lost):
                 hint = "; run `recover` again when `status` shows the lost hosts as unreachable"
-            elif loss.shards:
-                hint = (
-                    "; check that the remaining hosts run pycluster 0.6.0 or later, and run `recover` again"
-                )
             raise SupervisorError(f"cannot remove host {host_display_name(host)}: {answer.problem}{hint}")
 
 

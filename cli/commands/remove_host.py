@@ -18,7 +18,9 @@ from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.changes.joining import JoinTarget
 from pycluster.supervisor.changes.options.host_options import read_secret
-from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
+from pycluster.supervisor.diagnostics.versions import (
+    check_process_versions,
+)
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.duties import check_duties_continue
 from pycluster.supervisor.directory.host_names import find_host, matching_hosts
@@ -27,7 +29,6 @@ from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections.placement_requests import local_client
-from pycluster.supervisor.monitoring.host import HostState
 
 
 @click.command("remove-host")
@@ -77,6 +78,7 @@ def remove_host(
         if secret_file or any(tls.values()):
             raise InputError("--secret-file and the TLS options require --via")
         directory, config = open_running_cluster(path)
+        check_process_versions(directory, config)
         # Joining hosts inherit `--cache`, so assume that all hosts match this host.
         shares_cache = shard_settings(config, 0).source("maxmemory") is Source.CACHE
         client, known_map = local_client(directory), partial(load_cluster_map, directory)
@@ -101,10 +103,6 @@ def remove_host(
         state = complete_state(client)
         preview = preview_drain(state, hosts, is_forced=force, shares_cache=shares_cache)
         check_duties_continue(state.cluster_map, hosts)
-        if via is None and mixed_version_notes(known_versions(HostState(directory, config))):
-            click.echo(
-                "warning: during an upgrade, a host's backups and follower may end unnoticed", err=True
-            )
         if warning := quorum_warning(state.cluster_map, hosts):
             click.echo(warning, err=True)
         if preview.obstacle:

@@ -188,14 +188,9 @@ class FollowerChange:
         """Have the running supervisor store and apply the change, and print the result.
 
         Raises:
-            SupervisorError: the supervisor is too old, or the new follower has failed.
+            SupervisorError: the new follower has failed.
         """
         socket, settings = directory.control_socket, self.settings
-        if not control.request(socket, {"t": "Ping"}).get("runs_followers"):
-            restart = format_command("restart --rolling", directory.path)
-            raise SupervisorError(
-                f"the running supervisor is too old to run a follower; run `{restart}` first"
-            )
         if not self.is_local:
             reply = control.request(socket, {"t": "ChangeDescription", "facts": self.facts})
             print_notes(reply["problems"] or ["the followers of the other hosts have applied the change"])

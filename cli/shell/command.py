@@ -94,7 +94,7 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
     from pycluster.client import Address
     from pycluster.client.errors import ClusterError
     from pycluster.transfer.endpoints import connect_endpoint
-    from pycluster.transfer.errors import TransferError
+    from pycluster.transfer.errors import DisconnectedError, TransferError
 
     if url is None and " ".join(command).upper() in ("SCRIPT KILL", "FUNCTION KILL"):
         _kill_script(path, port, command)
@@ -111,10 +111,9 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
         with connect_endpoint("server" if url else "cluster", endpoint, protocol=2) as client:
             session = Session(client, None if node is None else Address(*node), broadcasts=port is None)
             _run_commands(session, command, is_raw=is_raw)
-    except TransferError as exc:
-        is_closed = any(each in str(exc) for each in ("closed by the server", "reset by peer", "Broken pipe"))
-        raise SupervisorError((is_closed and _client_limit_error(*endpoint[0][0])) or str(exc)) from exc
-    except ClusterError as exc:
+    except DisconnectedError as exc:
+        raise SupervisorError(_client_limit_error(*endpoint[0][0]) or str(exc)) from exc
+    except (TransferError, ClusterError) as exc:
         raise SupervisorError(str(exc)) from exc
 
 

@@ -10,14 +10,9 @@ from pathlib import Path
 import attrs
 import trio
 
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.migration import OOM_PREFIX
 from pycluster.cluster.map.rebalancing import Transfer
-from pycluster.cluster.messages.constants import (
-    COORDINATOR_CLOSED_ERROR,
-    COORDINATOR_UNREACHABLE_ERROR,
-    NOT_COMMITTED_ERROR,
-)
+from pycluster.cluster.messages.failures import NO_COORDINATOR_FAILURES, classify_failure
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
@@ -40,12 +35,6 @@ ATTEMPTS_MAX = 20
 RETRY_DELAY_S = 0.5
 ELECTION_WAIT_S = 20.0
 """The longest time for which an interrupted migration waits for the next coordinator."""
-NO_COORDINATOR_ERRORS = (
-    COORDINATOR_CHANGED_ERROR,
-    COORDINATOR_CLOSED_ERROR,
-    COORDINATOR_UNREACHABLE_ERROR,
-    NOT_COMMITTED_ERROR,
-)
 REQUEST_ID = 1
 """The request id. Each connection carries only one request."""
 
@@ -101,7 +90,7 @@ class _MigrationRequest:
         self._progress = progress
         self._names = names
         self._states: tuple[TransferState, ...] = ()
-        self._has_stale_states = False
+        self._has_stale_states = self._lacks_coordinator = False
         self._frames: FrameStream | None = None
         self._is_cancelled = self._is_aborted = False
         self._problem = self._connection_error = ""
@@ -145,7 +134,7 @@ class _MigrationRequest:
         """Send the request, and resend it after an interruption until the bus reports the outcome."""
         for _ in range(ATTEMPTS_MAX):
             await self._request_once(socket)
-            if self._states and (self._connection_error or self._problem.startswith(NO_COORDINATOR_ERRORS)):
+            if self._states and (self._connection_error or self._lacks_coordinator):
                 self._has_stale_states = True
             if self._is_cancelled or not (self._connection_error or self._awaits_coordinator()):
                 return
@@ -156,7 +145,7 @@ class _MigrationRequest:
     def _awaits_coordinator(self) -> bool:
         """Whether a migration that had started has recently lost its coordinator."""
         is_recent = trio.current_time() < self._resume_deadline_s
-        return is_recent and self._problem.startswith(NO_COORDINATOR_ERRORS)
+        return is_recent and self._lacks_coordinator
 
     async def _request_once(self, socket: Path) -> None:
         """Send the request over a new connection and process the replies."""
@@ -181,6 +170,7 @@ class _MigrationRequest:
                         self._show_progress()
                     case RequestDone(problem=problem):
                         self._problem = problem
+                        self._lacks_coordinator = classify_failure(problem) in NO_COORDINATOR_FAILURES
                         return
             self._connection_error = "the bus closed the connection"
         except (trio.BrokenResourceError, FrameError, MessageError) as exc:

@@ -24,6 +24,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.confirmation import Impact, confirm_impact
 from pycluster.supervisor.diagnostics.shards import Shard, count_keys, query_shards
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
+from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -234,4 +235,5 @@ def open_resharding(path: Path) -> tuple[Resharding, ClusterConfig]:
     failure.
     """
     directory, config = open_running_cluster(path)
+    check_process_versions(directory, config)
     return Resharding.begin(directory, config), config

@@ -121,8 +121,7 @@ def query_memory(shard: Shard) -> MemoryUsage:
         evicts_only_expiring=fields["maxmemory_policy"].startswith("volatile"),
         backlog=int(fields["mem_replication_backlog"]),
         backlog_max=int(fields["repl_backlog_size"]) if fields["repl_backlog_active"] == "1" else 0,
-        # Nodes of earlier releases lack this field.
-        coordination=int(fields.get("used_memory_coordination", 0)),
+        coordination=int(fields["used_memory_coordination"]),
         indexes=int(fields.get("search_used_memory_indexes", 0)),
         compresses=fields.get("value_compression") == "yes",
         saved=int(fields.get("value_compression_saved_bytes", 0)),

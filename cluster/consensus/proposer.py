@@ -22,6 +22,7 @@ from pycluster.cluster.consensus.outbox import Outbox
 from pycluster.cluster.map.changes import Change, ChangeVoter, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.delta import compute_delta
+from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.messages.peers import (
     Accept,
     AcceptDelta,
@@ -46,8 +47,6 @@ PRE_VOTE_ROUNDS_MAX = 8
 """The number of pre-vote rounds that await replies, so that slow voters can still elect a coordinator."""
 
 QUEUED_CHANGES_MAX = 4_096
-
-COORDINATOR_CHANGED_ERROR = "the coordinator changed before the request completed"
 
 
 @attrs.define(eq=False)

@@ -4,7 +4,6 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import attrs
 
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover_waits import WaitLog
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.limit_recorder import LimitRecorder
@@ -17,6 +16,7 @@ from pycluster.cluster.controller.switchover import Switchover
 from pycluster.cluster.map.changes import Change, ChangeMemberAddress
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.map.host_changes import SetHostZone
+from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.messages.incarnations import ExportDirective, NodeDirective
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pycluster.cluster.controller.replication_health import NodeStates
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.map.placement_changes import is_placement_pending
+from pycluster.cluster.messages.constants import FIREWALL_ADVICE
 from pycluster.cluster.messages.local import ReplicationStall
 from pycluster.cluster.messages.peers import ReplicationFault
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeId, ShardId
@@ -67,8 +68,8 @@ def _describe_cause(
     replicas = _replica_ids(shard, cluster_map)
     if stalled := [_address(each, cluster_map) for each in replicas if each in fault.stalled]:
         return (
-            f"replication from {primary} to {', '.join(stalled)} is blocked or lagging; "
-            f"check that firewalls and routes allow connections to {primary}"
+            f"replication from {primary} to {', '.join(stalled)} is blocked or lagging"
+            f"{FIREWALL_ADVICE} {primary}"
         )
     online = {
         each: node_states[each]

@@ -2,7 +2,6 @@
 
 import attrs
 
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover import Decision, Failover
 from pycluster.cluster.controller.failover_waits import COMMIT_WAIT, WaitLog
 from pycluster.cluster.controller.hung_nodes import deferred_kill_wait_reason
@@ -17,6 +16,7 @@ from pycluster.cluster.map.changes import Change, PromotePrimary
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
 from pycluster.cluster.map.primary_change import PrimaryChange
 from pycluster.cluster.map.replacement import is_primary_replaced
+from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId, ShardId

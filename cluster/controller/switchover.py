@@ -12,13 +12,13 @@ from collections.abc import Sequence
 
 import attrs
 
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.failover import Decision
 from pycluster.cluster.controller.failover_waits import PAUSE_WAIT
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.readiness import promotion_obstacle
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective
 from pycluster.cluster.messages.readiness import Obstacle
 from pycluster.cluster.view import NodeId

@@ -38,11 +38,10 @@ class ClusterInfoReply:
         cluster_map: The latest cluster map that the replying host knows.
         coordinator: The current coordinator, to which all change requests must be sent.
         replicas: The number of replicas per primary that the cluster was created with.
-        settings: The node settings, by Redis name.
-        secret: The secret with which nodes authenticate to each other. Buses use a different secret.
-        encrypted_secrets: `settings` and `secret` as encrypted :class:`ClusterSecrets`, if the requester
-            supports encryption. The two plaintext fields are then empty. A host that authenticates by
-            password receives neither the plaintext fields nor `encrypted_secrets`.
+        settings: The node settings, by Redis name. Empty on the wire.
+        secret: The secret with which nodes authenticate to each other. Empty on the wire.
+        encrypted_secrets: `settings` and `secret` as encrypted :class:`ClusterSecrets`. Empty for a host that
+            authenticates by password.
         cache: The memory budget that the nodes of a host share. If empty, each node uses its own settings.
         port_settings: The setting overrides for the nodes behind each plain port, by port.
         memcached_ports: The memcached ports, in the format of `cluster.json`.

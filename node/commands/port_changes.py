@@ -23,7 +23,6 @@ proxy waits 5 s for the reply.
 """
 
 _TRUE = b"1"
-_CLI_COMMANDS = {"CONFIG SET": "config set", "ACL SETUSER": "acl set", "ACL DELUSER": "acl delete"}
 
 
 class PortChangeCommands:
@@ -96,8 +95,6 @@ class PortChangeCommands:
             commit = await self._request(request)
         except RefusedError as exc:
             reason = str(exc)
-            if reason.startswith("unknown request"):
-                reason = f"the supervisor runs an older version; use `pycluster {_CLI_COMMANDS[command]}`"
             if isinstance(exc, UnknownOutcomeError):
                 reason += "; the change may still take effect"
             if kept := self._entries.roll_back(early):
@@ -107,8 +104,7 @@ class PortChangeCommands:
         self._entries.keep(early)
         if "since" not in commit:
             return result
-        # A supervisor of release 0.5.0 requires `applied`.
-        confirmation = {"since": commit["since"], "applied": [], "timeout_s": self._timeout_s}
+        confirmation = {"since": commit["since"], "timeout_s": self._timeout_s}
         try:
             await self._request({"t": "ConfirmPortChange", **confirmation})
         except RefusedError as exc:

@@ -1,8 +1,18 @@
 """The pycluster version that this process is running, even if another was installed after it started."""
 
+import re
 import sys
 from contextlib import suppress
 from pathlib import Path
+
+PREVIOUS_RELEASE = "0.6.0"
+"""The oldest release that can run in one cluster with this one. Releases 0.2.0 and 0.3.0 report 0.1.0."""
+
+
+def is_outdated(version: str) -> bool:
+    """Return whether a reported version is empty or older than `PREVIOUS_RELEASE`."""
+    found, oldest = ([*map(int, re.findall(r"[0-9]+", each)[:2])] for each in (version, PREVIOUS_RELEASE))
+    return found < oldest if found else not version
 
 
 def _installed_version() -> str:

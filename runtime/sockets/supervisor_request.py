@@ -26,6 +26,10 @@ class RefusedError(Exception):
         self.is_input_error = is_input_error
 
 
+class NoSupervisorError(RefusedError):
+    """No supervisor is listening, or it exited before replying."""
+
+
 class UnknownOutcomeError(RefusedError):
     """The supervisor stopped responding, and may still carry out the request."""
 
@@ -47,7 +51,7 @@ async def request_supervisor(
     except (OSError, trio.BrokenResourceError, FrameError):
         reply = None
     if reply is None:
-        raise RefusedError(NO_SUPERVISOR_ERROR)
+        raise NoSupervisorError(NO_SUPERVISOR_ERROR)
     if reply.get("t") == "Refused":
         raise RefusedError(str(reply.get("reason", "")), is_input_error=bool(reply.get("input")))
     return reply

@@ -307,14 +307,13 @@ class JoiningHost:
             time.sleep(jittered(backoff.next_delay(), rng))
 
     def _send(self, request: "JoinRequest") -> tuple["JoinReply", "ClusterSecrets | None"]:
-        from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
-        from pycluster.cluster.messages.constants import NOT_COMMITTED_ERROR
+        from pycluster.cluster.messages.failures import Failure, classify_failure
         from pycluster.cluster.messages.join import JoinReply
 
         peer = self._coordinator()
         request = attrs.evolve(request, contacted_address=peer.host)
         reply, secrets, _ = query_remote_bus(peer, self.identity, request, JoinReply)
-        if reply.problem.startswith((NOT_COMMITTED_ERROR, COORDINATOR_CHANGED_ERROR)):
+        if classify_failure(reply.problem) in (Failure.NOT_COMMITTED, Failure.COORDINATOR_CHANGED):
             raise UndecidedError(f"the join has not completed: {reply.problem}")
         return reply, secrets
 
@@ -363,7 +362,7 @@ def write_joined_state(
 
 
 def fetch_secrets(peer: JoinTarget) -> "ClusterSecrets | None":
-    """Fetch another host's secrets. Return None if it does not respond or does not support rotating them."""
+    """Fetch another host's secrets. Return None if it does not respond."""
     from pycluster.bus.peers.handshake import PeerIdentity
     from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
 
@@ -391,9 +390,14 @@ def query_remote_bus(
 
     import trio
 
-    from pycluster.bus.peers.handshake import InterruptedHandshakeError, PeerError
+    from pycluster.bus.peers.handshake import (
+        InterruptedHandshakeError,
+        PeerError,
+        PlaintextError,
+        release_problem,
+    )
     from pycluster.bus.peers.stream import call, call_as_guest, reason_of
-    from pycluster.bus.peers.tls import ONLY_TLS, HostTls
+    from pycluster.bus.peers.tls import HostTls
     from pycluster.cluster.messages.join import ClusterSecrets
     from pycluster.cluster.messages.local import MessageError, decode, encode
     from pycluster.runtime.frames import FrameError
@@ -406,6 +410,8 @@ def query_remote_bus(
         with trio.fail_after(REPLY_TIMEOUT_S):
             tls = HostTls(settings)
             async with await connect(peer.host, peer.port, identity, peer.secret, tls) as stream:
+                if problem := release_problem(stream.peer):
+                    raise PeerError(problem)
                 is_connected = True
                 if preamble is not None:
                     await stream.send(encode(preamble))
@@ -422,7 +428,7 @@ def query_remote_bus(
         with _tls_settings(peer) as settings:
             return trio.run(query)
     except (PeerError, FrameError, MessageError, trio.BrokenResourceError) as exc:
-        error_type = TlsRequiredError if str(exc) == ONLY_TLS else InputError
+        error_type = TlsRequiredError if isinstance(exc, PlaintextError) else InputError
         if isinstance(exc, PeerError) and isinstance(exc.__cause__, ssl.SSLError):
             error_type = TlsRejectedError
         elif isinstance(exc, InterruptedHandshakeError):

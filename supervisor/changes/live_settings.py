@@ -172,7 +172,7 @@ def _describe_silence(reason: str) -> str:
 def _with_changes(
     known: NodeProgress, before: ClusterConfig, after: ClusterConfig, plan: NodePlan, dropped: Collection[str]
 ) -> NodeProgress:
-    """Add a change to the pending settings, for a node before release 0.6.0, which does not track them."""
+    """Add a change to the pending settings, so that it is retried and reported if the node is silent."""
     names = [*changed_settings(before, after, plan, dropped)]
     if users := users_in_setting_names(dropped):
         names = [name for name in names if name != USERS] + [USER_SETTING_PREFIX + name for name in users]
@@ -239,7 +239,7 @@ def _request_node(path: Path, request: Mapping[str, object], timeout_s: float) -
         try:
             connection.connect(str(path))
         except (FileNotFoundError, ConnectionRefusedError):
-            # The node runs an earlier release, or is reconciled again once it has started.
+            # The node is reconciled again once it has started.
             return None
         connection.sendall(json.dumps(request).encode())
         connection.shutdown(socket.SHUT_WR)

@@ -80,7 +80,7 @@ def set_node_secret(directory: ClusterDirectory, config: ClusterConfig, secret: 
     """Set the secret of the running nodes, so that they accept no other secret. Blocks.
 
     Raises:
-        StartError: a node does not respond or runs an older version.
+        StartError: a node does not respond or rejects the secret.
     """
     for plan in config.nodes:
         if adoption.running_node(directory, plan) is None:

@@ -22,7 +22,6 @@ from pycluster.supervisor.diagnostics.events import (
     events_between,
     failover_event,
     hang_event,
-    new_primary_events,
     restart_event,
 )
 from pycluster.supervisor.diagnostics.history import query_other_hosts
@@ -33,10 +32,6 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 
 TAIL_BYTES_MAX = 64 * 1024
 """How much of each host's history is read; far more than accumulates between two polls."""
-HISTORY_WAIT_MS = 3_000
-"""How long to wait for a failover's history record. While a host runs a release before 0.6.0, the
-record never arrives if the failover's coordinator dies first.
-"""
 SEEN_FAILOVERS_MAX = 2_000
 """How many reported failovers are remembered, because both this host and the coordinator record them."""
 REMOTE_TIMEOUT_S = 1.0
@@ -59,8 +54,6 @@ class EventWatcher:
         self._seen_failovers: deque[object] = deque(maxlen=SEEN_FAILOVERS_MAX)
         self._next_remote_poll_ms = 0
         self._failures: tuple[Failure, ...] = ()
-        self._pending_promotions: dict[str, tuple[int, ClusterEvent]] = {}
-        """New primaries without a history record yet, by name, with the deadline and the fallback event."""
 
     async def poll(self) -> list[ClusterEvent]:
         """Return the events since the previous poll, oldest first."""
@@ -86,13 +79,6 @@ class EventWatcher:
             for host, answer in answers:
                 if not answer.problem:
                     found += self._new_events(host, answer.lines)
-        for each in found:
-            if each.failover is not None:
-                self._pending_promotions.pop(each.failover.after_at or each.failover.after, None)
-        for name, (due_ms, event) in list(self._pending_promotions.items()):
-            if now_ms >= due_ms:
-                del self._pending_promotions[name]
-                found.append(event)
         return sorted(found, key=lambda each: each.unix_ms)
 
     def _new_events(self, host: HostRecord | None, lines: Sequence[str]) -> list[ClusterEvent]:
@@ -141,8 +127,4 @@ class EventWatcher:
         before, self._cluster_map, self._stamp = self._cluster_map, cluster_map, stamp
         if before is None or before.version == cluster_map.version:
             return []
-        unix_ms, due_ms = clock.unix_ms(), clock.monotonic_ms() + HISTORY_WAIT_MS
-        self._pending_promotions |= {
-            name: (due_ms, event) for name, event in new_primary_events(before, cluster_map, unix_ms=unix_ms)
-        }
-        return list(events_between(before, cluster_map, unix_ms=unix_ms))
+        return list(events_between(before, cluster_map, unix_ms=clock.unix_ms()))

@@ -107,28 +107,6 @@ def events_between(before: ClusterMap, after: ClusterMap, *, unix_ms: int) -> It
         yield event("vote", f"the voters are now {names}", f"removed {', '.join(removed)}" if removed else "")
 
 
-def new_primary_events(
-    before: ClusterMap, after: ClusterMap, *, unix_ms: int
-) -> Iterator[tuple[str, ClusterEvent]]:
-    """Yield the name of each new primary with a fallback event, for use if no failover record arrives."""
-    for shard in after.shards:
-        old = before.shards_by_id.get(shard.shard_id)
-        if old is not None and old.primary_id != shard.primary_id:
-            name, old_name = (
-                after.display_names_by_id[shard.primary_id],
-                before.display_names_by_id[old.primary_id],
-            )
-            yield (
-                name,
-                ClusterEvent(
-                    unix_ms=unix_ms,
-                    kind="primary",
-                    text=f"{name} became primary of {shard.display_name}",
-                    reason=f"replacing {old_name}",
-                ),
-            )
-
-
 def _describe_slot_moves(before: ClusterMap, after: ClusterMap) -> Iterator[str]:
     """Describe the slots that moved between shards."""
     for shard in after.shards:

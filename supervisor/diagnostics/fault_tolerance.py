@@ -122,7 +122,7 @@ def check_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int) -> Iterato
 def check_recorded_zone(cluster_map: ClusterMap, host_id: HostId, zone: str) -> Iterator[Finding]:
     """Report if this host's configured `zone` has not reached the cluster map."""
     if (host := cluster_map.hosts_by_id.get(host_id)) is not None and host.zone != zone:
-        remedy = Remedy("start any unreachable hosts, and upgrade all hosts to 0.5.0 or later")
+        remedy = Remedy("start any unreachable hosts")
         yield _note("this host", "its change of zone has not taken effect yet", remedy)
 
 

@@ -149,9 +149,8 @@ def format_host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping
         details += [f"zone {host.zone}"] if host.zone else []
         details.append(pluralize(count, "node") if count else "no nodes")
         details += ["voter"] if host.host_id in cluster_map.voters else []
-        problem = problems.get(host.host_id, "")
-        details += ["unreachable"] if host.is_fenced and not problem.startswith("unreachable") else []
-        details += [problem] if problem else []
+        if problem := problems.get(host.host_id, "unreachable" if host.is_fenced else ""):
+            details.append(problem)
         lines.append(f"host {host_display_name(host)}: {', '.join(details)}")
     voters = len(cluster_map.voters)
     if voters == 1:

@@ -1,11 +1,10 @@
 """Determines which pycluster versions run on a host, and whether this version can replace them."""
 
-import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.runtime.lifecycle.release import PREVIOUS_RELEASE, VERSION, is_outdated
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.bus_state import state_file_problem
 from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE
@@ -19,11 +18,6 @@ if TYPE_CHECKING:
     from pycluster.supervisor.monitoring.host import HostState
 
 SUPERVISOR, BUS = "supervisor", "bus"
-PREVIOUS_RELEASE = (0, 6)
-"""The oldest release that this version upgrades online. Releases 0.2.0 and 0.3.0 report version 0.1.0."""
-PORT_PURPOSES_RELEASE = (0, 5)
-"""The first release with `--redis-port` and `--cache-port`."""
-_PREVIOUS_RELEASE_NAME = "{}.{}.0".format(*PREVIOUS_RELEASE)
 
 
 def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, str]:
@@ -66,7 +60,7 @@ def outdated_processes(directory: ClusterDirectory, config: ClusterConfig) -> li
         name
         for name, record in _running_process_records(directory, config)
         # A starting process has an empty record. A node of release 0.1.0 records no version.
-        if record.keys() & {"version", "run_id"} and _is_outdated(str(record.get("version", "")))
+        if record.keys() & {"version", "run_id"} and is_outdated(str(record.get("version", "")))
     ]
 
 
@@ -78,39 +72,19 @@ def check_process_versions(directory: ClusterDirectory, config: ClusterConfig) -
             f"{join_truncated(outdated)}: running an old version that cannot be upgraded online. Run "
             f"`{down}` to stop the nodes{down_warning(config)}, then `{up}` to start this version. "
             f"To avoid the downtime from release 0.2.0 or later, upgrade one release at a time to "
-            f"{_PREVIOUS_RELEASE_NAME} first"
+            f"{PREVIOUS_RELEASE} first"
         )
 
 
 def check_host_versions(versions: Mapping[str, str]) -> None:
     """Raise `InputError` if `known_versions` includes a host that is too old to work with this version."""
     if outdated := [
-        name for name, version in versions.items() if name.startswith("host ") and _is_outdated(version)
+        name for name, version in versions.items() if name.startswith("host ") and is_outdated(version)
     ]:
         raise InputError(
             f"{join_truncated(outdated)}: running an old version that cannot be upgraded online to "
-            f"{VERSION}. Upgrade all hosts to {_PREVIOUS_RELEASE_NAME} first"
+            f"{VERSION}. Upgrade all hosts to {PREVIOUS_RELEASE} first"
         )
-
-
-def check_port_purposes_supported(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Raise `InputError` if a running process or another host is too old for Redis ports and cache ports."""
-    from pycluster.supervisor.monitoring.host import HostState
-
-    versions = known_versions(HostState(directory, config))
-    # A starting process has not recorded its version yet.
-    if old := [name for name, each in versions.items() if each and _is_outdated(each, PORT_PURPOSES_RELEASE)]:
-        raise InputError(
-            f"--redis-port and --cache-port need pycluster 0.5.0 in every process, but an older version runs "
-            f"in {join_truncated(old)}; first run `{format_command('restart --rolling', directory.path)}` "
-            "with this version on every host"
-        )
-
-
-def _is_outdated(version: str, release: tuple[int, int] = PREVIOUS_RELEASE) -> bool:
-    """Return whether a version is empty or older than `release`."""
-    found = re.match(r"(\d+)\.(\d+)", version)
-    return tuple(map(int, found.groups())) < release if found else not version
 
 
 def check_upgrade(directory: ClusterDirectory, config: ClusterConfig) -> None:

@@ -67,20 +67,9 @@ def bus_startup_settings(config: ClusterConfig) -> dict[str, Any]:
     }
 
 
-def bus_supports_proxy(directory: ClusterDirectory, config: ClusterConfig) -> bool:
-    """False if `config` has proxy ports, but the bus is of a release that cannot send its view to a proxy."""
-    return not config.proxy_ports or "streams_view" in read_record(directory.bus_pid_file)
-
-
 def bus_has_current_settings(directory: ClusterDirectory, config: ClusterConfig) -> bool:
-    """True if the bus was started with the current settings. Settings missing from its record are taken as
-    defaults, and missing rules are assumed to match.
-    """
-    record, expected = read_record(directory.bus_pid_file), bus_startup_settings(config)
-    defaults = {"rules": expected["rules"], "tls": {}, "place": "", "zone": ""}
-    return bus_supports_proxy(directory, config) and all(
-        record.get(name, defaults.get(name, [])) == value for name, value in expected.items()
-    )
+    """True if the bus was started with the current settings."""
+    return bus_startup_settings(config).items() <= read_record(directory.bus_pid_file).items()
 
 
 def running_helpers(directory: ClusterDirectory) -> list[ProcessIdentity]:

@@ -9,7 +9,6 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.monitoring.node_info import NodeInfo
 
-NO_FILE_PREFIX = "has keys that are not on disk"
 _BUSY_FIELDS = ("loading", "rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled")
 
 
@@ -23,7 +22,7 @@ def describe_disk_problem(cluster_path: Path, config: ClusterConfig, plan: NodeP
     if not os.access(folder, os.R_OK) or any(folder.glob("*/*.manifest")):
         return ""
     if reply.number("aof_enabled"):
-        return f"{NO_FILE_PREFIX}: its append-only file is missing"
+        return "has keys that are not on disk: its append-only file is missing"
     # New keys wait for a save point. Before 0.6.0, the keys of a full sync did not count as changes.
     awaits_first_save = reply.number("rdb_changes_since_last_save") and not (
         reply.number("rdb_last_successful_save") or reply.number("rdb_last_load_keys_loaded")
@@ -31,4 +30,4 @@ def describe_disk_problem(cluster_path: Path, config: ClusterConfig, plan: NodeP
     has_file = any(folder.glob("*.rdb")) or (folder / settings.get("dbfilename", "dump.rdb")).exists()
     if has_file or awaits_first_save or not settings.get("save", "").strip():
         return ""
-    return f"{NO_FILE_PREFIX}: its RDB snapshot is missing"
+    return "has keys that are not on disk: its RDB snapshot is missing"

@@ -149,5 +149,5 @@ class HostState:
 
 
 def query_versions(directory: ClusterDirectory) -> Versions | None:
-    """Query the bus for the versions of other hosts. Return None if it is down or too old to report them."""
+    """Query the bus for the versions of other hosts. Return None if it is down."""
     return try_query_bus(directory.bus_socket, VersionsQuestion(), Versions, timeout_s=BUS_TIMEOUT_S)

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator, Mapping
+from enum import Enum
 from typing import NamedTuple
 
 _DB_FIELD_PATTERN = re.compile(r"db\d+")
@@ -26,6 +27,13 @@ or with a large value.
 """
 
 
+class SyncFault(Enum):
+    """The causes in a replica's `master_link_problem`. INFO has no code, so the texts must not change."""
+
+    DISK = "cannot write the primary's snapshot|snapshot fits neither in memory"
+    PRIMARY_NOT_READY = "NOMASTERLINK|LOADING|BUSY|MASTERDOWN|TRYAGAIN|waiting for a lease"
+
+
 class NodeProblems(NamedTuple):
     """Descriptions of failed disk writes, of writes refused with OOM and of stalled replication, a change
     that would raise the hit rate, a warning that precedes OOM, and failed replicated commands; or empty.
@@ -37,6 +45,8 @@ class NodeProblems(NamedTuple):
     advice: str = ""
     memory_warning: str = ""
     commands: str = ""
+    sync_fault: SyncFault | None = None
+    is_coordination_full: bool = False
 
 
 def find_problems(fields: Mapping[str, str]) -> NodeProblems:
@@ -44,16 +54,23 @@ def find_problems(fields: Mapping[str, str]) -> NodeProblems:
     disk, link = " and ".join(_disk_problems(fields)), " and ".join(_link_problems(fields))
     if disk and fields.get("full_sync_unsaved") == "1":
         disk += ", so the data of its last full sync is not on disk"
-    memory, count = _memory_problem(fields), fields.get("master_commands_not_run", "0")
-    warning = "" if memory else _memory_warning(fields)
+    full, coordination = _memory_problem(fields), _coordination_problem(fields)
+    count, link_error = fields.get("master_commands_not_run", "0"), fields.get("master_link_problem", "")
     failed = f"{FAILED_COMMANDS_PREFIX} {count} commands replicated from its primary; see its log for details"
-    return NodeProblems(disk, memory, link, memory_advice(fields), warning, "" if count == "0" else failed)
+    return NodeProblems(
+        disk=disk,
+        memory=full or coordination,
+        link=link,
+        advice=memory_advice(fields),
+        memory_warning="" if full or coordination else _memory_warning(fields),
+        commands="" if count == "0" else failed,
+        sync_fault=next((each for each in SyncFault if re.search(each.value, link_error)), None),
+        is_coordination_full=bool(coordination and not full),
+    )
 
 
 def _memory_problem(fields: Mapping[str, str]) -> str:
-    """Describe a primary that refuses writes because it is full and has no evictable keys, or has
-    reached its limit for locks and rate limits; empty otherwise.
-    """
+    """Describe a primary that refuses writes because it is full and has no evictable keys; or empty."""
     limit_bytes = int(fields.get("maxmemory", "0"))
     if not limit_bytes or fields.get("role") != "master":
         return ""
@@ -65,9 +82,7 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
         # causes no OOM errors.
         is_stuck = int(fields.get("current_eviction_exceeded_time", "0")) >= OVER_LIMIT_MS_MAX
         is_full, reason = is_stuck and "errorstat_OOM" in fields, "no evictable keys remain"
-    if not is_full:
-        return _coordination_problem(fields)
-    return f"refuses writes with OOM: {_describe_limit(fields)} is reached and {reason}"
+    return f"refuses writes with OOM: {_describe_limit(fields)} is reached and {reason}" if is_full else ""
 
 
 def _memory_warning(fields: Mapping[str, str]) -> str:
@@ -115,7 +130,8 @@ def _why_nothing_is_evicted(fields: Mapping[str, str]) -> str:
 
 
 def _coordination_problem(fields: Mapping[str, str]) -> str:
-    limit_bytes = int(fields.get("maxmemory_coordination", "0"))
+    is_enforced = int(fields.get("maxmemory", "0")) and fields.get("role") == "master"
+    limit_bytes = int(fields.get("maxmemory_coordination", "0")) if is_enforced else 0
     if not limit_bytes or int(fields.get("used_memory_coordination", "0")) < limit_bytes:
         return ""
     return (
@@ -148,13 +164,20 @@ def memory_advice(fields: Mapping[str, str]) -> str:
 def _disk_problems(fields: Mapping[str, str]) -> Iterator[str]:
     if fields.get("rdb_last_bgsave_status") == "err":
         yield "could not save its RDB snapshot"
+    if problem := aof_problem(fields):
+        yield problem
+
+
+def aof_problem(fields: Mapping[str, str]) -> str:
+    """Describe a failed write or rewrite of the AOF; empty otherwise."""
     if fields.get("aof_last_write_status") == "err":
-        yield "cannot write its append-only file"
-    elif fields.get("aof_last_bgrewrite_status") == "err" and (
+        return "cannot write its append-only file"
+    if fields.get("aof_last_bgrewrite_status") == "err" and (
         fields.get("aof_enabled") == "1" or "aof_fsynced_offset" in fields
     ):
         # Until the first rewrite succeeds, the AOF is unusable even if appends succeed.
-        yield "could not rewrite its append-only file"
+        return "could not rewrite its append-only file"
+    return ""
 
 
 def _link_problems(fields: Mapping[str, str]) -> Iterator[str]:

@@ -60,6 +60,7 @@ def bus_request(directory: ClusterDirectory, config: ClusterConfig) -> dict[str,
         "cores": (),
         "log": str(directory.bus_log),
         "record": str(directory.bus_pid_file),
+        # Release 0.6.0 restarts a bus without `streams_view`.
         "fields": {**adoption.bus_startup_settings(config), "streams_view": True},
         "spec": {
             "cluster_id": config.cluster_id,
@@ -77,7 +78,6 @@ def bus_request(directory: ClusterDirectory, config: ClusterConfig) -> dict[str,
                 for each in memcached_records(config.ports.values())
             ],
             **spec_fields_from_settings(config.settings),
-            # Omit the default, because a fork server of an earlier release does not know this field.
-            **({"zone": zone} if (zone := zone_of(config.settings)) else {}),
+            "zone": zone_of(config.settings),
         },
     }

@@ -28,7 +28,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_records import proxy_records
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import shard_settings
-from pycluster.supervisor.directory.records import lock_holder, read_record
+from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.errors import NoAnswerError, StartError
 from pycluster.supervisor.monitoring.connections.hang_detection import CHECK_INTERVAL_MS
 from pycluster.supervisor.monitoring.connections.proxy_control import configure_proxy, is_proxy_hung
@@ -43,8 +43,6 @@ CONNECT_DELAY_MAX_S = 0.02
 """The longest delay between attempts to reach a starting proxy, whose clients are waiting."""
 REJECTED_DELAY_S = 1.0
 APPLY_TIMEOUT_S = 30.0
-HANDOFF_FIELD = "supports_handoff"
-"""The field of the pid record that a proxy of release 0.4.0 lacks."""
 SPARE_DESCRIPTORS_MIN = 64
 
 
@@ -127,7 +125,7 @@ class ProxyManager(HelperManager):
             "cores": (),
             "log": str(self._directory.proxy_log),
             "record": str(self._directory.proxy_pid_file),
-            "fields": {HANDOFF_FIELD: True},
+            "fields": {"supports_handoff": True},  # or release 0.6.0 would drain it in a rollback
             "spec": {"directory": str(self._directory.path), "log_format": config.log_format},
         }
 
@@ -135,9 +133,6 @@ class ProxyManager(HelperManager):
         self, outdated: ProcessIdentity, request: dict[str, Any] | None
     ) -> ProcessIdentity | None:
         if request is None or self._config is None:
-            return await super()._replace(outdated, request)
-        if not read_record(self._record_file).get(HANDOFF_FIELD):
-            log.info("draining the proxy, because its release cannot pass on its clients")
             return await super()._replace(outdated, request)
         async with self._replacement_lock:
             self._to_restart = None

@@ -15,7 +15,7 @@ import hiredis
 import trio
 
 from pycluster.cluster.map.cluster_map import MemberRecord
-from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR
+from pycluster.cluster.messages.failures import Failure, classify_failure
 from pycluster.cluster.messages.membership import (
     AddNodesRequest,
     MembershipReply,
@@ -267,7 +267,7 @@ class Membership:
     async def _request_change(self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica) -> None:
         """Send a membership change to the bus.
 
-        A bus that does not reply is restarted, because it is hung or too old to support the request.
+        A bus that does not reply is restarted, because it is hung.
 
         Raises:
             RefusedError: the bus rejected the change.
@@ -282,7 +282,7 @@ class Membership:
                 reply = await self._request_once(request)
             except BusUnresponsiveError as retry_error:
                 raise SupervisorError(f"the bus is not responding: {retry_error}") from retry_error
-        if reply.problem.startswith(NOT_APPLIED_ERROR):
+        if classify_failure(reply.problem) is Failure.NOT_APPLIED:
             # The cluster map has changed, so `cluster.json` must not be rolled back.
             log.warning("%s", reply.problem)
         elif reply.problem:

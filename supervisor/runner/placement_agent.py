@@ -76,7 +76,7 @@ class PlacementAgent:
                 )
                 is_started = await self._start_or_refuse(directive.plain_port)
             except BusUnresponsiveError as exc:
-                log.debug("the bus is restarting, or does not support automatic placement: %s", exc)
+                log.debug("the bus is restarting: %s", exc)
             except SupervisorError as exc:
                 log.debug("the coordinator has missed a refusal, and infers it from a timeout: %s", exc)
             await trio.sleep(RETRY_DELAY_S if is_started else REPLICA_RETRY_DELAY_S)

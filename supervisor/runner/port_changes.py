@@ -80,8 +80,7 @@ class PortChanges:
             return {}
         with trio.move_on_after(APPLY_TIMEOUT_S):
             await self._sync.wait_for_version(since + 1)
-        # A node of release 0.5.0 requires `version` and `missed`.
-        return {"since": since, "version": self._sync.version, "missed": {}}
+        return {"since": since}
 
     async def confirm(self, request: Mapping[str, Any]) -> None:
         """Wait until the running nodes of all hosts have applied a change. Raises `SupervisorError`."""
@@ -127,10 +126,6 @@ class PortChanges:
             committed = load_cluster_map(self._tree.directory).settings.entries
             if not entries.items() <= {(each.name, each.value) for each in committed if each.version > since}:
                 raise
-        except SupervisorError as exc:
-            if "unknown option --port " not in str(exc):
-                raise
-            raise SupervisorError("a host runs an older version; use `pycluster config set`") from exc
         return since, entries
 
 

@@ -26,11 +26,11 @@ from pycluster.supervisor.processes.proxy import ProxyManager
 from pycluster.supervisor.processes.relay import RelayManager
 from pycluster.supervisor.processes.shutdown.nodes import (
     enable_save_on_sigterm,
+    shut_down_for_restart,
     shutdown_nosave,
     stop_nodes,
     unsaved_data_message,
 )
-from pycluster.supervisor.processes.shutdown.restart import shut_down_for_restart
 from pycluster.supervisor.runner.bus_link import BusLink
 from pycluster.supervisor.runner.child_manager import ChildManager
 from pycluster.supervisor.runner.children import Child, ChildEvent, Listener, State
@@ -157,11 +157,10 @@ class ProcessTree:
         for each in added:
             self._tasks.start_soon(self._children.supervise, each)
 
-    async def restart(self, node: Child, *, has_no_replica: bool = False, is_forced: bool = False) -> None:
+    async def restart(self, node: Child, *, is_forced: bool = False) -> None:
         """Restart a node gracefully, and wait until the new process serves.
 
-        `has_no_replica` means that no other node can take over. With `is_forced`, data that no other node has
-        is discarded instead of saved.
+        With `is_forced`, data that no other node has is discarded instead of saved.
 
         Raises:
             StartError: the node cannot preserve its data and keeps serving, or it has left the cluster in the
@@ -170,7 +169,7 @@ class ProcessTree:
         before, plan = node.identity, node.plan
         if plan is not None and before is not None and before.is_alive():
             node.restart_requested = True
-            shut_down = partial(shut_down_for_restart, has_no_replica=has_no_replica, is_forced=is_forced)
+            shut_down = partial(shut_down_for_restart, is_forced=is_forced)
             try:
                 await trio.to_thread.run_sync(shut_down, self.directory, self.config, plan)
             except StartError:

@@ -10,7 +10,7 @@ from pycluster.supervisor.changes.configure_ports import decode_ports
 from pycluster.supervisor.changes.live_settings import ApplyResult, ack_replicas_delta
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.adoption import bus_startup_settings, bus_supports_proxy
+from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.errors import SupervisorError
@@ -62,7 +62,6 @@ class Reconfiguration:
             failures = (
                 await self._tree.restart_bus_with_timeout()
                 if bus_startup_settings(before) != bus_startup_settings(after)
-                or not bus_supports_proxy(self._tree.directory, after)
                 else []
             )
             existing = {plan.node_id for plan in after.nodes}

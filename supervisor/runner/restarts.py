@@ -15,7 +15,6 @@ from pycluster.supervisor.monitoring.backfills import ProgressNotes, check_progr
 from pycluster.supervisor.monitoring.convergence import has_quorum
 from pycluster.supervisor.monitoring.report.redundancy import (
     ClusterState,
-    unreplicated_primaries,
     unsynced_peers,
     unsynced_self,
 )
@@ -70,15 +69,15 @@ class NodeRestarter:
         """
         async with self._lock:
             node = self._child_of(self._tree.config.find_node(name))
-            has_no_replica = await self._wait_for_replicas(node, is_forced=is_forced) and not is_forced
+            await self._wait_for_replicas(node, is_forced=is_forced)
             while not is_forced and await self._wait_until_promotable(node):
-                has_no_replica = await self._wait_for_replicas(node, is_forced=False)
+                await self._wait_for_replicas(node, is_forced=False)
             if needs_quorum:
                 await self._check_quorum(node)
             # The node may have to save its data and then load it again.
             timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
             with trio.move_on_after(timeout_s) as scope:
-                await self._tree.restart(node, has_no_replica=has_no_replica, is_forced=is_forced)
+                await self._tree.restart(node, is_forced=is_forced)
             if scope.cancelled_caught:
                 raise StartError(f"{node.name} is still not serving {timeout_s} s after its restart")
         return await self._wait_in_sync(node)
@@ -120,11 +119,8 @@ class NodeRestarter:
             "unreachable hosts that `status` shows, and repeat the command"
         )
 
-    async def _wait_for_replicas(self, node: Child, *, is_forced: bool) -> bool:
-        """Wait until the other replicas of the node's shard are up to date or have stopped making progress.
-
-        Returns True if no replica can take over from the node.
-        """
+    async def _wait_for_replicas(self, node: Child, *, is_forced: bool) -> None:
+        """Wait until the other replicas of the node's shard are up to date or have stalled."""
         timeout_ms = FORCED_TIMEOUT_MS if is_forced else SYNC_TIMEOUT_MS
         state, lagging = await self._wait_for_catch_up(
             node, unsynced_peers, "before restarting it", timeout_ms=timeout_ms
@@ -137,8 +133,6 @@ class NodeRestarter:
                 )
         if lagging:
             log.warning("restarting %s without waiting any longer for %s", node.name, join_truncated(lagging))
-            return True
-        return state is None or node.name in unreplicated_primaries(state)
 
     async def _wait_until_promotable(self, node: Child) -> bool:
         """Wait until a replica has the indexes and settings to take over. Return whether a wait was needed.

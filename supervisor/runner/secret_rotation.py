@@ -2,7 +2,7 @@
 
 Older versions derived the secrets of individually started nodes from their password, so the secrets could be
 computed by anyone who knew the password or knew that no password was set. Such a cluster gets new secrets as
-soon as all its nodes run a version that supports rotation.
+soon as all its hosts are running.
 """
 
 import logging
@@ -21,7 +21,7 @@ from pycluster.supervisor.runner.process_tree import ProcessTree
 log = logging.getLogger(__name__)
 
 INTERVAL_FIRST_S, INTERVAL_MAX_S = 1, 15
-"""Backoff for polling the other hosts, which may run an older version for a long time."""
+"""Backoff for polling the other hosts, which may be down for a long time."""
 ATTEMPTS_MAX = 30
 """The number of attempts, one per second, on an unresponsive node. After the last attempt, the node keeps the
 old secret until it restarts.

@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 
 import attrs
@@ -10,7 +9,6 @@ import trio
 
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.messages.local import (
-    BusStatusRequest,
     MessageError,
     UnknownMessageError,
     decode,
@@ -36,7 +34,6 @@ from pycluster.supervisor.changes.live_settings import (
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.port_entries import names_at_port, port_entries
 from pycluster.supervisor.configuration.settings import describe_changes
-from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.runner.children import Child
 from pycluster.supervisor.runner.process_tree import ProcessTree
@@ -96,7 +93,6 @@ class SettingsSync:
 
     async def run(self) -> None:
         """Subscribe to settings changes from the bus until cancelled, reconnecting when it restarts."""
-        self._import_pending_names()
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._retry_nodes)
             while True:
@@ -160,17 +156,6 @@ class SettingsSync:
         problem = "; ".join(filter(None, (self.failure, other_problem)))
         return HostSettingsReport(version=self._version, problem=problem, nodes=nodes)
 
-    def _import_pending_names(self) -> None:
-        """Migrate the file in which a supervisor of release 0.5.0 listed the nodes' pending settings."""
-        path = self._directory.path / "unapplied-settings.json"
-        for fields in read_record(path).values():
-            if identity := ProcessIdentity.from_record(fields):
-                known = self._progress.get(identity, NodeProgress())
-                pending = {**dict.fromkeys(fields["names"], 0), **known.pending}
-                self._progress[identity] = attrs.evolve(known, pending=pending, silence="no reply yet")
-        with suppress(OSError):  # The next supervisor tries again.
-            path.unlink()
-
     async def _retry_nodes(self) -> None:
         while True:
             await self._is_due.wait()
@@ -186,9 +171,6 @@ class SettingsSync:
                 await self._restart_each(plans)
 
     async def _listen(self, frames: FrameStream) -> None:
-        # An older bus closes the connection if the first message is unknown, but only replies with an error
-        # to a later unknown message. The connection then ends when that bus is replaced.
-        await frames.send(encode(BusStatusRequest(with_nodes=False)))
         await frames.send(encode(WatchSettings(request_id=0)))
         while (frame := await frames.receive()) is not None:
             try:

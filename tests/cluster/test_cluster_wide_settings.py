@@ -349,9 +349,6 @@ def test_suspended_node_catches_up_under_the_next_supervisor(command_line: Comma
         command_line.kill_supervisor()
     finally:
         os.kill(pid, signal.SIGCONT)
-    # The file of release 0.5.0 names a process that has exited.
-    leftover = command_line.path / "unapplied-settings.json"
-    leftover.write_text(json.dumps({node["node_id"]: {"pid": pid, "start_ticks": 1, "names": ["hz"]}}))
     command_line.succeed("up", "--detach")
 
     def has_caught_up() -> bool:
@@ -359,7 +356,7 @@ def test_suspended_node_catches_up_under_the_next_supervisor(command_line: Comma
 
     wait_until(has_caught_up, "the node's new version")
     values = [_value(port, name) for name in ("timeout", "maxmemory", "slowlog-max-len", "hz")]
-    assert (values, leftover.exists()) == (["0", str(90 * MIB), "7", "30"], False)
+    assert values == ["0", str(90 * MIB), "7", "30"]
 
 
 def test_next_supervisor_applies_a_change_that_was_only_stored(up: Up, command_line: CommandLine) -> None:

@@ -1,7 +1,6 @@
 """A planned proxy restart passes each plaintext client, with its state, to the new proxy."""
 
 import itertools
-import json
 import os
 import socket
 import ssl
@@ -27,7 +26,6 @@ from pycluster.runtime.sockets.client_sockets import socket_directory
 from pycluster.runtime.sockets.shared_sockets import DESCRIPTORS_MAX
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.processes.proxy import HANDOFF_FIELD
 
 LARGE_VALUE = bytes(range(256)) * 2_000
 UNREAD_VALUE = bytes(range(256)) * 40_000
@@ -326,16 +324,6 @@ def test_links_that_use_tls_are_restored_as_after_a_failover(
         )
         checks = [each(port, f"tls{index}") for index, (each, port) in enumerate(cases)]
         run_checks(checks, partial(restart, cluster))
-
-
-def test_proxy_of_a_release_without_handoff_is_drained(cluster: ProxiedCluster) -> None:
-    record = json.loads(cluster.cli.directory.proxy_pid_file.read_text())
-    del record[HANDOFF_FIELD]
-    cluster.cli.directory.proxy_pid_file.write_text(json.dumps(record))
-    with Wire(cluster.port) as wire:
-        assert texts(wire, "PING") == [b"PONG"]
-        restart(cluster)
-        assert wire.read_to_end() == b""
 
 
 def test_proxy_keeps_serving_if_its_successor_cannot_start(cluster: ProxiedCluster) -> None:

@@ -15,7 +15,7 @@ from hosts.machines import PORT, Host, connect, wait_for_replicas, wait_for_vote
 from planned.plans import SETTINGS
 from planned.writer import Writer
 from support.command_line import CommandLine
-from support.single_node import accepts_secret, legacy_secret, single_node_cluster
+from support.single_node import single_node_cluster
 from support.waiting import wait_until
 from upgrade.programs import VenvCommandLine, builds_of_nodes
 
@@ -57,7 +57,7 @@ def test_incompatible_nodes_refuse_online_upgrade_and_keep_their_data(before: Pa
         with writer.running():
             with writer.paused():
                 new.kill_supervisor()
-                for command in (("up", "--detach"), ("restart", "--rolling"), ("doctor",)):
+                for command in (("up", "--detach"), ("restart", "--rolling"), ("add-node",), ("doctor",)):
                     refused = new.run(*command)
                     assert "cannot be upgraded online" in refused.stderr + refused.stdout
                     assert refused.returncode != 0
@@ -69,7 +69,7 @@ def test_incompatible_nodes_refuse_online_upgrade_and_keep_their_data(before: Pa
 
 
 @pytest.mark.timeout(0)
-def test_individually_started_nodes_rotate_secrets_once_all_are_upgraded(
+def test_individually_started_nodes_keep_their_data_and_users_through_an_upgrade(
     before: Path, tmp_path: Path
 ) -> None:
     port = find_free_port_range(4)
@@ -95,12 +95,6 @@ def test_individually_started_nodes_rotate_secrets_once_all_are_upgraded(
         wait_until(lambda: is_replica_connected(replica), "the upgraded replica's link")
         first.close()
         first.enter_context(node(0))
-        wait_until(
-            lambda: (
-                not any(accepts_secret(port + index, legacy_secret("node", PASSWORD)) for index in range(2))
-            ),
-            "secrets",
-        )
         # Either node may be the primary now.
         both = [redis.Redis(port=port + index, password=PASSWORD) for index in range(2)]
         wait_until(lambda: any(map(is_replica_connected, both)), "a shard with a replica")

@@ -7,7 +7,7 @@ from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, user_name
 from pycluster.transfer.backup.sources import fetch_functions
 from pycluster.transfer.errors import TargetError
-from pycluster.transfer.replies import as_target_error, raise_first_error
+from pycluster.transfer.replies import as_target_error, is_unknown_command, raise_first_error
 
 _DEFAULT_USER_RULES = frozenset({"on", "nopass", "~*", "&*", "+@all", "sanitize-payload", "alldbs"})
 """The rules that an unmodified default user can have in any Redis or Valkey version."""
@@ -100,7 +100,7 @@ def without_unknown_rules(client: Cluster[bytes], line: str) -> tuple[str, list[
         # The last rule of a selector carries its closing parenthesis.
         rule = arg.removesuffix(")")
         is_removable = rule.startswith(("+", "-")) and not rule.startswith("-@")
-        if is_removable and "Unknown command" in acl_rule_error(client, name, [rule]):
+        if is_removable and is_unknown_command(acl_rule_error(client, name, [rule])):
             removed.append(rule)
             kept[-1] += arg.removeprefix(rule)
         else:

@@ -22,7 +22,7 @@ from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.sources import ALL_SLOTS
 from pycluster.transfer.copying import TARGET_FULL_MESSAGE
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint
-from pycluster.transfer.errors import TargetError, TargetFullError
+from pycluster.transfer.errors import TargetError, TargetFilledError
 from pycluster.transfer.legacy_encodings import LegacyReencoder
 from pycluster.transfer.payloads import lower_rdb_version
 
@@ -283,7 +283,7 @@ class _PartWorker:
         if isinstance(reply, ResponseError) and reply.code == "BUSYKEY":
             self.counts.already_present += 1
         elif isinstance(reply, OutOfMemoryError):
-            return TargetFullError(TARGET_FULL_MESSAGE)
+            return TargetFilledError(TARGET_FULL_MESSAGE)
         elif _is_unknown_type_error(reply):
             self.counts.rejected += 1
             if self.counts.rejected <= REJECTIONS_MAX:

@@ -25,8 +25,7 @@ from pycluster.transfer.backup.target_state import (
     fits_entirely,
     lacks_compression,
 )
-from pycluster.transfer.copying import TARGET_FULL_MESSAGE
-from pycluster.transfer.errors import TargetError, TargetFullError
+from pycluster.transfer.errors import TargetError, TargetFilledError, TargetFullError
 
 
 @attrs.define
@@ -80,9 +79,7 @@ class RestoreChecks:
                 )
                 warning = self._check_capacity(target)
             except TargetFullError as exc:
-                (shortages if is_estimate_rough else failures).append(
-                    self.describe_shortage(target, str(exc))
-                )
+                (shortages if is_estimate_rough else failures).append(self.describe_shortage(target, exc))
             except TargetError as exc:
                 failures.append(self._plan.name_data_set(target.data, str(exc)))
             else:
@@ -130,11 +127,12 @@ class RestoreChecks:
         rerun = "; then rerun with --missing to restore the evicted keys" if has_evicted else ""
         return f"; the source had {COMPRESSION_SETTING} on, so {self._compression_remedy}{rerun}"
 
-    def describe_shortage(self, target: RestoreTarget, message: str) -> str:
+    def describe_shortage(self, target: RestoreTarget, shortage: TargetFullError | str) -> str:
         """Complete a message about a full target with a hint, and with the data set if there are several."""
+        message = str(shortage)
         if advice := self.advise_compression(target):
             # The advice ends with the general remedy.
-            problem = "the target is out of memory" if message == TARGET_FULL_MESSAGE else message
+            problem = "the target is out of memory" if isinstance(shortage, TargetFilledError) else message
             message = problem.removesuffix(f"; {CAPACITY_REMEDY}") + advice
         return self._plan.name_data_set(target.data, message)
 

@@ -200,7 +200,7 @@ class RestoreRun:
                 else:
                     self._restore(target)
             except TargetFullError as exc:
-                failures.append(self._checks.describe_shortage(target, str(exc)))
+                failures.append(self._checks.describe_shortage(target, exc))
                 # A target with a `volatile` policy evicts what it can before it rejects a key.
                 if evicted := wait_for_state(target.endpoint).evicted_since(target.state):
                     failures.append(f"it evicted {pluralize(evicted, 'key')} during the restore")

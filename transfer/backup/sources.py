@@ -19,7 +19,7 @@ from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.databases import database_client
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, online_replicas
-from pycluster.transfer.replies import decode, reply_to_dict
+from pycluster.transfer.replies import decode, is_unknown_command, reply_to_dict
 from pycluster.transfer.slot_ownership import Peer, SlotOwnership
 
 REPLICA_WAIT_MS = 1_000
@@ -195,7 +195,7 @@ def fetch_functions(client: Cluster[bytes], node: Address | None = None) -> dict
     try:
         libraries = client.execute("FUNCTION", "LIST", "WITHCODE", node=node or client.primaries[0])
     except ResponseError as exc:
-        if "unknown command" in exc.message.lower():
+        if is_unknown_command(exc.message):
             # Servers before Redis 7 have no functions.
             return {}
         raise SourceError(f"cannot list function libraries: {exc}") from exc

@@ -7,7 +7,7 @@ import attrs
 
 from pycluster.client import ResponseError
 from pycluster.node._engine import search_catalog_commands
-from pycluster.transfer.replies import reply_to_dict
+from pycluster.transfer.replies import is_unknown_command, reply_to_dict
 from pycluster.transfer.search.info import create_args
 from pycluster.transfer.search.steps import CommandSteps
 
@@ -56,7 +56,7 @@ def read_definitions() -> CommandSteps[Definitions]:
     try:
         names = yield ("FT._LIST",)
     except ResponseError as exc:
-        is_unknown = "unknown command" in exc.message.lower()
+        is_unknown = is_unknown_command(exc.message)
         warnings = [] if is_unknown else [f"search indexes, if any, are not copied: FT._LIST failed: {exc}"]
         return Definitions(warnings=warnings, is_listed=False)
     if not names:
@@ -86,7 +86,7 @@ def _read_each(names: Iterable[bytes]) -> CommandSteps[Definitions]:
             definitions.synonyms[name] = {(group, word) for word, groups in dump.items() for group in groups}
         except ResponseError as exc:
             # A server without the command has no synonyms.
-            if "unknown command" not in exc.message.lower():
+            if not is_unknown_command(exc.message):
                 definitions.warnings.append(f"synonyms, if any, are not copied: FT.SYNDUMP failed: {exc}")
     if definitions.indexes:
         definitions.warnings.append(

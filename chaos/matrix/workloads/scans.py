@@ -152,8 +152,7 @@ class Scripts(Workload):
         try:
             self._client.execute("EVAL", _SWEEP_SCRIPT, 0, f"{batch}*")
         except ClusterError as exc:
-            # Release 0.5.0 refuses with ERR.
-            if self.port is Port.CACHE and isinstance(exc, ResponseError) and exc.code in ("REFUSED", "ERR"):
+            if self.port is Port.CACHE and isinstance(exc, ResponseError) and exc.code == "REFUSED":
                 return
             raise
         if left := self._client.exists(*keys):

@@ -59,10 +59,17 @@ def memcached_auth_notes(config: ClusterConfig) -> list[str]:
 
 def exposure_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return warnings about unintended access to the nodes or the console. Blocks."""
-    notes = [*_open_access_warnings(directory, config), *_console_warnings(directory, config)]
-    if len(secrets_of(config.secret)) > 1:
-        notes.append(LEGACY_SECRET_WARNING)
-    return notes
+    return [*open_user_warnings(directory, config), *weak_secret_warnings(config)]
+
+
+def open_user_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Return warnings about users without a password. Blocks."""
+    return [*_open_access_warnings(directory, config), *_console_warnings(directory, config)]
+
+
+def weak_secret_warnings(config: ClusterConfig) -> list[str]:
+    """Return a warning while the nodes accept a secret that was derived from their password."""
+    return [LEGACY_SECRET_WARNING] if len(secrets_of(config.secret)) > 1 else []
 
 
 def _open_access_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:

@@ -28,7 +28,6 @@ from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, 
 from pycluster.supervisor.configuration.memory import POLICY_SETTING
 from pycluster.supervisor.confirmation import confirm_impact
 from pycluster.supervisor.diagnostics.hosts import REMOVED_PROBLEM, is_removed
-from pycluster.supervisor.diagnostics.versions import check_port_purposes_supported
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -115,7 +114,6 @@ def validated_config(
     if {*config.port_numbers("redis")} - {*before.port_numbers("redis")} or {
         *config.port_numbers("cache")
     } - {*before.port_numbers("cache")}:
-        check_port_purposes_supported(directory, before)
         check_added_proxy_ports(before, config)
     check_http_ports(before, config)
     check_databases(directory, before, config)

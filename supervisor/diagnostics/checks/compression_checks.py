@@ -77,5 +77,5 @@ def _estimate_saving(cluster: CheckContext, primaries: Sequence[NodeRecord]) -> 
 
 
 def _parse_estimate(reply: object) -> int | None:
-    """Return the saving, None while it is being estimated, or 0 for the error reply of an older node."""
+    """Return the saving, None while it is being estimated, or 0 for an error reply."""
     return None if reply is None else int(str(reply_to_dict(reply).get("saved-bytes", 0)))

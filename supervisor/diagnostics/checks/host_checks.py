@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 import attrs
 
-from pycluster.bus.peers.handshake import WRONG_SECRET
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
+from pycluster.cluster.messages.failures import LinkFault, classify_link_error
 from pycluster.cluster.messages.findings import Finding, FindingsReply, Remedy
 from pycluster.cluster.messages.versions import Versions
 from pycluster.runtime.bind import is_foreign_ip
@@ -109,10 +109,13 @@ def _check_peer(
 
 def _link_cause(peer: HostRecord, error: str, has_replies: bool) -> tuple[str, str, str] | None:
     """Return the kind, the problem and the action for a failed bus link to a host that is evidently up."""
-    if WRONG_SECRET in error:
+    fault = classify_link_error(error)
+    if fault is LinkFault.OUTDATED_HOST:
+        return "version", "is refused", "install this release there, then run `down` and start the host again"
+    if fault is LinkFault.WRONG_SECRET:
         action = "stop the host whose secret changed, restore bus_secret in its cluster.json, and start it"
         return "secret", "has another secret than this host", action
-    if "certificate" in error:
+    if fault is LinkFault.CERTIFICATE:
         return "certificate", "TLS fails", "replace the rejected certificate, or correct the hosts' clocks"
     action = (
         f"allow connections to {peer.bus_host}:{peer.bus_port} in firewalls and routes; if they are allowed, "
@@ -174,7 +177,7 @@ def _check_replaced_hosts(
     host: HostState, links: Versions, format_cmd: CommandFormatter
 ) -> Iterator[Finding]:
     for each in host.hosts:
-        if OTHER_CLUSTER_ERROR in links.problems.get(each.host_id, ""):
+        if classify_link_error(links.problems.get(each.host_id, "")) is LinkFault.OTHER_CLUSTER:
             remedy = Remedy(
                 f"if that host has lost its disk, run `{program_name()} down` there and delete its "
                 "directory; it can start with --join and this cluster's --secret-file once you have "

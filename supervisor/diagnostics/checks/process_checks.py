@@ -20,7 +20,6 @@ from pycluster.supervisor.diagnostics.checks.remedies import (
 )
 from pycluster.supervisor.errors import NotRunningError
 from pycluster.supervisor.monitoring.host import HostState
-from pycluster.supervisor.monitoring.node_problems import FAILED_COMMANDS_PREFIX
 from pycluster.supervisor.monitoring.report.report import ClusterReport
 from pycluster.supervisor.processes.process import describe_exit_status
 from pycluster.supervisor.wording import join_with_and
@@ -58,7 +57,7 @@ def check_exits(cluster: CheckContext, report: ClusterReport) -> Iterator[Findin
     """Report the recent crashes and kills in the supervisor's `report`."""
     format_cmd = cluster.format_cmd
     for node in report.nodes:
-        if node.trouble and not node.trouble.startswith(FAILED_COMMANDS_PREFIX):
+        if node.has_crashed:
             remedy = Remedy(
                 f"fix the error that `{format_cmd(f'logs {node.name}')}` shows, or after an out-of-memory "
                 "kill lower --maxmemory or --cache; this finding clears once the node has run for ten "

@@ -1,16 +1,14 @@
 """Finds shards that cannot accept writes or whose replication has stalled. No I/O."""
 
-import re
 from collections.abc import Iterator, Sequence
 
+from pycluster.cluster.messages.constants import FIREWALL_ADVICE
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.view import NodeRecord, Role
 from pycluster.supervisor.diagnostics.checks.context import CheckContext, address_of, on_same_host
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
-
-_BUS_GUESS = "; check that firewalls"
-_NOT_READY = re.compile("NOMASTERLINK|LOADING|BUSY|MASTERDOWN|TRYAGAIN|waiting for a lease")
+from pycluster.supervisor.monitoring.node_problems import SyncFault
 
 
 def check_replication(cluster: CheckContext) -> Iterator[Finding]:
@@ -21,7 +19,7 @@ def check_replication(cluster: CheckContext) -> Iterator[Finding]:
         reported.update(node.shard_id for node in shard)
         is_broken = lacks_acks or _unreachable_nodes(cluster, shard)
         remedy = _replication_remedy(cluster, shard) if is_broken else _wait_remedy(cluster)
-        problem = f"cannot accept writes: waiting for {wait.waits_for.partition(_BUS_GUESS)[0]}"
+        problem = f"cannot accept writes: waiting for {wait.waits_for.partition(FIREWALL_ADVICE)[0]}"
         ids = tuple(node.node_id for node in shard)
         affects = cluster.impact(*ids, operations="writes" if lacks_acks else "reads and writes")
         yield Finding("waits", _name(wait), problem, remedy, affects, symptom_of=ids)
@@ -86,7 +84,7 @@ def _replication_remedy(cluster: CheckContext, shard: Sequence[NodeRecord]) -> R
         return cluster.add_replica_remedy(primary)
     # The replica that lags most comes first, and disconnected replicas come before connected replicas.
     replica = min(replicas, key=lambda node: _replica_progress(cluster, node))
-    if _NOT_READY.search(cluster.replies[replica.node_id].info.get("master_link_problem", "")):
+    if cluster.replies[replica.node_id].problems.sync_fault is SyncFault.PRIMARY_NOT_READY:
         return _wait_remedy(cluster)
     restart = cluster.restart_remedy(replica)
     if on_same_host(replica, primary):

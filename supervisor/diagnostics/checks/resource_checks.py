@@ -1,6 +1,5 @@
 """Checks this host's disk and certificate, and its nodes' memory and client limits."""
 
-import re
 import shutil
 from collections import Counter
 from collections.abc import Iterator
@@ -34,17 +33,16 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.monitoring.collector import probe_nodes
-from pycluster.supervisor.monitoring.data_files import NO_FILE_PREFIX, describe_disk_problem
+from pycluster.supervisor.monitoring.data_files import describe_disk_problem
 from pycluster.supervisor.monitoring.node_info import NodeInfo
-from pycluster.supervisor.monitoring.node_problems import COORDINATION_SETTING
+from pycluster.supervisor.monitoring.node_problems import COORDINATION_SETTING, SyncFault, aof_problem
 from pycluster.supervisor.monitoring.report.limits import describe_size
-from pycluster.supervisor.processes.shutdown.nodes import disk_problem
+from pycluster.supervisor.processes.shutdown.nodes import disk_problem, is_disk_full
 from pycluster.supervisor.wording import join_truncated
 
 _RESIDENT_SLACK_BYTES = 8 << 20
 """The free memory that the allocator may keep, whatever the limit."""
 FSYNC_S_MAX = 2
-_SYNC_DISK_ERROR = re.compile("cannot write the primary's snapshot|snapshot fits neither in memory")
 _ON_ALL_HOSTS = ", here and on the hosts of its replicas"
 
 
@@ -54,7 +52,7 @@ def check_disk_and_certificate(
     """Check the disk and the TLS certificate."""
     for path in (directory.path, *directory.path.glob("nodes")):
         if problem := disk_problem(path):
-            action = "free space on" if problem.startswith("no space") else "check and remount"
+            action = "free space on" if is_disk_full(path) else "check and remount"
             remedy = Remedy(f"{action} the file system of {path}")
             yield Finding("disk", "disk", problem, remedy, explains=_disk_of(config))
             break
@@ -81,12 +79,13 @@ def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Findi
     config = cluster.config
     for plan, reply in cluster.local_replies:
         impact = partial(cluster.impact, plan.node_id)
-        if _SYNC_DISK_ERROR.search(error := reply.info.get("master_link_problem", "")):
+        if reply.problems.sync_fault is SyncFault.DISK:
+            error = reply.info["master_link_problem"]
             problem = f"its disk cannot store a full sync: {error}"
             remedy = Remedy(f"make {cluster_path} writable, free disk space or memory, but do not restart")
             yield Finding("disk", plan.name, problem, remedy, impact(), explains=(plan.node_id,))
         if problem := describe_disk_problem(cluster_path, config, plan, reply):
-            remedy = _retry_write_remedy(config, plan, problem, cluster.format_cmd)
+            remedy = _retry_write_remedy(config, plan, reply, cluster.format_cmd)
             refuses_writes = reply.info.get("aof_last_write_status") == "err"
             affects = impact(operations="writes" if refuses_writes else "the durability")
             yield Finding("trouble", plan.name, problem, remedy, affects, symptom_of=_disk_of(config))
@@ -148,7 +147,7 @@ def check_node_memory(cluster: CheckContext, total_bytes: int) -> Iterator[Findi
     limiting = {
         plan.node_id: _limiting_node(cluster, plan, reply)
         for plan, reply in cluster.local_replies
-        if problems[plan.node_id] and COORDINATION_SETTING not in problems[plan.node_id]
+        if problems[plan.node_id] and not reply.problems.is_coordination_full
     }
     advice = LimitAdvice.plan(cluster.config, filter(None, limiting.values()), total_bytes)
     for plan, reply in cluster.local_replies:
@@ -198,12 +197,13 @@ def _describe_resident_excess(reply: NodeInfo) -> str:
 
 
 def _retry_write_remedy(
-    config: ClusterConfig, plan: NodePlan, problem: str, format_cmd: CommandFormatter
+    config: ClusterConfig, plan: NodePlan, reply: NodeInfo, format_cmd: CommandFormatter
 ) -> Remedy:
+    is_aof = aof_problem(reply.info) if reply.problems.disk else reply.number("aof_enabled")
     action = f"fix the error that `{format_cmd(f'logs {plan.name}')}` shows, then write the file"
     return Remedy(
-        "write the file" if problem.startswith(NO_FILE_PREFIX) else action,
-        f"{redis_cli_for_node(config, plan)} {'bgrewriteaof' if 'append-only' in problem else 'bgsave'}",
+        action if reply.problems.disk else "write the file",
+        f"{redis_cli_for_node(config, plan)} {'bgrewriteaof' if is_aof else 'bgsave'}",
     )
 
 

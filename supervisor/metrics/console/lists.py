@@ -113,5 +113,5 @@ def _parse_keys(*replies: object) -> tuple[HotKey, ...] | None:
         return None
     try:
         return parse_hot_keys(replies)
-    except ProbeError:  # Older nodes do not support hot keys.
+    except ProbeError:  # The node may be loading, or may not track hot keys.
         return ()

@@ -265,10 +265,7 @@ def _build_node_row(
         problem=problem,
         rates=Rates.between(before, stats, seconds),
         memory_bytes=stats.number("used_memory"),
-        # A node of release 0.5.0 reports only the total, which includes the cluster's own connections.
-        clients=stats.number(
-            "application_clients" if "application_clients" in stats.info else "connected_clients"
-        ),
+        clients=stats.number("application_clients"),
         lag_bytes=stats.lag_behind(primary_stats) if primary_stats else None,
         maxmemory_bytes=stats.number("maxmemory"),
         maxmemory_policy=stats.info.get("maxmemory_policy", ""),

@@ -17,7 +17,6 @@ NAME_BYTES_MAX = 512
 """Nodes truncate longer names to this length."""
 UNLIMITED = 2**62
 PERMISSION_DENIED = "the login failed, or the user may not run HOTKEYS SAMPLE"
-OLDER_RELEASE = "runs an older release, which cannot sample keys; upgrade its host"
 
 
 class Row(NamedTuple):
@@ -107,7 +106,7 @@ def _parse_page(replies: Replies) -> NodeSample:
     if is_auth_error(reply):
         raise ProbeError(PERMISSION_DENIED)
     if not isinstance(reply, list):
-        raise ProbeError(OLDER_RELEASE if str(reply).startswith("ERR unknown") else str(reply))
+        raise ProbeError(str(reply))
     fields: dict[str, Any] = reply_to_dict(reply)
     flat = fields["rows"]
     return NodeSample(

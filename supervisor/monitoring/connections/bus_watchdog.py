@@ -143,9 +143,7 @@ async def query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: 
 
 
 async def _query_once(socket: Path, request: object) -> dict[str, Any] | None:
-    """Return the reply frame, or None if the bus disconnects because it is exiting or does not support the
-    request.
-    """
+    """Return the reply frame, or None if the bus disconnects because it is exiting."""
     async with FrameStream(await _connect(socket)) as frames:
         try:
             await frames.send(encode(request))

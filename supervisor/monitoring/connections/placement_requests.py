@@ -60,6 +60,6 @@ async def send_to_bus(
 def check_reply(reply: object) -> None:
     """Raise `SupervisorError` unless `reply` confirms a request."""
     if not isinstance(reply, RequestDone):
-        raise SupervisorError("the bus closed the connection; it may run a release before 0.5.0")
+        raise SupervisorError("the bus closed the connection")
     if reply.problem:
         raise SupervisorError(reply.problem)

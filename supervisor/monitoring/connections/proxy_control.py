@@ -57,8 +57,7 @@ async def is_proxy_hung(directory: ClusterDirectory, timeout_s: float) -> bool:
                 async for data in stream:
                     decoder.feed(data)
                     if (reply := decoder.next_frame()) is not None:
-                        # A proxy of release 0.4.0 omits the field.
-                        return bool(reply.get("is_stalled"))
+                        return bool(reply["is_stalled"])
         except (OSError, trio.BrokenResourceError) as exc:
             # EAGAIN means a full backlog. Other errors occur at startup, at exit or in a moved directory.
             return isinstance(exc, OSError) and exc.errno == errno.EAGAIN

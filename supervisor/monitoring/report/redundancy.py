@@ -19,15 +19,14 @@ class ClusterState:
 
     Attributes:
         report: The state of this host's nodes.
-        cluster_map: The cluster map, with the in-sync sets of all hosts; None if the bus is from the first
-            release, which does not report it.
+        cluster_map: The cluster map, with the in-sync sets of all hosts.
         incarnations: The current incarnation of each local node, by node id.
         has_coordinator: Whether there is a coordinator.
         is_acknowledged: Whether the cluster is in acknowledged mode.
     """
 
     report: ClusterReport
-    cluster_map: ClusterMap | None = None
+    cluster_map: ClusterMap
     incarnations: Mapping[str, str] = attrs.field(factory=dict)
     has_coordinator: bool = True
     is_acknowledged: bool = False
@@ -38,9 +37,8 @@ def unready_components(state: ClusterState) -> list[str]:
     coordinator.
     """
     names = [node.name for node in state.report.nodes if not _is_ready(node)]
-    if state.cluster_map is not None:
-        names += (f"host {host_display_name(host)}" for host in state.cluster_map.hosts if host.is_fenced)
-        names += _unsynced(state, lambda _member: True)
+    names += (f"host {host_display_name(host)}" for host in state.cluster_map.hosts if host.is_fenced)
+    names += _unsynced(state, lambda _member: True)
     if not state.has_coordinator:
         names.append("a coordinator")
     return list(dict.fromkeys(names))
@@ -50,7 +48,7 @@ def unsynced_peers(state: ClusterState, node_id: str) -> dict[str, bool]:
     """Return the other out-of-sync nodes of this node's shard, each mapped to whether it is loading or
     syncing.
     """
-    own = state.cluster_map.members_by_id.get(node_id) if state.cluster_map else None
+    own = state.cluster_map.members_by_id.get(node_id)
     return _unsynced(state, lambda each: each.shard_id == own.shard_id and each != own) if own else {}
 
 
@@ -64,8 +62,7 @@ def _unsynced(state: ClusterState, includes: Callable[[MemberRecord], bool]) -> 
 
     Members on fenced hosts are omitted. A restarted node is judged by its new incarnation.
     """
-    if (cluster_map := state.cluster_map) is None:
-        return {}
+    cluster_map = state.cluster_map
     local_nodes = {node.node_id: node for node in state.report.nodes}
     not_ready = {}
     for member in filter(includes, cluster_map.members):
@@ -80,8 +77,6 @@ def _unsynced(state: ClusterState, includes: Callable[[MemberRecord], bool]) -> 
 
 def unreplicated_primaries(state: ClusterState) -> list[str]:
     """Return the names of the local primaries that have no in-sync replica to fail over to."""
-    if state.cluster_map is None:
-        return []
     unreplicated = {shard.primary_id for shard in state.cluster_map.shards if not shard.in_sync_set}
     return [node.name for node in state.report.nodes if node.node_id in unreplicated]
 

@@ -8,6 +8,7 @@ import attrs
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.configuration.port_records import MemcachedPort
+from pycluster.supervisor.monitoring.node_problems import FAILED_COMMANDS_PREFIX
 
 if TYPE_CHECKING:
     from pycluster.cluster.messages.local import BusStatus
@@ -143,6 +144,11 @@ class NodeReport:
         if self.plain_port and self.role == "primary":
             return f"port {self.plain_port}"
         return " ".join(str(start) if start == end else f"{start}-{end}" for start, end in self.slots)
+
+    @property
+    def has_crashed(self) -> bool:
+        """Whether `trouble` describes a crash. The released field also reports failed commands."""
+        return bool(self.trouble) and not self.trouble.startswith(FAILED_COMMANDS_PREFIX)
 
 
 @attrs.frozen(kw_only=True)

@@ -17,6 +17,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig, Nod
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.port_owner import is_listening
+from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.monitoring.collector import probe_nodes
 from pycluster.supervisor.monitoring.connections.probe import Target, execute
 from pycluster.supervisor.processes.log_tail import last_os_error
@@ -119,20 +120,30 @@ def _sigterm_shutdown_options(target: Target) -> list[str]:
     return [option for option in options if option in ("save", "nosave", "now")]
 
 
-def request_shutdown(target: Target, *, is_forced: bool = False) -> str:
-    """Send SHUTDOWN to a node. Return the node's error if it keeps serving, for example because it cannot
-    save data that no other node has. Otherwise return an empty string.
+def shut_down_for_restart(
+    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, *, is_forced: bool
+) -> None:
+    """Make a node switch over or save its data, and exit. Blocks.
 
-    Blocks until the node has saved. `is_forced` makes it exit without writing anything. An unresponsive
-    node is left to `stop_nodes`.
+    `is_forced` makes it exit without writing anything. An unresponsive node is left to `stop_nodes`.
+
+    Raises:
+        StartError: the node cannot preserve its data, so it keeps serving.
     """
+    target = Target.for_local_node(config, plan)
     try:
         saves = "save" in _sigterm_shutdown_options(target)
         options = ["NOSAVE", "FORCE"] if is_forced else ["SAVE"] if saves else []
         [reply] = execute(target, [("SHUTDOWN", *options)], timeout_s=SAVING_TIMEOUT_MS // 1_000)
     except OSError:
-        return ""
-    return str(reply) if isinstance(reply, hiredis.ReplyError) else ""
+        return
+    if isinstance(reply, hiredis.ReplyError):
+        is_busy = str(reply).startswith("BUSY")
+        reason = f"{plan.name} is busy running a script" if is_busy else save_failure_message(directory, plan)
+        raise StartError(
+            f"{reason}; the node is still serving. To restart it anyway and lose its unsaved data, use "
+            "`restart --force`"
+        )
 
 
 def shutdown_nosave(target: Target, identity: ProcessIdentity) -> None:
@@ -169,7 +180,14 @@ def disk_problem(path: Path) -> str:
     try:
         if os.statvfs(path).f_flag & os.ST_RDONLY:
             return f"{path} is on a read-only file system"
-        is_full = shutil.disk_usage(path).free < DISK_FREE_BYTES_MIN
     except OSError as exc:
         return f"{path}: {exc.strerror}"
-    return f"no space left in {path}" if is_full else ""
+    return f"no space left in {path}" if is_disk_full(path) else ""
+
+
+def is_disk_full(path: Path) -> bool:
+    """Return whether a directory's file system is known to be writable but full."""
+    with contextlib.suppress(OSError):
+        is_writable = not os.statvfs(path).f_flag & os.ST_RDONLY
+        return is_writable and shutil.disk_usage(path).free < DISK_FREE_BYTES_MIN
+    return False

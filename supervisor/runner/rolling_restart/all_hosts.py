@@ -3,7 +3,6 @@
 import time
 from collections.abc import Callable, Sequence
 
-from pycluster.bus.requests.query_handler import OLDER_VERSION_ERROR
 from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.messages.host_requests import RestartHost, RestartStatus, RestartStatusRequest
@@ -54,8 +53,6 @@ def restart_hosts(hosts: Sequence[HostRecord], send: Send, wait_until_healthy: W
 
 def _restart_host(host: HostRecord, send: Send, report: Report) -> None:
     state = send(RestartHost(host_id=host.host_id))
-    if state.problem == OLDER_VERSION_ERROR:
-        raise SupervisorError(f"{state.problem}; run `pycluster restart --rolling` on that host")
     if state.problem:
         raise SupervisorError(state.problem)
     reported_count, last_reply_s = 0, time.monotonic()

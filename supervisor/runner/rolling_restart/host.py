@@ -78,7 +78,7 @@ def rolling_restart_host(
                     report_note(f"warning: {reply['message']}")
                 else:
                     report_done(f"follower restarted: {reply['message']}")
-            # The next host may run a release that does not wait for indexes.
+            # The host is ready for a failover only once its nodes have rebuilt their indexes.
             local_ids = {plan.node_id for plan in config.nodes}
             wait_for_backfills(
                 directory, lambda each: each.node_id in local_ids and each.backfill.is_rebuild, report_note

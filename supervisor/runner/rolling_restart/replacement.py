@@ -3,13 +3,9 @@
 import time
 from collections.abc import Callable
 
-from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.messages.host_requests import ExecRequest
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.shared_state.initial_state import STATE_FILE_NAME
-from pycluster.shared_state.state_file import load
-from pycluster.shared_state.state_format import StateFileError
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state
@@ -36,7 +32,6 @@ REPLACE_TIMEOUT_S = 120.0
 POLL_INTERVAL_S = 0.05
 WITNESS_REPLY_TIMEOUT_S = 5.0
 """Timeout for a witness to accept the replacement request."""
-_EXITED = "has exited"
 
 
 def replace_supervisor(directory: ClusterDirectory) -> None:
@@ -47,19 +42,12 @@ def replace_supervisor(directory: ClusterDirectory) -> None:
         SupervisorError: the supervisor cannot be replaced, or the new one fails to start.
     """
     socket_path, process = directory.control_socket, adoption.running_supervisor(directory)
-    before = control.request(socket_path, {"t": "Ping"}).get("token")
-    if before is None:
-        pid = process.pid if process else "PID"
-        raise SupervisorError(
-            "the running supervisor is too old to be replaced in place. The nodes keep serving "
-            f"without it, so run `kill -9 {pid}`, start `{format_command('up', directory.path)}` "
-            "with its original options, and try again"
-        )
+    before = control.request(socket_path, {"t": "Ping"})["token"]
     control.request(
         socket_path, {"t": "GiveWay", **ReexecCommand.from_current_environment(directory.path).to_plain()}
     )
     if problem := _wait_for_exec(process, lambda: _incarnation_token(directory) not in (None, before)):
-        if problem == _EXITED and _is_stopped(directory):
+        if process is not None and not process.is_alive() and _is_stopped(directory):
             raise SupervisorError(STOPPED_DURING_REEXEC_ERROR)
         raise SupervisorError(
             f"the new supervisor {problem}: {last_log_message(directory.supervisor_log)} "
@@ -78,10 +66,7 @@ def replace_witness(directory: ClusterDirectory) -> None:
     process, before = adoption.running_bus(directory), load_persistent_state(directory).incarnation
     request = ExecRequest(**ReexecCommand.from_current_environment(directory.path, "witness").to_plain())
     if try_query_bus(directory.bus_socket, request, RequestDone, timeout_s=WITNESS_REPLY_TIMEOUT_S) is None:
-        raise SupervisorError(
-            "cannot replace the witness, because it is hung or runs an older version; stop it and "
-            "start it again"
-        )
+        raise SupervisorError("cannot replace the witness, because it is hung; stop it and start it again")
 
     def has_rejoined() -> bool:
         return (
@@ -100,7 +85,7 @@ def _wait_for_exec(process: ProcessIdentity | None, is_replaced: Callable[[], bo
     deadline_s = time.monotonic() + REPLACE_TIMEOUT_S
     while not is_replaced():
         if process is not None and not process.is_alive():
-            return _EXITED
+            return "has exited"
         if time.monotonic() >= deadline_s:
             return "is not responding"
         time.sleep(POLL_INTERVAL_S)
@@ -116,13 +101,12 @@ def collect_cluster_state(directory: ClusterDirectory, config: ClusterConfig) ->
     alive = adoption.running_nodes(directory, config)
     versions = query_versions(directory)
     try:
-        _state_file, state = load(directory.path / STATE_FILE_NAME)
         has_lease = lease_error(directory) is None
-    except (OSError, StateFileError) as exc:
-        raise SupervisorError(f"{directory.path / STATE_FILE_NAME}: {exc}") from exc
+    except OSError as exc:
+        raise SupervisorError(f"cannot read the lease: {exc}") from exc
     return ClusterState(
         report=report,
-        cluster_map=state.committed_map if isinstance(state, PersistentState) else None,
+        cluster_map=load_persistent_state(directory).committed_map,
         incarnations={node_id: node.run_id for node_id, node in alive.items()},
         # A bus remembers the last coordinator, so only the lease shows that a quorum still exists.
         has_coordinator=(versions is None or versions.is_led) and (has_lease or not config.nodes),
@@ -154,7 +138,6 @@ def _is_stopped(directory: ClusterDirectory) -> bool:
 def _incarnation_token(directory: ClusterDirectory) -> str | None:
     """Return the token that identifies the supervisor's incarnation, or None if no supervisor responds."""
     try:
-        token = control.request(directory.control_socket, {"t": "Ping"}).get("token")
+        return str(control.request(directory.control_socket, {"t": "Ping"})["token"])
     except (NotRunningError, NoAnswerError):
         return None
-    return None if token is None else str(token)

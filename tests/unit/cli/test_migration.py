@@ -12,9 +12,12 @@ import pytest
 from pycluster.bus.runner.runner import NO_QUORUM_ERROR
 from pycluster.cli.slots import migration
 from pycluster.cli.slots.migration import BATCH_SLOTS, MigrationResult, migrate, split_into_batches
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.map.rebalancing import Transfer
-from pycluster.cluster.messages.constants import COORDINATOR_CLOSED_ERROR, COORDINATOR_UNREACHABLE_ERROR
+from pycluster.cluster.messages.constants import (
+    COORDINATOR_CHANGED_ERROR,
+    COORDINATOR_CLOSED_ERROR,
+    COORDINATOR_UNREACHABLE_ERROR,
+)
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,

@@ -5,7 +5,6 @@ import pytest
 from unit.cluster.one_host import TIMEOUT_MS, HostHarness
 from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run_id
 
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.node_health import HelloRefusedError
 from pycluster.cluster.controller.replica_balancer import ORPHAN_TIMEOUT_MS
@@ -17,6 +16,7 @@ from pycluster.cluster.controller.replica_move import (
 from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS, SwitchoverOutcome
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.map.member_changes import AddMember, RemoveShard
+from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.messages.peers import LeaseRequest, PromiseQueryReply
 from pycluster.cluster.rules import FailoverRules

@@ -8,13 +8,13 @@ import pytest
 
 from pycluster.bus.peers.handshake import (
     NONCE_BYTES,
-    WRONG_SECRET,
     ClientHandshake,
     PeerError,
     PeerIdentity,
     ServerHandshake,
 )
 from pycluster.bus.peers.password_exchange import PasswordExchange
+from pycluster.cluster.messages.constants import WRONG_SECRET
 
 JOINING_HOST, HOST = PeerIdentity(host_id="b" * 40), PeerIdentity(host_id="a" * 40, cluster_id="c" * 40)
 

@@ -9,12 +9,12 @@ from unit.cluster.plans import CLUSTER_ID, HOST_ID
 
 from pycluster.bus.peers.handshake import (
     UNAUTHENTICATED_FRAME_BYTES_MAX,
-    WRONG_SECRET,
     ClientHandshake,
     PeerError,
     PeerIdentity,
     ServerHandshake,
 )
+from pycluster.cluster.messages.constants import WRONG_SECRET
 from pycluster.runtime.frames import FrameError, encode_frame
 
 SECRET = "of all hosts"

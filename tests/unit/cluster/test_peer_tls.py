@@ -15,16 +15,10 @@ from support.certificates import Authority
 from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.bus.peers import stream as peer_stream
-from pycluster.bus.peers.handshake import WRONG_SECRET, PeerError, PeerIdentity
+from pycluster.bus.peers.handshake import ONLY_TLS, PeerError, PeerIdentity
 from pycluster.bus.peers.stream import PeerStream, accept_peer, call
-from pycluster.bus.peers.tls import (
-    HANDSHAKE_CLOSED,
-    ONLY_TLS,
-    TLS_FIRST_BYTE,
-    UNEXPECTED_TLS,
-    HostTls,
-    TlsStream,
-)
+from pycluster.bus.peers.tls import HANDSHAKE_CLOSED, TLS_FIRST_BYTE, UNEXPECTED_TLS, HostTls, TlsStream
+from pycluster.cluster.messages.constants import WRONG_SECRET
 from pycluster.runtime.frames import encode_frame
 from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.errors import InputError
@@ -151,7 +145,7 @@ async def test_both_sides_report_why_a_certificate_is_rejected(
 async def test_refusals_keep_the_text_that_older_hosts_match(
     settings: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(peer_stream, "_REFUSALS_BY_WIRE_NAME", {})
+    monkeypatch.setattr("pycluster.bus.peers.handshake._REFUSALS", {})
     async with echo_server(settings) as (port, _refused):
         with pytest.raises(
             PeerError, match=r"^the caller has to use TLS, and does not: .* --tls-cluster yes$"

@@ -1,6 +1,7 @@
 """Buses of several hosts over real sockets: they reach consensus and reject outsiders."""
 
 import json
+import random
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -13,14 +14,16 @@ import trio
 from support.waiting import WAIT_TIMEOUT_S
 from unit.cluster.plans import CLUSTER_ID, planned_cluster_map
 
-from pycluster.bus.peers.handshake import WRONG_SECRET, PeerError, PeerIdentity
+from pycluster.bus.peers.handshake import PeerError, PeerIdentity
+from pycluster.bus.peers.links import PeerLinks
 from pycluster.bus.peers.stream import call
 from pycluster.bus.peers.tls import HostTls
 from pycluster.bus.process import serve
 from pycluster.bus.spec import BusSpec
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
-from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
+from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR, WRONG_SECRET
+from pycluster.cluster.messages.failures import LinkFault, classify_link_error
 from pycluster.cluster.messages.join import JoinReply, JoinRequest
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
@@ -33,6 +36,8 @@ from pycluster.shared_state.lease_page import read_page
 from pycluster.shared_state.state_file import StateFile, load
 from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
+from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
+from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.monitoring.connections.bus_watchdog import query_bus
 
 SECRET = "of all hosts"
@@ -111,7 +116,7 @@ async def test_repeated_join_adds_the_host_once(tmp_path: Path, no_fsync: None) 
     StateFile(tmp_path / STATE_FILE_NAME).save(initial_state(before, before.voters[0]))
     config = {"secret": SECRET, "bus_secret": SECRET, "settings": {}}
     await trio.Path(tmp_path / "cluster.json").write_text(json.dumps(config))
-    joiner = PeerIdentity(host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port)
+    joiner = PeerIdentity(host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port, version="0.6.0")
     replies: list[JoinReply] = []
 
     async def join(node_id: str) -> None:
@@ -206,6 +211,12 @@ async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[Bus
             "this is cluster cccccccc, not eeeeeeee",
         ),
         (PeerIdentity(host_id=HOSTS[0], cluster_id=CLUSTER_ID), SECRET, "the same host id"),
+        (PeerIdentity(host_id="d" * 40, bus_port=1), SECRET, "host dddddddd runs a release before 0.6.0"),
+        (
+            PeerIdentity(host_id=HOSTS[1], cluster_id=CLUSTER_ID, bus_port=1, version="0.5.0"),
+            SECRET,
+            "runs a release before 0.6.0. Stop the older hosts",
+        ),
     ],
 )
 async def test_rejected_peer_receives_the_reason(
@@ -214,6 +225,23 @@ async def test_rejected_peer_receives_the_reason(
     async with running_bus(specs[0]):
         with pytest.raises(PeerError, match=error):
             await call("127.0.0.1", specs[0].bus_port, me, secret, NO_TLS)
+
+
+async def test_outdated_host_is_neither_linked_nor_joined(
+    specs: tuple[BusSpec, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pycluster.bus.hosts.VERSION", "0.5.0")
+    me, port = PeerIdentity(host_id=HOSTS[1], cluster_id=CLUSTER_ID), specs[0].bus_port
+    links = PeerLinks(me, SECRET, NO_TLS, lambda _host_id: None, random.Random(1))
+    target = JoinTarget(host="127.0.0.1", port=port, secret=SECRET)
+    async with running_bus(specs[0]):
+        with pytest.raises(PeerError) as refusal:
+            await links.connect(HOSTS[0], ("127.0.0.1", port))
+        assert classify_link_error(str(refusal.value)) is LinkFault.OUTDATED_HOST
+        with pytest.raises(InputError, match=r"runs a release before 0\.6\.0"):
+            await trio.to_thread.run_sync(
+                lambda: JoiningHost.contact(target, bind_host="127.0.0.1", announce_host="", bus_port=1)
+            )
 
 
 async def test_idle_or_invalid_connections_do_not_block_other_peers(

@@ -9,8 +9,8 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.runner.runner import NO_QUORUM_ERROR
-from pycluster.cluster.consensus.proposer import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.messages.join import ClusterInfoReply, JoinReply, JoinRequest
 from pycluster.supervisor.changes.joining import (
     JoiningHost,

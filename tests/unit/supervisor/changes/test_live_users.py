@@ -21,7 +21,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
 def _all_running(_directory: ClusterDirectory, config: ClusterConfig) -> dict[str, adoption.RunningNode]:
-    """Report nodes without a settings socket, like those of release 0.5.0."""
+    """Report nodes without a settings socket, as while they start."""
     return {plan.node_id: adoption.RunningNode(ProcessIdentity(plan.port, 1), "") for plan in config.nodes}
 
 
@@ -88,7 +88,7 @@ def test_identical_rejections_from_several_nodes_are_merged(
     assert (outcome.problems, outcome.settings_rejected) == (("7000, 7001: ERR CONFIG SET failed",), True)
 
 
-def test_node_of_an_earlier_release_gets_a_missed_change_with_the_next_attempt(
+def test_node_without_a_settings_socket_gets_a_missed_change_with_the_next_attempt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent: list[tuple[str, ...]] = []

@@ -17,7 +17,6 @@ from pycluster.supervisor.changes.checks.up_checks import plan_change
 from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.ports import Port
-from pycluster.supervisor.diagnostics import versions
 from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
@@ -141,13 +140,6 @@ def test_default_purpose_is_omitted_for_release_0_4(config: ClusterConfig) -> No
     for ports in (stored["proxy_ports"], proxy_config(config).to_plain()["ports"]):
         assert [each["port"] for each in ports if "purpose" in each] == [6379, 6380]
     assert from_plain(stored) == config
-
-
-def test_older_process_or_host_prevents_new_ports(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(versions, "known_versions", lambda _host: {"bus": "0.5.0", "host b": "0.4.0"})
-    for text in ("redis:6381", "cache:6383"):
-        with pytest.raises(InputError, match=r"need pycluster 0\.5\.0 in every process.* runs in host b;"):
-            change(text)
 
 
 def test_single_database_gets_a_remedy(config: ClusterConfig) -> None:

@@ -112,7 +112,7 @@ def test_slow_log_omits_monitoring_commands() -> None:
     assert [each.command_line for each in lists.slow or ()] == ["GET info", "CONFIG SET hz 5", "FLUSHALL"]
 
 
-def test_older_node_provides_only_slow_log() -> None:
+def test_slow_log_is_shown_if_the_hot_key_queries_fail() -> None:
     unknown = "ERR unknown command"
     lists = parse_top_lists([[[1, 50, 20_000, ["get", "a"]]], unknown, unknown, unknown])
     assert (len(lists.slow or ()), lists.hot, lists.big) == (1, (), ())

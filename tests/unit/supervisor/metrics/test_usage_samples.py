@@ -36,7 +36,6 @@ def test_unlisted_patterns_are_summed_in_a_last_row() -> None:
 @pytest.mark.parametrize(
     ("reply", "problem"),
     [
-        (b"-ERR unknown subcommand 'SAMPLE'. Try HOTKEYS HELP.\r\n", "runs an older release"),
         (b"-LOADING the dataset is loading\r\n", "LOADING"),
         (b"*2\r\n$4\r\nrows\r\n*1\r\n:0\r\n", "malformed reply"),
     ],

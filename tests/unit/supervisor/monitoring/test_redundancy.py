@@ -86,7 +86,7 @@ def test_cluster_without_coordinator_is_not_ready() -> None:
 
 def test_syncing_replica_is_not_ready() -> None:
     report = attrs.evolve(STATE.report, nodes=(node(0, "primary"), node(1, "replica", "sync")))
-    assert unready_components(ClusterState(report=report)) == ["7001"]
+    assert unready_components(attrs.evolve(STATE, report=report)) == ["7001"]
 
 
 def test_local_replica_is_not_required_while_remote_replica_is_in_sync() -> None:

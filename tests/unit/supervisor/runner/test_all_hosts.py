@@ -6,7 +6,6 @@ import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map
 
-from pycluster.bus.requests.query_handler import OLDER_VERSION_ERROR
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.host_requests import RestartHost, RestartStatus, RestartStatusRequest
 from pycluster.supervisor.errors import SupervisorError
@@ -63,8 +62,3 @@ def test_first_failure_aborts_and_lists_remaining_hosts() -> None:
     ):
         hosts.restart()
     assert {each.host_id for each in hosts.requests} == {SECOND.host_id}
-
-
-def test_host_on_older_version_fails_with_manual_command() -> None:
-    with pytest.raises(SupervisorError, match="run `pycluster restart --rolling` on that host"):
-        _FakeHosts([RestartStatus(problem=OLDER_VERSION_ERROR)]).restart()

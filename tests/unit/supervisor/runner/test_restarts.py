@@ -34,7 +34,7 @@ NO_IN_SYNC_REPLICA = attrs.evolve(
 
 
 class FakeTree:
-    """A fake process tree that records each restarted node and whether it had no replica to promote."""
+    """A fake process tree that records each restarted node and whether the restart was forced."""
 
     def __init__(self) -> None:
         self.nodes = [Child(name=plan.name, plan=plan) for plan in PLANS]
@@ -44,10 +44,10 @@ class FakeTree:
         self.restarted: list[tuple[str, bool]] = []
         self.fails = False
 
-    async def restart(self, node: Child, *, has_no_replica: bool, is_forced: bool) -> None:
+    async def restart(self, node: Child, *, is_forced: bool) -> None:
         if self.fails:
             raise StartError("its disk is full")
-        self.restarted.append((node.name, has_no_replica))
+        self.restarted.append((node.name, is_forced))
 
 
 @pytest.fixture
@@ -98,7 +98,7 @@ async def test_restart_waits_for_syncing_replica_but_times_out_on_disconnected_o
     await _restarter(tree).restart("7000")
     polled_states.clear()
     await _restarter(tree).restart("7000")
-    assert tree.restarted == [("7000", False), ("7000", True), ("7000", True)]
+    assert tree.restarted == [("7000", False)] * 3
 
 
 async def test_step_of_a_rolling_restart_needs_a_lease_that_is_renewed_after_it_began(
@@ -128,7 +128,7 @@ async def test_forced_restart_skips_save_but_waits_for_syncing_replica(
     monkeypatch.setattr(restarts, "FORCED_TIMEOUT_MS", 0)
     polled_states[:] = [syncing]
     await _restarter(tree).restart("7000", is_forced=True)
-    assert tree.restarted == [("7000", False), ("7000", False)]
+    assert tree.restarted == [("7000", True)] * 2
 
 
 async def test_replica_restart_completes_when_it_is_in_sync(

@@ -12,7 +12,7 @@ from pycluster.supervisor.runner.rolling_restart import nodes as rolling
 
 def state_of(*nodes: NodeReport) -> ClusterState:
     """Return a cluster state with the given nodes."""
-    return ClusterState(report=attrs.evolve(STATE.report, nodes=nodes))
+    return attrs.evolve(STATE, report=attrs.evolve(STATE.report, nodes=nodes))
 
 
 def test_replicas_restart_first_and_roles_are_rechecked() -> None:
