@@ -1,5 +1,6 @@
 """The single-host commands of the operational guides run as they are written."""
 
+import os
 import shlex
 import sys
 from pathlib import Path
@@ -28,7 +29,12 @@ def test_guide_commands_succeed(tmp_path: Path, page: str, setup: list[str], exp
     lines = shell_lines(CHECKOUT / "docs" / page, samples=True)
     assert lines
     use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"
-    assert expected in run_shell_lines([use_this_environment, *setup, *lines], tmp_path, timeout_s=580)
+    # `--nodes auto` would otherwise fill a large machine.
+    cores = ",".join(map(str, sorted(os.sched_getaffinity(0))[:8]))
+    lines = [use_this_environment, f"taskset -cp {cores} $$", *setup, *lines]
+    output = run_shell_lines(lines, tmp_path, timeout_s=580)
+    assert expected in output
+    assert ("--nodes auto chose" in output) == any("--nodes auto" in line for line in lines)
 
 
 def test_first_secure_setup_accepts_a_client(tmp_path: Path) -> None:

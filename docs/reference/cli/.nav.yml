@@ -1,5 +1,6 @@
 nav:
   - commands.md
+  - options.md
   - configuration.md
   - status.md
   - shell.md

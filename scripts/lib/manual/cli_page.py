@@ -22,8 +22,8 @@ See also [exit status and signals](processes.md), and
 # The handwritten pages that explain each command. Paths are relative to the generated page.
 SEE_ALSO: Final = {
     "up": (
-        "[Configuration](configuration.md), [ports](../../guides/choose-a-port.md), "
-        "[settings](../settings.md)"
+        "[How options apply](options.md), [configuration](configuration.md), "
+        "[ports](../../guides/choose-a-port.md), [settings](../settings.md)"
     ),
     "down": "[Signals](processes.md#signals)",
     "restart": "[Restarts](processes.md#restart), [upgrading](../../guides/upgrading.md)",

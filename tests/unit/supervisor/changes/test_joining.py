@@ -10,6 +10,7 @@ from unit.cluster.plans import HOST_ID, node_id, planned_cluster_map
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.runner.runner import NO_QUORUM_ERROR
 from pycluster.cluster.map.cluster_map import HostRecord
+from pycluster.cluster.map.placement import Placement
 from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.messages.join import ClusterInfoReply, JoinReply, JoinRequest
 from pycluster.supervisor.changes.joining import (
@@ -18,7 +19,7 @@ from pycluster.supervisor.changes.joining import (
     UndecidedError,
     UnreachableError,
 )
-from pycluster.supervisor.changes.options import host_options
+from pycluster.supervisor.changes.options import auto_nodes, host_options
 from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.diagnostics.hosts import format_host_lines, is_needed_for_quorum
@@ -65,6 +66,26 @@ def test_join_target_parses_bus_address_and_hides_secret(address: str, host: str
 def test_invalid_join_address_is_rejected(address: str) -> None:
     with pytest.raises(InputError, match="HOST:BUSPORT"):
         JoinTarget.parse(address, SECRET, {})
+
+
+@pytest.mark.parametrize(("is_auto", "count", "reason"), [(True, 9, "12 usable cores"), (False, 2, "manual")])
+def test_auto_nodes_follow_the_placement_and_ports_of_the_cluster(
+    monkeypatch, is_auto, count, reason
+) -> None:
+    monkeypatch.setattr(auto_nodes, "usable_cores_count", lambda: 12)
+    monkeypatch.setattr(auto_nodes, "total_memory_bytes", lambda _pid: 64 << 30)
+    joiner = joining_host()
+    *sharded, last = joiner.cluster.cluster_map.shards
+    cluster_map = attrs.evolve(
+        joiner.cluster.cluster_map,
+        shards=(*sharded, attrs.evolve(last, slots=(), plain_port=6379)),
+        placement=Placement(is_auto=is_auto, replicas=2),
+    )
+    joiner.cluster = attrs.evolve(joiner.cluster, cluster_map=cluster_map)
+    config = UpOptions(bind="10.0.0.2", has_auto_nodes=True).config_for_join(joiner)
+    reported = auto_nodes.auto_node_count(config, cluster_map)
+    assert len(config.sharded_nodes) == reported.count == count
+    assert reason in reported.reason
 
 
 def test_joining_host_replicates_and_serves_plain_port() -> None:
