@@ -7,6 +7,7 @@ import click
 from rich.console import Console
 
 from pycluster.bench import results, servers
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.clients.baselines import BARE_LOADS
 from pycluster.bench.clients.hits import COLD_KEYS, HIT_LOADS
 from pycluster.bench.clients.loads import CONCURRENT_TASKS, KEYS, LOADS, PIPELINE_DEPTH, VALUE
@@ -131,7 +132,7 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
             node = ("127.0.0.1", ports[0])
             with Cluster(*node) as client:
                 client.mset(dict.fromkeys(KEYS, VALUE))
-            with servers.pinned_to_core(choose_cores(None, None).load):
+            with pinned_to_core(choose_cores(None, None).load):
                 for benchmark in benchmarks:
                     rows.append(_measure(benchmark, node, rounds=rounds, quick=quick, console=console))
     except BenchError as exc:

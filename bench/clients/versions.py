@@ -12,6 +12,7 @@ import click
 from rich.table import Table
 
 from pycluster.bench import results, servers
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.clients import cpu_worker
 from pycluster.bench.entry_point import run_command
 from pycluster.bench.errors import BenchError
@@ -53,7 +54,7 @@ def main(baseline: Path, baseline_name: str, rounds: int, only: tuple[str, ...])
     try:
         with (
             running_cluster(servers.server_kind("pycluster"), 2_000) as ports,
-            servers.pinned_to_core(choose_cores(None, None).load),
+            pinned_to_core(choose_cores(None, None).load),
         ):
             samples = [_run_round(baseline / ".venv/bin/python", ports[0], rows) for _ in range(rounds)]
     except BenchError as exc:
