@@ -135,7 +135,7 @@ class CoordinatorDuties:
         if report is not None:
             self._reconcile_hosts(self.controller, cluster_map, report, now_ms)
         changes, directives = self.controller.reconcile(now_ms=now_ms)
-        self._recorder.propose(changes, self._coordinator, cluster_map, self.controller.incarnations)
+        self._recorder.propose(changes, self._coordinator)
         self.placement.reconcile(cluster_map, now_ms=now_ms)
         for directive in directives:
             self._outbox.send(cluster_map.members_by_id[directive.incarnation.node_id].host_id, directive)

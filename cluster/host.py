@@ -176,16 +176,6 @@ class Host:
         return frozenset() if controller is None else controller.incarnations.lease_expired
 
     @property
-    def unconfirmed_releases(self) -> list[HostRecord]:
-        """The hosts that have not reported to this coordinator that they run release 0.5.0 or later."""
-        controller = self._duties.controller
-        return [
-            host
-            for host in self.cluster_map.hosts
-            if controller is None or controller.incarnations.reported_zone(host.host_id) is None
-        ]
-
-    @property
     def wake_ms(self) -> int | None:
         """The result of :meth:`next_deadline_ms` after the last event, but not before that event."""
         return self._expected_wake_ms

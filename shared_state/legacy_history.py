@@ -91,17 +91,17 @@ def _proposed_record(line: str, cluster_map: ClusterMap | None) -> FailoverRecor
     return record and attrs.evolve(record, is_unconfirmed=True)
 
 
-def without_legacy_noise(records: Sequence[FailoverRecord]) -> list[FailoverRecord]:
-    """Drop the markers that older hosts send, and each unconfirmed change whose old primary was still the
-    primary at the shard's next change. `records` must be ordered oldest first.
+def without_refuted_changes(records: Sequence[FailoverRecord]) -> list[FailoverRecord]:
+    """Drop each unconfirmed change whose old primary was still the primary at the shard's next change.
+
+    `records` must be ordered oldest first.
     """
 
     def is_refuted(index: int, change: FailoverRecord) -> bool:
         if not (change.is_unconfirmed and change.before_id) or change.before_id == change.after_id:
             return False
-        later = (each.before_id for each in failovers[index + 1 :] if not each.is_unconfirmed)
+        later = (each.before_id for each in records[index + 1 :] if not each.is_unconfirmed)
         replaced = next((each for each in later if each in (change.before_id, change.after_id)), None)
         return replaced == change.before_id
 
-    failovers = [each for each in records if each.reason != _MARKER_REASON]
-    return [each for index, each in enumerate(failovers) if not is_refuted(index, each)]
+    return [each for index, each in enumerate(records) if not is_refuted(index, each)]

@@ -34,7 +34,7 @@ INTERVAL_S = 1.0
 @message_class
 @attrs.frozen(kw_only=True)
 class AddressRequest:
-    """Requests an `AddressReply`. Releases before 0.6.0 ignore it."""
+    """Requests an `AddressReply`."""
 
     wire_name = "AddressRequest"
 

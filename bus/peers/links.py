@@ -20,7 +20,6 @@ from pycluster.cluster.consensus.outbox import Envelope
 from pycluster.cluster.map.cluster_map import HostId
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import (
-    MESSAGE_SET_REVISION,
     Accept,
     AcceptDelta,
     CommittedDelta,
@@ -104,8 +103,7 @@ class PeerLinks:
                 return
             self._links[envelope.to] = link = _Link()
             self._tasks.start_soon(self._maintain_link, envelope.to, link)
-        is_supported = link.protocol_level >= MESSAGE_SET_REVISION or envelope.fallback is None
-        message = envelope.message if is_supported else envelope.fallback
+        message = envelope.message
         if link.idle_stream is None or not isinstance(message, LeaseRequest | LeaseReply):
             link.queue.put(message, now_ms=clock.monotonic_ms())
         elif link.idle_stream.send_nowait(self._encoder.encode_message(message)):
@@ -154,7 +152,6 @@ class PeerLinks:
                     self.connected[host_id] = address
                     log.info("connected to host %.8s at %s", host_id, name)
                     stream.set_probes(is_relaxed=True)
-                    link.protocol_level = stream.peer.knows
                     self.problems.pop(host_id, None)
                     backoff.reset()
                     reasons.clear()
@@ -210,8 +207,6 @@ class _Link:
         self.wakeup = trio.Event()
         self.idle_stream: PeerStream | None = None
         """The connection, while it is open and everything has been written to it."""
-        self.protocol_level = 0
-        """The peer's protocol level. The first release's level is assumed until the handshake reports it."""
 
 
 async def _send_all(stream: PeerStream, link: _Link, encoder: CachingEncoder) -> None:

@@ -3,7 +3,6 @@
 import trio
 
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.placement_changes import current_goals
 from pycluster.cluster.messages.local import encode
@@ -18,11 +17,6 @@ def placement_problem(host: Host, request: ChangePlacement) -> str:
         return ""
     if request.replicas < host.ack_replicas:
         return f"writes must be acknowledged by {host.ack_replicas} of the replicas; raise --replicas"
-    if not host.cluster_map.placement.is_auto and (unconfirmed := host.unconfirmed_releases):
-        return (
-            f"automatic placement needs pycluster 0.5.0 on every host, but host "
-            f"{host_display_name(unconfirmed[0])} is down or runs an earlier release"
-        )
     return ""
 
 

@@ -144,7 +144,7 @@ class HistoryWriter:
             else:
                 first_write_ms = await self._first_write_ms(change)
         finally:
-            # Also write when the bus stops, because an earlier release may start next and drop the log.
+            # Also write when the bus stops, because the map's log keeps only the latest records.
             self._write(written, first_write_ms)
 
     def _write(self, written: trio.Event, first_write_ms: int | None = None) -> None:

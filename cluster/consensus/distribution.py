@@ -97,7 +97,7 @@ class MapDistributor:
         if version in self._retained and version not in self._deltas:
             delta = compute_delta(self._retained[version], current)
             self._deltas[version] = CommittedDelta(delta=delta)
-        self._outbox.send(host_id, self._deltas.get(version, self._full_message), fallback=self._full_message)
+        self._outbox.send(host_id, self._deltas.get(version, self._full_message))
 
     def handle_delta(self, sender: HostId, delta: MapDelta) -> ClusterMap | None:
         """Apply a delta from another host, and return the new map.

@@ -7,15 +7,10 @@ from pycluster.cluster.map.cluster_map import HostId
 
 @attrs.frozen(kw_only=True)
 class Envelope:
-    """A message addressed to a host's bus.
-
-    `fallback` is sent instead to a host that supports only the first release's messages. If `fallback` is
-    None, that host gets the original message.
-    """
+    """A message addressed to a host's bus."""
 
     to: HostId
     message: object
-    fallback: object | None = None
 
 
 class Outbox:
@@ -26,9 +21,9 @@ class Outbox:
         self._after_save: list[Envelope] = []
         self.must_save = False
 
-    def send(self, to: HostId, message: object, fallback: object | None = None) -> None:
-        """Queue a message that can be sent immediately. For `fallback`, see :class:`Envelope`."""
-        self._ready.append(Envelope(to=to, message=message, fallback=fallback))
+    def send(self, to: HostId, message: object) -> None:
+        """Queue a message that can be sent immediately."""
+        self._ready.append(Envelope(to=to, message=message))
 
     def send_after_save(self, to: HostId, message: object) -> None:
         """Queue a message that may be sent only after the current state has been persisted."""

@@ -390,10 +390,7 @@ class Coordinator:
         full_accept = Accept(ballot=self.ballot, cluster_map=state.proposed)
         change = AcceptDelta(ballot=self.ballot, delta=compute_delta(state.cluster_map, state.proposed))
         for voter in sorted(_joint_voters(state.proposed) - state.accepted_by):
-            if voter in up_to_date:
-                self._outbox.send(voter, change, fallback=full_accept)
-            else:
-                self._outbox.send(voter, full_accept)
+            self._outbox.send(voter, change if voter in up_to_date else full_accept)
 
     def _abort_proposals(self) -> None:
         """End this host's term or candidacy, and fail all pending proposals. Proposals in flight may still be

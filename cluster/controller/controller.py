@@ -209,16 +209,11 @@ class Controller:
         self._changed_nodes.clear()
 
     def _update_zones(self, cluster_map: ClusterMap) -> list[SetHostZone]:
-        """Return a change for each host whose reported zone differs from the one in the cluster map.
-
-        The first zone is recorded only when every host has shown that its release supports zones.
-        """
+        """Return a change for each host whose reported zone differs from the one in the cluster map."""
         if not self._zones_may_differ:
             return []
         self._zones_may_differ = False
         zones = {host.host_id: self.incarnations.reported_zone(host.host_id) for host in cluster_map.hosts}
-        if None in zones.values() and not cluster_map.has_zones:
-            return []
         return [
             SetHostZone(host_id=host_id, zone=zone)
             for host_id, zone in zones.items()

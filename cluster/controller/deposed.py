@@ -83,7 +83,7 @@ def _has_stepped_down(incarnation: Incarnation, version: int, nodes: NodeHealth)
         return True
     if node_state.data is None:
         return False
-    # Earlier releases do not report their entry version (it is 0).
+    # A node that has applied no entry yet reports version 0.
     return (
         bool(node_state.data.pause_version)
         or not node_state.data.entry_version

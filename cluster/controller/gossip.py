@@ -125,8 +125,8 @@ class Gossip:
             self._next_anti_entropy_ms = now_ms + (
                 QUIET_INTERVAL_MS if is_quiet else ANTI_ENTROPY_INTERVAL_MS
             )
-            digest, version_vector = self._summarize()
-            self._outbox.send(self._rng.choice(peers), digest, fallback=version_vector)
+            digest, _version_vector = self._summarize()
+            self._outbox.send(self._rng.choice(peers), digest)
 
     def next_deadline_ms(self) -> int:
         """Return when :meth:`handle_time` must next be called."""

@@ -124,11 +124,7 @@ class InSyncSetTracker:
         if len(desired) < ack_replicas or shard.primary is None:
             return None
         proposed_ids = tuple(incarnation.run_id for incarnation in desired)
-        # Earlier releases do not report which entry version their reply refers to (it is 0).
-        if primary_state.caught_up_set == proposed_ids and primary_state.entry_version in (
-            0,
-            shard.entry_version,
-        ):
+        if primary_state.caught_up_set == proposed_ids and primary_state.entry_version == shard.entry_version:
             return change
         return NodeDirective(incarnation=shard.primary, proposed_in_sync_set=proposed_ids)
 

@@ -109,9 +109,7 @@ class IncarnationTable:
         return attrs.evolve(rules, ack_replicas=known.ack_replicas, fsync_always=known.fsync_always)
 
     def reported_zone(self, host_id: HostId) -> str | None:
-        """Return the zone that a host has reported. None if it has not reported, or runs a release before
-        0.5.0.
-        """
+        """Return the zone that a host has reported. None if it has not reported."""
         known = self._hosts.get(host_id)
         return None if known is None else known.zone
 
@@ -124,10 +122,6 @@ class IncarnationTable:
         """Return the `limits` of a host's last report, or None if there is no report."""
         known = self._hosts.get(host_id)
         return None if known is None else known.limits
-
-    def omits_limits(self, host_id: HostId) -> bool:
-        """Whether a host's last report came from a release before 0.6.0."""
-        return host_id in self._hosts and self.reported_limits(host_id) is None
 
     def limit_of(self, node_id: NodeId) -> int | None:
         """Return the `maxmemory` of a running node on a reachable host, or None if it is unknown."""
@@ -212,7 +206,4 @@ def is_up_to_date(
         return False
     if replica.data.upstream_run_id != primary_report.incarnation.run_id:
         return False
-    confirmed = primary_report.data.up_to_date_replicas
-    # Early releases do not measure lag, so their replicas could otherwise never join the in-sync set. A
-    # failover does not rely on this answer.
-    return confirmed is None or replica.incarnation.run_id in confirmed
+    return replica.incarnation.run_id in (primary_report.data.up_to_date_replicas or ())

@@ -48,9 +48,7 @@ class LimitRecorder:
 
 
 def _wanted_limits(cluster_map: ClusterMap, incarnations: IncarnationTable) -> dict[NodeId, int]:
-    """Return the limits of the running members. While a host runs a release before 0.6.0, all are 0."""
-    if any(incarnations.omits_limits(host.host_id) for host in cluster_map.hosts):
-        return dict.fromkeys(cluster_map.members_by_id, 0)
+    """Return the limits of the running members."""
     if any(incarnations.awaits_first_report(host.host_id) for host in cluster_map.hosts):
         return {}
     limits = ((member.node_id, incarnations.limit_of(member.node_id)) for member in cluster_map.members)

@@ -201,11 +201,6 @@ class Migration:
             if report is None or report.data is None:
                 self._last_problem = f"the primary of the {role} shard is down"
                 return MigrationStep(wake_ms=now_ms + RESEND_INTERVAL_MS)
-            if not report.data.supports_migration:
-                return self._fail(
-                    f"the primary of the {role} shard runs an older version that cannot migrate slots; "
-                    "upgrade it first"
-                )
         begin = BeginImport(shard_id=self.target, source=self.source, slots=self.slots)
         _, rejected = apply_changes(cluster_map, [begin])
         if rejected:

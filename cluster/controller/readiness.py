@@ -1,7 +1,7 @@
 """Decides whether an in-sync replica is ready to be promoted by a planned step.
 
 A ready replica can serve everything that its primary can. A failover after a crash does not wait for
-readiness. A node of an earlier release passes each check for which it reports no data.
+readiness. A node passes each check for which it reports no data.
 """
 
 from collections.abc import Iterator

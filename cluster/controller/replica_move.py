@@ -85,7 +85,7 @@ class ReplicaMove:
         ):
             self.problem = SAVE_INTERRUPTED_ERROR
         elif state.save is None:
-            # A primary of a release before 0.6.0 cannot execute the request.
+            # A primary that reports no `save` cannot execute the request.
             self._is_saved = True
         elif state.save.request_id != self._save_id:
             request = SaveRequest(

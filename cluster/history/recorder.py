@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterable
 import attrs
 
 from pycluster.cluster.consensus.proposer import Coordinator, Proposal
-from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.history.loss import may_have_lost_writes
 from pycluster.cluster.history.record import (
     FailoverRecord,
@@ -30,35 +29,21 @@ class CommittedFailover:
 
 @attrs.frozen(kw_only=True)
 class RecordedPromotion:
-    """Promote a primary, and append its record to the failover log.
-
-    If the map has no log, `may_start_log` decides whether the record starts one or is omitted.
-    """
+    """Promote a primary, and append its record to the failover log."""
 
     promotion: PromotePrimary
     change: PrimaryChange
     observed: Observation
     coordinator_id: HostId
-    may_start_log: bool
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         draft = self.promotion.apply(draft)
-        if not (draft.failover_log.log_id or self.may_start_log):
-            return draft
         record = failover_record(self.change, draft, self.observed)
         entry = LogEntry(
             version=draft.version, coordinator_id=self.coordinator_id, data=encode_record(record)
         )
         loss_unix_ms = record.unix_ms if may_have_lost_writes(record) else 0
         return attrs.evolve(draft, failover_log=draft.failover_log.append(entry, loss_unix_ms=loss_unix_ms))
-
-
-@attrs.frozen
-class DropFailoverLog:
-    """Remove the log. A release before 0.6.0 ignores it, and so computes a different digest."""
-
-    def apply(self, draft: ClusterMap) -> ClusterMap:
-        return attrs.evolve(draft, failover_log=NO_FAILOVER_LOG)
 
 
 class FailoverRecorder:
@@ -76,7 +61,6 @@ class FailoverRecorder:
         self._host_id = host_id
         self._log = NO_FAILOVER_LOG
         self._proposals: list[tuple[Proposal, RecordedPromotion]] = []
-        self._drop: Proposal | None = None
         self._committed: list[CommittedFailover] = []
         self._written: frozenset[object] = frozenset()
         self.handle_cluster_map(cluster_map)
@@ -92,30 +76,17 @@ class FailoverRecorder:
         committed, self._committed = self._committed, []
         return [each for each in committed if each.record.key not in self._written]
 
-    def propose(
-        self,
-        changes: Iterable[Change],
-        coordinator: Coordinator,
-        cluster_map: ClusterMap,
-        incarnations: IncarnationTable,
-    ) -> None:
-        """Propose the controller's changes, each promotion with its record. The map has no log while a host
-        runs a release before 0.6.0.
-        """
-        has_older_host = any(map(incarnations.omits_limits, cluster_map.hosts_by_id))
-        if has_older_host and cluster_map.failover_log.log_id and (self._drop is None or self._drop.is_done):
-            self._drop = coordinator.propose(DropFailoverLog())
+    def propose(self, changes: Iterable[Change], coordinator: Coordinator) -> None:
+        """Propose the controller's changes, each promotion with its record."""
         for each in changes:
             if not isinstance(each, PromotePrimary) or each.change is None:
                 coordinator.propose(each)
                 continue
-            may_have_older_host = any(map(incarnations.awaits_first_report, cluster_map.hosts_by_id))
             recorded = RecordedPromotion(
                 promotion=each,
                 change=each.change,
                 observed=self.observe(each.change),
                 coordinator_id=self._host_id,
-                may_start_log=not (has_older_host or may_have_older_host),
             )
             if (proposal := coordinator.propose(recorded)) is not None:
                 self._proposals = [entry for entry in self._proposals if not entry[0].problem]
@@ -132,7 +103,6 @@ class FailoverRecorder:
             and shard.entry_version == each.promotion.entry_version
         ]
         log = cluster_map.failover_log
-        # A map relayed by an older host lacks the log. The next version may include the log again.
         if log.log_id and log is not self._log:
             for record in logged_records(cluster_map, self._host_id, skipped=frozenset(self._log.entries)):
                 promotion = own.pop(record.shard_id, None)

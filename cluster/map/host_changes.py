@@ -25,11 +25,7 @@ class ChangeHostAddress:
 
 @attrs.frozen(kw_only=True)
 class SetHostZone:
-    """Set a host's zone, or remove its label if `zone` is empty.
-
-    Propose this only if every host runs release 0.5.0 or later. Earlier releases drop the zone, and so
-    compute a different digest.
-    """
+    """Set a host's zone, or remove its label if `zone` is empty."""
 
     host_id: HostId
     zone: str = attrs.field(validator=is_zone)

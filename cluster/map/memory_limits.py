@@ -10,10 +10,7 @@ from pycluster.cluster.view import NodeId
 
 @attrs.frozen
 class SetMemoryLimits:
-    """Record the `maxmemory` of members, in bytes by node id. Ids that have left the cluster are skipped.
-
-    Releases before 0.6.0 drop the limits, and so compute a different digest while any is recorded.
-    """
+    """Record the `maxmemory` of members, in bytes by node id. Ids that have left the cluster are skipped."""
 
     limits: Mapping[NodeId, int]
 

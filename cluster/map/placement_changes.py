@@ -15,11 +15,7 @@ MANUAL_PLACEMENT_ERROR = "the cluster's placement is manual"
 
 @attrs.frozen(kw_only=True)
 class SetPlacement:
-    """Turn automatic placement on or off. Turning it on starts a plan, even if it was already on.
-
-    Propose this only if every host runs release 0.5.0 or later. Earlier releases drop the placement, and so
-    compute a different digest.
-    """
+    """Turn automatic placement on or off. Turning it on starts a plan, even if it was already on."""
 
     is_auto: bool
     replicas: int = 0

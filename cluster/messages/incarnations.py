@@ -91,21 +91,20 @@ class ReplicationState:
         pause_version: The shard entry version at which it was directed to pause writes.
         caught_up_set: A proposed in-sync set that can now be committed, because enough of its replicas have
             all of this primary's acknowledged writes.
-        supports_migration: It supports exporting and importing slots.
+        supports_migration: Release 0.6.0 migrates slots only between primaries that report this.
         export: The progress of its slot export, if there is one.
         entry_version: The shard entry version that it has applied; 0 if not reported.
         data_version: The latest shard entry version in which it was the primary or had all of the primary's
             data. The data files record it too. 0 if unknown.
         up_to_date_replicas: For a primary, the replicas that have everything that the primary had
-            `IN_SYNC_LAG_MAX_MS` ago. None if not reported, as in earlier releases.
+            `IN_SYNC_LAG_MAX_MS` ago. None if its data is another shard's.
         write_error: The reason why it would refuse writes as a primary, such as a full disk; empty if none.
         no_failover: As a replica, it may only be promoted manually.
         is_syncing: It is receiving a full sync, or loading its snapshot from disk.
         probe: The result of its latest probe round; None if it has not probed.
         backfill: Its incomplete search indexes; None if there are none.
-        save: The outcome of its last `SaveRequest`. None in releases before 0.6.0, which ignore the request.
-        settings_version: The latest `ClusterSettings.version` that it has applied completely. None in
-            releases before 0.6.0.
+        save: The outcome of its last `SaveRequest`.
+        settings_version: The latest `ClusterSettings.version` that it has applied completely.
         is_memory_only: It has no persistence, and none of its data came from a file.
         has_persistence: It writes snapshots or an AOF. True if not reported.
         files_settings_version: The last `ClusterSettings.version` under which persistence maintained the

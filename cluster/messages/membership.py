@@ -54,8 +54,7 @@ class MoveReplica:
 class RemoveHostRequest:
     """Requests that a permanently lost host and its nodes be removed.
 
-    The request fails if a shard needs the host, unless `abandon` gives up that shard's lost nodes. Releases
-    before 0.6.0 ignore `abandon`.
+    The request fails if a shard needs the host, unless `abandon` gives up that shard's lost nodes.
     """
 
     wire_name = "ReleaseHost"

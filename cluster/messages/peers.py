@@ -28,7 +28,7 @@ from pycluster.cluster.view import (
 from pycluster.cluster.wire import LATER, wire_names
 
 MESSAGE_SET_REVISION = 1
-"""The revision of the message set that this host supports. The first release has revision 0."""
+"""The revision of the message set that this host supports. Release 0.6.0 sends no deltas without it."""
 
 
 def protocol_version_for(cluster_map: ClusterMap | None) -> int:
@@ -280,11 +280,10 @@ class HostReport:
     Attributes:
         exited: Exited incarnations that are named in the cluster map.
         copies, fsync_always: The host's durability settings, as in :class:`~pycluster.cluster.rules.Rules`.
-        None if the host runs an earlier release that does not report them.
         final_positions: The final stream positions of the exited incarnations, where known.
-        zone: The host's zone; empty if it has no label. None if the host runs a release before 0.5.0.
+        zone: The host's zone; empty if it has no label.
         memory: The memory of its nodes, by node id. None unless placement is automatic.
-        limits: The `maxmemory` of its running nodes, by node id. None in releases before 0.6.0.
+        limits: The `maxmemory` of its running nodes, by node id.
     """
 
     wire_name = "HostReport"

@@ -91,7 +91,7 @@ class SettingsReply:
         is_failure: The error is operational and not due to an invalid change, or nodes have rejected settings
             that were already committed.
         losses: The harm that a valid change would do on the host, which the user must confirm.
-        report: The reply to `wants_report`. None from a witness and from releases before 0.6.0.
+        report: The reply to `wants_report`. None from a witness.
     """
 
     wire_name = "SettingsAnswer"

@@ -24,7 +24,7 @@ class Versions:
 
     Attributes:
         hosts: The software version of each other host, by host id. A host is missing if it has sent nothing
-            since this bus started. The version is empty if the host's release does not report it.
+            since this bus started.
         is_led: This bus knows of a coordinator, so switchovers are possible.
         problems: The reason why this bus cannot communicate with a host, by host id.
         seed_problem: Why the address of `--join` does not work; empty if it does or is not needed.

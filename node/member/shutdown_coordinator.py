@@ -151,7 +151,7 @@ class ShutdownCoordinator:
                 ):
                     last_progress_s = now_s
                 elif self._has_up_to_date_replica:
-                    # The coordinator may be unavailable or, in release 0.3.0, lack the replica's report.
+                    # The coordinator may be unavailable.
                     last_progress_s = max(last_progress_s, began_s)
                 period_s = self._retry_period_s(problem, wait_for_sync=wait_for_sync)
                 deadline_s = min(last_progress_s + period_s, began_s + REPLICA_SYNC_TIMEOUT_S)

@@ -190,7 +190,7 @@ class Handshake:
             )
 
     def _handle_run_id(self, line: str) -> None:
-        """Parse the primary's run id and data version. Older versions reply with just OK."""
+        """Parse the primary's run id and data version. Any other reply is ignored."""
         match line.split():
             case [_, run_id, version] if _is_replication_id(run_id) and version.isdecimal():
                 self._run_id, self._data_version = run_id, int(version)

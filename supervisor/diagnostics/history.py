@@ -19,7 +19,7 @@ from pycluster.shared_state.history import (
     parse_failover_records,
     read_history,
 )
-from pycluster.shared_state.legacy_history import read_side_files, without_legacy_noise
+from pycluster.shared_state.legacy_history import read_side_files, without_refuted_changes
 from pycluster.supervisor.directory.adoption import running_bus
 from pycluster.supervisor.directory.bus_state import load_persistent_state, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -92,7 +92,7 @@ def collect_history(
 
 
 def _merged_history(records: Iterable[FailoverRecord]) -> FailoverHistory:
-    return FailoverHistory(failovers=tuple(without_legacy_noise(merge_records(records))))
+    return FailoverHistory(failovers=tuple(without_refuted_changes(merge_records(records))))
 
 
 async def query_other_hosts(

@@ -27,9 +27,7 @@ def check_history(world: "World") -> None:
         earlier = {each for each in after.failover_log.entries if each.version < version}
         records = [*logged_records(after, "", skipped=earlier)]
         numbers |= {each.key: (each.log_id, each.seq) for each in records}
-        if not before.failover_log.log_id or (
-            world.invariants.may_drop_log and not after.failover_log.log_id
-        ):
+        if not before.failover_log.log_id:
             continue
         if Counter(each.key for each in records) != Counter(expected):
             raise InvariantViolationError(

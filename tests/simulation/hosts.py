@@ -5,7 +5,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import attrs
-from simulation.older_hosts import without_failover_log
 from simulation.processes import SimulatedNode
 
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
@@ -19,7 +18,6 @@ from pycluster.cluster.map.cluster_map import HostId, Incarnation
 from pycluster.cluster.map.primary_change import PrimaryChange
 from pycluster.cluster.messages.incarnations import ExportDirective, FinalPosition, NodeDirective
 from pycluster.cluster.messages.local import NodeMemory, NodeStats
-from pycluster.cluster.messages.peers import LeaseRequest
 from pycluster.cluster.step import Step
 
 if TYPE_CHECKING:
@@ -54,7 +52,6 @@ class SimulatedHost:
     lease_until_ms: int | None = None
     history: list[FailoverRecord] = attrs.field(factory=list)
     changes: list[PrimaryChange] = attrs.field(factory=list)
-    _drops_failover_log: bool = False
     _deposed: DeposedPrimaries = attrs.field(factory=DeposedPrimaries)
     _wake_at: float = float("inf")
 
@@ -105,15 +102,9 @@ class SimulatedHost:
         self.started_at = self.world.timeline.now
         rng = random.Random(self.world.rng.random())
         self._deposed = DeposedPrimaries()
-        self._drops_failover_log = self.host_id in self.world.older_hosts
-        if self._drops_failover_log:
-            self.disk, self.world.invariants.may_drop_log = without_failover_log(self.disk), True
         self.core = Host(self.disk, attrs.evolve(self.world.rules, zone=self.zone), rng, now_ms=self.now_ms)
         self.core.failovers.observe = lambda _change: Observation(unix_ms=int(self.world.timeline.now))
         self.core.failovers.skip_written(self.history)
-        if self._drops_failover_log:
-            # An older release is recognized by its reports.
-            self.core.nodes.memory_limits = lambda: None  # type: ignore[method-assign,assignment,return-value]
         self.run_core()
         self.world.timeline.after(0, partial(self._check_nodes, self.core))
         for process in self.world.live_processes(self.host_id):
@@ -135,8 +126,6 @@ class SimulatedHost:
             # The socket buffers the message until the host resumes.
             self.world.timeline.after(100, partial(self.receive, sender, message))
             return
-        if self._drops_failover_log:
-            message = without_failover_log(message)
         self.core.handle_message(sender, message, now_ms=self.now_ms)
         self.run_core()
 
@@ -160,8 +149,6 @@ class SimulatedHost:
         """Deliver a node's replication state to the bus."""
         data = process.replication_state()
         if self.core is not None and data is not None:
-            if self.host_id in self.world.older_hosts:
-                data = attrs.evolve(data, data_version=0, up_to_date_replicas=None, write_error="")
             self.core.nodes.update_replication_state(process.incarnation, data)
             if self.world.reports_memory:
                 self.core.nodes.update_stats(process.incarnation.node_id, _stats_of(process))
@@ -181,11 +168,9 @@ class SimulatedHost:
             self.run_core()
 
     def _final_position(self, incarnation: Incarnation) -> FinalPosition | None:
-        """Return the final position from an exited process's heartbeat page. Hosts of an older release do not
-        read it.
-        """
+        """Return the final position from an exited process's heartbeat page."""
         process = self.world.process(incarnation)
-        if process is None or self.host_id in self.world.older_hosts:
+        if process is None:
             return None
         process.offset_history.record(len(process.log), now_ms=int(self.world.timeline.now))
         return FinalPosition(
@@ -247,12 +232,7 @@ class SimulatedHost:
             self.world.timeline.after(self.disk_ms, partial(self._finish_save, core, step))
 
     def _send(self, envelope: Envelope) -> None:
-        message = envelope.message
-        if not self.world.older_hosts.isdisjoint((self.host_id, envelope.to)):
-            message = envelope.fallback or message
-            if isinstance(message, LeaseRequest):
-                message = attrs.evolve(message, ballot_fingerprint=0)
-        self.world.send(self, envelope.to, message)
+        self.world.send(self, envelope.to, envelope.message)
 
     def kill_hung(self, incarnation: Incarnation) -> None:
         """Kill a hung process, so that it cannot resume after it has been replaced."""

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 import attrs
 import cbor2
 from simulation.exports import LogEntry, writes_by_slot, written_slots_in
-from simulation.older_hosts import without_failover_log
 from simulation.replica_lag import RollbackCheck
 from simulation.slot_writers import InvariantViolationError as InvariantViolationError
 from simulation.slot_writers import SlotWriters
@@ -40,7 +39,6 @@ class Invariants:
             port.
         replicated_prefix: For each shard, a log and the length of its prefix that all in-sync replicas had.
         settings: For each cluster-wide setting, the version in which its last change was confirmed.
-        may_drop_log: A host has run a release without the failover log.
     """
 
     world: "World"
@@ -59,7 +57,6 @@ class Invariants:
         default=attrs.Factory(lambda self: RollbackCheck(self.world), takes_self=True)
     )
     newest: ClusterMap = attrs.field(init=False)
-    may_drop_log: bool = False
     primary_changes: int = 0
     messages: int = 0
     bytes_sampled: int = 0
@@ -74,17 +71,12 @@ class Invariants:
         if not self.committed or cluster_map.version > self.newest.version:
             self.newest = cluster_map
         known = self.committed.setdefault(cluster_map.version, cluster_map)
-        if known is not cluster_map and known != cluster_map and not self._lacks_only_log(known, cluster_map):
+        if known is not cluster_map and known != cluster_map:
             raise InvariantViolationError(
                 f"S1: two different cluster maps were committed as version {cluster_map.version}"
             )
         if known is cluster_map:
             self._check_settings(cluster_map)
-
-    def _lacks_only_log(self, first: ClusterMap, second: ClusterMap) -> bool:
-        """Whether the maps differ only in the fields that an older host drops when it relays a map."""
-        is_stripped = first == without_failover_log(second) or second == without_failover_log(first)
-        return is_stripped and self.may_drop_log
 
     def handle_setting(self, name: str, version: int) -> None:
         """S9: record that a change of a cluster-wide setting was confirmed as of `version`."""

@@ -22,7 +22,6 @@ from simulation.voter_scenarios import (
     coordinator_cannot_receive,
     forgotten_promise,
     missed_version,
-    quorum_includes_older_release,
     uncommitted_version_is_replaced,
     voter_restarts,
     voter_starts_from_old_state_file,
@@ -41,7 +40,6 @@ from pycluster.cluster.host import Host
 from pycluster.cluster.map import delta
 from pycluster.cluster.map.changes import ChangeInSyncSet
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, MemberRecord, ShardRecord
-from pycluster.cluster.messages import peers
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.messages.peers import LeaseRequest, Promise
 from pycluster.cluster.rules import FailoverRules
@@ -309,12 +307,6 @@ MUTANTS = (
         # A host that missed a version follows a map that was never committed.
         patches=((delta, "_digest_matches", lambda *_args: True),),
         caught_by=missed_version,
-    ),
-    Mutant(
-        name="cluster-wide settings are sent to hosts of an older release",
-        # Such a host becomes the coordinator and drops the settings.
-        patches=((peers, "protocol_version_for", lambda _cluster_map: 1),),
-        caught_by=quorum_includes_older_release,
     ),
     Mutant(
         name="lost gossip updates are never repaired",

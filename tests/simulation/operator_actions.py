@@ -106,9 +106,8 @@ class OperatorActions:
     def change_settings(self, rng: random.Random) -> str:
         """Change a cluster-wide setting."""
         host = self.world.coordinator()
-        if host is None or host.core is None or self.world.older_hosts:
-            # Settings cannot be changed while any host runs a release that does not support them.
-            return "skip change_settings: no coordinator, or a host runs an older release"
+        if host is None or host.core is None:
+            return "skip change_settings: no coordinator"
         name, value = rng.choice(("hz", "maxmemory", "timeout")), str(rng.randrange(1_000))
         change = ChangeSettings(since=host.core.cluster_map.settings.version, given={name: value})
         proposal = host.core.propose(change, now_ms=host.now_ms)

@@ -27,8 +27,6 @@ backoff.
 
 FAULTS_SHOWN = 15
 PAUSE_MS = 1_500
-MIXED_VERSION_INTERVAL = 4
-"""One seed in this many runs a mixed-version cluster."""
 
 CONVERGE_MS = 180_000
 """Time allowed for automatic placement to finish after the faults end, including the backoff of its steps."""
@@ -163,7 +161,6 @@ def run_plan(plan: Plan) -> Run:
         ack_replicas=plan.ack_replicas,
         pace=max(plan.pace, PLACEMENT_PACE) if plan.is_auto_placement else plan.pace,
         node_timeout_ms=plan.node_timeout_ms,
-        has_mixed_versions=plan.seed % MIXED_VERSION_INTERVAL == 0 and not plan.is_auto_placement,
     )
     run = Run(plan, world)
     run.execute()

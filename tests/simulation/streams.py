@@ -118,7 +118,7 @@ class ReplicationStreams:
     def probe(self, process: SimulatedNode, probe_round: int) -> None:
         """Have a node try to connect to the other nodes of its shard, unless it is probing already."""
         world = self._world
-        if process.is_probing or process.shard is None or process.host_id in world.older_hosts:
+        if process.is_probing or process.shard is None:
             return
         members = [each for each in world.members.values() if each.shard_id == process.shard.shard_id]
         peers = {member.node_id for member in members} - {process.incarnation.node_id}

@@ -236,15 +236,6 @@ def test_repeated_failovers_back_off_exponentially():
     assert times[2] - times[1] > 19_000
 
 
-def test_replicas_running_the_previous_release_cause_no_failover():
-    world = cluster()
-    old = primary(world)
-    world.older_hosts |= world.hosts.keys() - {old.host_id}
-    block(world, old.host_id)
-    world.advance(15_000)
-    assert primary(world) is old
-
-
 def _block_while_the_primary_ignores_directives(world: World) -> SimulatedNode:
     """Block a primary that does not pause; returns when the coordinator has ended its attempt."""
     old, version = primary(world), shard(world).entry_version

@@ -70,27 +70,6 @@ def test_host_that_misses_more_than_the_log_retains_reports_the_gap(monkeypatch:
     )
 
 
-@pytest.mark.parametrize("is_coordinator", [False, True])
-def test_log_is_dropped_while_a_host_is_rolled_back(*, is_coordinator: bool) -> None:
-    world = start_cluster(2)
-    assert len(fail_over(world)) == len(world.hosts)
-    first_log = world.invariants.newest.failover_log
-    host = next(each for each in world.hosts.values() if each.is_coordinator is is_coordinator)
-    world.older_hosts.add(host.host_id)
-    host.start()
-    assert fail_over(world) == [coordinator_of(world)]
-    digests = {each.core.cluster_map.digest for each in world.hosts.values() if each.core}
-    assert (len(digests), world.invariants.newest.failover_log.log_id) == (1, "")
-    world.older_hosts.clear()
-    host.start()
-    assert len(fail_over(world)) == len(world.hosts)
-    assert world.invariants.newest.failover_log.log_id not in ("", first_log.log_id)
-    check_healed(world)
-    assert not find_gaps(
-        [each for host in world.hosts.values() for each in host.history], world.invariants.newest
-    )
-
-
 def test_invariant_detects_a_promotion_without_a_record(monkeypatch: pytest.MonkeyPatch) -> None:
     world = start_cluster(1)
     fail_over(world)

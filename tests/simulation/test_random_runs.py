@@ -16,7 +16,6 @@ from support.tiers import RUN_ALL
 
 TESTS = Path(__file__).resolve().parents[1]
 SEEDS = (1, 2, 3, 4, 5) if RUN_ALL else (1, 4)
-"""Seed 4 runs a mixed-version cluster."""
 PLANS = [
     Plan(seed=0, hosts=1),
     Plan(seed=0, hosts=1, ack_replicas=1),
@@ -40,11 +39,6 @@ def test_invariants_hold_under_random_faults(plan):
         pause_ms = PAUSE_MS if seed <= 2 else 400
         run = run_plan(attrs.evolve(plan, seed=seed, pause_ms=pause_ms))
         assert run.world.invariants.committed
-
-
-@pytest.mark.parametrize("seed", [36036, 36040])
-def test_lagging_replica_is_not_promoted_if_an_older_host_reports_no_lag(seed):
-    assert run_plan(Plan(seed=seed, hosts=2)).world.invariants.primary_changes
 
 
 def test_invariants_hold_if_buses_crash_with_their_nodes():

@@ -22,7 +22,6 @@ from pycluster.cluster.consensus.leases import GRANT_DURATION_MS, LEASE_DURATION
 from pycluster.cluster.map.changes import AddHost, AtomicChanges, Change, ChangeVoter
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.map.member_changes import AddMember
-from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.messages.peers import Accept, AcceptDelta
 
 
@@ -210,29 +209,6 @@ def restored_voter_votes_again(seed: int) -> None:
     known = newest_cluster_map(world).version
     isolate(world, lost)
     wait(world, lambda: newest_cluster_map(world).version > known, 9_000, "another voter was partitioned")
-
-
-def quorum_includes_older_release(seed: int) -> None:
-    """A host of a release without cluster-wide settings forms a quorum with a host that missed the newest
-    setting.
-    """
-    world = start_cluster(seed)
-    first = coordinator_of(world)
-    older, third = (host for host in world.hosts.values() if host is not first)
-    world.older_hosts.add(older.host_id)
-    world.dropped_messages = {(third.host_id, kind) for kind in CLUSTER_MAP_MESSAGES}
-    change = ChangeSettings(since=0, given={"hz": "20"})
-    assert first.core is not None
-    proposal = first.core.propose(change, now_ms=first.now_ms)
-    first.run_core()
-    world.advance(500)
-    if proposal is not None and proposal.is_committed:
-        world.invariants.handle_setting("hz", newest_cluster_map(world).settings.version)
-    first.core = None
-    world.dropped_messages.clear()
-    wait(world, lambda: world.coordinator() is not None, 9_000, "the coordinator was killed")
-    # The new coordinator fences the first host, which commits another version.
-    world.advance(3 * NODE_TIMEOUT_MS)
 
 
 def hosts_join(seed: int) -> None:

@@ -10,7 +10,6 @@ from simulation.exports import Exports, LogEntry
 from simulation.hosts import SimulatedHost
 from simulation.invariants import Invariants
 from simulation.network import Network, Timeline
-from simulation.older_hosts import decode_as_older_host
 from simulation.processes import SimulatedNode
 from simulation.streams import ReplicationStreams
 
@@ -51,7 +50,6 @@ class World:
             cheaper.
         has_witness: Whether the last host is a witness: a voter without nodes.
         node_timeout_ms: How long a process or host may be unresponsive before it is considered failed.
-        has_mixed_versions: Whether some hosts understand only the messages of the first release.
         fsync_always: Whether every write is on disk before its reply.
     """
 
@@ -66,7 +64,6 @@ class World:
         pace: float = 1.0,
         has_witness: bool = False,
         node_timeout_ms: int = NODE_TIMEOUT_MS,
-        has_mixed_versions: bool = False,
         fsync_always: bool = False,
     ) -> None:
         self.rng = random.Random(seed)
@@ -97,10 +94,6 @@ class World:
         self.cluster_map = cluster_map = new_cluster_map(hosts, shards, replicas, has_witness=has_witness)
         """The initial cluster map. Nodes join and leave, but only automatic placement changes its shards."""
         self.invariants.handle_cluster_map(cluster_map)
-        versions = random.Random(f"{seed}/versions")
-        self.older_hosts = {
-            host.host_id for host in cluster_map.hosts if has_mixed_versions and versions.random() < 0.5
-        }
         self.hosts = {
             host.host_id: SimulatedHost(self, host.host_id, initial_state(cluster_map, host.host_id))
             for host in cluster_map.hosts
@@ -134,13 +127,7 @@ class World:
     def send(self, sender: SimulatedHost, receiver: HostId, message: object) -> None:
         """Send a message from one bus to another."""
         self.invariants.handle_message(sender.host_id, receiver, message)
-        if receiver in self.older_hosts:
-            message = decode_as_older_host(message)
-        if (
-            message is None
-            or receiver not in self.hosts
-            or (receiver, type(message)) in self.dropped_messages
-        ):
+        if receiver not in self.hosts or (receiver, type(message)) in self.dropped_messages:
             return
         host = self.hosts[receiver]
         self.network.send(sender.host_id, receiver, partial(host.receive, sender.host_id, message))

@@ -2,7 +2,7 @@
 
 import random
 
-from unit.cluster.plans import HOST_ID, incarnation_of, node_id, planned_cluster_map, run_id
+from unit.cluster.plans import ALL_RUN_IDS, HOST_ID, incarnation_of, node_id, planned_cluster_map, run_id
 
 from pycluster.cluster.consensus.persistent_state import PersistentState, initial_state
 from pycluster.cluster.host import Host
@@ -62,8 +62,9 @@ class HostHarness:
         self.report_state(index, run, **data)
 
     def report_state(self, index: int, run: int = 1, **data: object) -> None:
-        """Report an incarnation's replication state."""
-        state = ReplicationState(**{"replication_id": "first", **data})  # type: ignore[arg-type]
+        """Report an incarnation's replication state. By default, no replica lags."""
+        defaults = {"replication_id": "first", "up_to_date_replicas": ALL_RUN_IDS}
+        state = ReplicationState(**{**defaults, **data})  # type: ignore[arg-type]
         self.host.nodes.update_replication_state(incarnation_of(index, run), state)
         self.settle()
 
@@ -75,7 +76,12 @@ class HostHarness:
             if directive.incarnation == incarnation_of(index) and directive.proposed_in_sync_set
         ]
         replication_id = self.host.nodes.node_states[node_id(index)].replication_id
-        self.report_state(index, replication_id=replication_id, caught_up_set=proposed[-1])
+        self.report_state(
+            index,
+            replication_id=replication_id,
+            caught_up_set=proposed[-1],
+            entry_version=self.shard(index).entry_version,
+        )
 
     def exit_node(self, index: int, run: int = 1, *, offset: int | None = None, counted: int = 0) -> None:
         """Report that an incarnation has exited. `offset` is its final offset, and `counted` its offset a

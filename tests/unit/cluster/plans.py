@@ -69,3 +69,7 @@ def hello(index: int, run: int = 1, pid: int = 1) -> NodeHello:
         host="127.0.0.1",
         port=7000 + index,
     )
+
+
+ALL_RUN_IDS = tuple(incarnation_of(index, run).run_id for index in range(9) for run in (1, 2, 3))
+"""The `up_to_date_replicas` of a primary whose replicas do not lag."""

@@ -21,7 +21,7 @@ from unit.cluster.bus_clients import (
     running_bus,
     status,
 )
-from unit.cluster.plans import CLUSTER_ID, hello, incarnation_of, node_id, plan, run_id
+from unit.cluster.plans import ALL_RUN_IDS, CLUSTER_ID, hello, incarnation_of, node_id, plan, run_id
 
 from pycluster.bus.runner import redirect_priority
 from pycluster.bus.spec import BusSpec
@@ -124,7 +124,9 @@ async def test_stopped_primary_is_killed_and_its_replica_is_promoted(
     async with running_bus(attrs.evolve(spec, node_timeout_ms=50)):
         primary = await connect(spec)
         await primary.send(encode(hello(0, 1, other_process.pid)))
-        await primary.send(encode(ReplicationStateUpdate(data=ReplicationState())))
+        await primary.send(
+            encode(ReplicationStateUpdate(data=ReplicationState(up_to_date_replicas=ALL_RUN_IDS)))
+        )
         replica, _ = await join(spec, 3)
         await replica.send(encode(ReplicationStateUpdate(data=ReplicationState(upstream_run_id=run_id(0)))))
         while not (view := await next_view(replica)).node(node_id(3)).is_in_sync:
@@ -148,7 +150,9 @@ async def test_only_one_of_two_concurrent_switchover_requests_succeeds(spec: Bus
     create_state(spec.directory, CLUSTER_ID, plan(3, 2))
     async with running_bus(spec):
         primary, _ = await join(spec, 0)
-        await primary.send(encode(ReplicationStateUpdate(data=ReplicationState())))
+        await primary.send(
+            encode(ReplicationStateUpdate(data=ReplicationState(up_to_date_replicas=ALL_RUN_IDS)))
+        )
         replicas = [(await join(spec, index))[0] for index in (1, 2)]
         for replica in replicas:
             await replica.send(
@@ -160,7 +164,11 @@ async def test_only_one_of_two_concurrent_switchover_requests_succeeds(spec: Bus
             await replica.send(encode(SwitchoverRequest(request_id=7, promote_self=True)))
         version = (await next_of(primary, NodeDirective)).pause_version
         await primary.send(
-            encode(ReplicationStateUpdate(data=ReplicationState(pause_version=version, offset=5)))
+            encode(
+                ReplicationStateUpdate(
+                    data=ReplicationState(up_to_date_replicas=ALL_RUN_IDS, pause_version=version, offset=5)
+                )
+            )
         )
         await next_of(replicas[0], NodeDirective)
         await replicas[0].send(

@@ -125,11 +125,3 @@ def test_diverged_or_far_behind_host_receives_the_full_map() -> None:
     for version in (0, CLUSTER_MAP.version):
         sender.distributor.send_catch_up(OTHER, version)
     assert sender.take_sent() == [CommittedMap(cluster_map=sender.cluster_map)] * 2
-
-
-def test_first_release_hosts_receive_the_full_map_instead_of_a_delta() -> None:
-    sender = FakeHost(HOST_ID, CLUSTER_MAP)
-    sender.adopt(promote(CLUSTER_MAP, 1))
-    sender.distributor.broadcast()
-    (envelope,) = sender.outbox.take_ready()
-    assert envelope.fallback == CommittedMap(cluster_map=sender.cluster_map)

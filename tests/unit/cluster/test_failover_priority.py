@@ -10,7 +10,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 from unit.cluster.bus_clients import join, next_of, next_view, receive, running_bus, status
-from unit.cluster.plans import node_id, planned_view, run_id
+from unit.cluster.plans import ALL_RUN_IDS, node_id, planned_view, run_id
 
 from pycluster.bus.runner import failover_priority
 from pycluster.bus.runner.failover_priority import CLIENT_RETRY_S, DELAY_MAX_S, FailoverPriority
@@ -109,7 +109,9 @@ async def test_bus_sends_nothing_to_other_shards_until_the_promotion(
     async with running_bus(spec), trio.open_nursery() as tasks:
         primary, _ = await join(spec, PRIMARY, pid=primary_process.pid, heartbeat_page_fd=0)
         replica, _ = await join(spec, REPLICA)
-        state = ReplicationState(replication_id="r" * 40, upstream_run_id=run_id(PRIMARY))
+        state = ReplicationState(
+            replication_id="r" * 40, upstream_run_id=run_id(PRIMARY), up_to_date_replicas=ALL_RUN_IDS
+        )
         await primary.send(encode(ReplicationStateUpdate(data=attrs.evolve(state, upstream_run_id=None))))
         await replica.send(encode(ReplicationStateUpdate(data=state)))
         while not (await next_view(replica)).node(node_id(REPLICA)).is_in_sync:

@@ -11,7 +11,7 @@ from pycluster.cluster.controller.gossip import (
 )
 from pycluster.cluster.controller.node_health import NodeHealth
 from pycluster.cluster.map.cluster_map import Incarnation
-from pycluster.cluster.messages.peers import GossipDigest, GossipUpdate, GossipVersionVector
+from pycluster.cluster.messages.peers import GossipDigest, GossipUpdate
 from pycluster.cluster.view import Health
 
 HOSTS = [f"{number:040x}" for number in range(1, 4)]
@@ -77,7 +77,6 @@ def test_idle_hosts_send_only_periodic_digests():
     sent = [each for member in members for each in member.poll(ANTI_ENTROPY_INTERVAL_MS)]
     assert len(sent) == 3
     assert all(isinstance(each.message, GossipDigest) for each in sent)
-    assert all(isinstance(each.fallback, GossipVersionVector) for each in sent)
 
 
 def test_anti_entropy_slows_down_until_the_next_change():

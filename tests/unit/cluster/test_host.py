@@ -397,7 +397,7 @@ def test_replica_needed_for_acknowledgements_is_not_moved():
         incarnation=incarnation_of(0), proposed_in_sync_set=(run_id(4),)
     )
     assert not move.is_done
-    world.report_state(0, caught_up_set=(run_id(4),))
+    world.confirm_in_sync_set(0)
     assert (move.has_moved, world.shard(0).in_sync_set) == (True, (incarnation_of(4),))
     # The last replica is still needed.
     move = world.host.begin_replica_move(node_id(4), world.shard(1).shard_id, now_ms=world.now_ms)

@@ -3,7 +3,7 @@ hosts.
 """
 
 import attrs
-from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map, run_id
+from unit.cluster.plans import ALL_RUN_IDS, HOST_ID, incarnation_of, planned_cluster_map, run_id
 
 from pycluster.cluster.controller.in_sync_set import InSyncSetTracker
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
@@ -44,7 +44,9 @@ def decide(
     ):
         reports = tuple(
             IncarnationReport(
-                incarnation=incarnation, is_connected=True, data=states.get(incarnation, ReplicationState())
+                incarnation=incarnation,
+                is_connected=True,
+                data=states.get(incarnation, ReplicationState(up_to_date_replicas=ALL_RUN_IDS)),
             )
             for incarnation in nodes
         )
@@ -88,7 +90,11 @@ def test_status_warns_if_only_the_primary_host_acknowledges_writes() -> None:
 def test_last_in_sync_replica_is_removable_only_from_an_empty_shard() -> None:
     cluster_map = two_host_map(incarnation_of(2))
     (shard,), incarnations, leaving = cluster_map.shards, IncarnationTable(), incarnation_of(2).node_id
-    primary = IncarnationReport(incarnation=incarnation_of(0), is_connected=True, data=ReplicationState())
+    primary = IncarnationReport(
+        incarnation=incarnation_of(0),
+        is_connected=True,
+        data=ReplicationState(up_to_date_replicas=ALL_RUN_IDS),
+    )
     incarnations.handle_report(HOST_ID, HostReport(seq=1, incarnations=(primary,), exited=()))
 
     def decide_for(shard: ShardRecord) -> ChangeInSyncSet | NodeDirective | None:

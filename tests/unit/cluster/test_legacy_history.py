@@ -9,7 +9,7 @@ from unit.supervisor.diagnostics.test_history_gaps import FIRST, LAST, MAP, SECO
 from pycluster.cluster.history.record import to_json_line
 from pycluster.shared_state.history import HISTORY_FILE_NAME, HistoryFile, read_history
 from pycluster.shared_state.history_text import describe_failover
-from pycluster.shared_state.legacy_history import migrate_side_files, without_legacy_noise
+from pycluster.shared_state.legacy_history import migrate_side_files, without_refuted_changes
 from pycluster.supervisor.diagnostics.history import collect_history
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
@@ -71,4 +71,4 @@ def test_proposal_is_migrated_unless_the_map_refutes_it(tmp_path, version_step, 
 def test_unconfirmed_change_is_hidden_only_if_a_later_record_refutes_it(next_old_primary, is_kept):
     unconfirmed = attrs.evolve(FIRST, before_id="a", after_id="b", is_unconfirmed=True)
     later = attrs.evolve(FIRST, before_id=next_old_primary, after_id="c")
-    assert without_legacy_noise([unconfirmed, MARKER, later]) == [*[unconfirmed] * is_kept, later]
+    assert without_refuted_changes([unconfirmed, later]) == [*[unconfirmed] * is_kept, later]

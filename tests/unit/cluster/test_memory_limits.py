@@ -19,7 +19,6 @@ from pycluster.cluster.placement.assessment import missing_replicas
 from pycluster.cluster.placement.layout import Layout
 from pycluster.cluster.placement.preview import preview_plan
 from pycluster.cluster.rules import FailoverRules
-from pycluster.cluster.wire import to_plain
 from pycluster.node.process.memory_report import memory_report
 
 OTHER = "b" * 40
@@ -72,14 +71,6 @@ def test_limits_wait_for_the_first_report_of_every_host() -> None:
     cluster = Cluster()
     cluster.report({0: 300, 1: 200})
     assert cluster.recorded() == [0, 0]
-
-
-def test_map_has_no_limits_while_a_host_runs_an_earlier_release(cluster: Cluster) -> None:
-    cluster.report(None, OTHER)
-    assert cluster.recorded() == [0, 0]
-    assert "maxmemory_bytes" not in to_plain(cluster.cluster_map.members[0])
-    cluster.report({}, OTHER)
-    assert cluster.recorded() == [300, 200]
 
 
 @pytest.mark.parametrize("name", ["maxmemory", "port 0 maxmemory"])

@@ -313,12 +313,6 @@ def test_invalid_migration_is_rejected_immediately(source, target, slots, proble
     assert MigrationHarness().request_migration(source, target, slots).problem == problem
 
 
-def test_migration_is_rejected_if_a_node_runs_an_older_release():
-    world = MigrationHarness()
-    world.report_state(2, supports_migration=False)
-    assert "older version" in world.request_migration(2, 1, (SlotRange(16_000, 16_000),)).problem
-
-
 def test_migration_waits_for_a_switchover_of_the_source():
     world = HostHarness()
     world.start_all()

@@ -43,8 +43,8 @@ def primary(up_to_date: tuple[str, ...] | None) -> IncarnationReport:
 
 @pytest.mark.parametrize(
     ("primary_report", "expected"),
-    [(primary((run_id(1),)), True), (primary(()), False), (primary(None), True), (None, False)],
-    ids=["listed by primary", "not listed by primary", "earlier release", "no report from the primary"],
+    [(primary((run_id(1),)), True), (primary(()), False), (primary(None), False), (None, False)],
+    ids=["listed by primary", "not listed by primary", "no list", "no report from the primary"],
 )
 def test_replica_is_up_to_date_if_it_replicates_from_the_primary_without_lag(
     primary_report, expected

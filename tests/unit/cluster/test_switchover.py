@@ -2,7 +2,7 @@
 
 import attrs
 import pytest
-from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map, run_id
+from unit.cluster.plans import ALL_RUN_IDS, HOST_ID, incarnation_of, planned_cluster_map, run_id
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.switchover import (
@@ -29,7 +29,9 @@ class NewCoordinator:
             cluster_map.shards[0], primary_run_id=run_id(0), in_sync_set=(REPLICA,), is_new=False
         )
         self.incarnations = IncarnationTable()
-        report = IncarnationReport(incarnation=PRIMARY, is_connected=True, data=ReplicationState())
+        report = IncarnationReport(
+            incarnation=PRIMARY, is_connected=True, data=ReplicationState(up_to_date_replicas=ALL_RUN_IDS)
+        )
         self.incarnations.handle_report(HOST_ID, HostReport(seq=1, incarnations=(report,), exited=()))
         self.switchover = Switchover(old_primary=PRIMARY, target=None, deadline_ms=SWITCHOVER_TIMEOUT_MS)
 
@@ -82,7 +84,14 @@ def test_switchover_prefers_a_remote_replica_to_one_that_has_caught_up_on_the_sa
 
     following = ReplicationState(upstream_run_id=run_id(0))
     caught_up = attrs.evolve(following, fence_version=version)
-    report(HOST_ID, 1, {PRIMARY: ReplicationState(pause_version=version), REPLICA: caught_up})
+    report(
+        HOST_ID,
+        1,
+        {
+            PRIMARY: ReplicationState(up_to_date_replicas=ALL_RUN_IDS, pause_version=version),
+            REPLICA: caught_up,
+        },
+    )
     report(REMOTE_HOST, 1, {replicas[1]: following})
     assert switchover.decide(shard, members, incarnations, now_ms=0).change is None
     report(REMOTE_HOST, 2, {replicas[1]: caught_up})

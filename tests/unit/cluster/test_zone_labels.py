@@ -34,9 +34,8 @@ def test_reported_zones_enter_the_map():
     assert zones_after(CLUSTER_MAP, {HOST_ID: "a", OTHER: ""}) == ["a", ""]
 
 
-@pytest.mark.parametrize("other", [{}, {OTHER: None}], ids=["silent", "release 0.4.0"])
-def test_first_zone_waits_until_every_host_is_known_to_support_zones(other):
-    assert zones_after(CLUSTER_MAP, {HOST_ID: "a", **other}) == ["", ""]
+def test_first_zone_does_not_wait_for_a_silent_host():
+    assert zones_after(CLUSTER_MAP, {HOST_ID: "a"}) == ["a", ""]
 
 
 def test_silent_host_keeps_its_zone_and_does_not_delay_later_changes():
