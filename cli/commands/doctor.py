@@ -12,7 +12,7 @@ import trio
 
 from pycluster.cli.options.common import directory_option
 from pycluster.cluster.messages.findings import Finding, Remedy, format_findings
-from pycluster.cluster.messages.requests import ChangeSlots, RequestDone
+from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.changes.checks.exposure import (
     open_user_warnings,
@@ -30,7 +30,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.monitoring.connections.placement_requests import commit_request
 
 RECHECK_DELAY_S = 2.0
 """Delay before the second check. Only findings that persist are reported, as a change in progress causes
@@ -38,8 +38,6 @@ transient inconsistencies.
 """
 CONCLUSIVE_KINDS = ("quorum", "removed", "namespace", STOPPED_KIND)
 """The kinds of findings that need no confirmation by a second run."""
-CHANGE_TIMEOUT_S = 10.0
-"""Timeout for a change request to the bus; longer than the bus needs to complete one."""
 
 
 @click.command()
@@ -125,7 +123,7 @@ def _to_json(findings: Sequence[Finding]) -> list[dict[str, str]]:
 
 def _diagnose(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
     """Run the checks and return the findings that persist in a second run."""
-    format_cmd = partial(_format_command, directory.path)
+    format_cmd = partial(format_command, path=directory.path)
     findings = run_checks(directory, config, format_cmd)
     if all(each.kind == STOPPED_KIND for each in findings):
         return findings
@@ -142,10 +140,6 @@ def persistent_findings(before: Sequence[Finding], after: Sequence[Finding]) -> 
     return [each for each in after if each.kind in CONCLUSIVE_KINDS or (each.kind, each.where) in known]
 
 
-def _format_command(path: Path, command: str) -> str:
-    return format_command(command, path)
-
-
 def repair(directory: ClusterDirectory, config: ClusterConfig, findings: Sequence[Finding]) -> list[str]:
     """Apply the safe repairs and return a description of each."""
     repairs = [
@@ -159,17 +153,12 @@ def repair(directory: ClusterDirectory, config: ClusterConfig, findings: Sequenc
 def _close_open_slots(directory: ClusterDirectory, finding: Finding) -> bool:
     """Request that the bus close a finding's open slots. On failure, print the reason and return False."""
     assert finding.auto_fix is not None, "the finding has no slots to close"
-    request = ChangeSlots(request_id=1, close=(finding.auto_fix,))
     try:
-        answer = trio.run(
-            partial(query_bus, directory.bus_socket, request, RequestDone, timeout_s=CHANGE_TIMEOUT_S)
-        )
-        problem = answer.problem
-    except BusUnresponsiveError as exc:
-        problem = f"the bus is not responding: {exc}"
-    if problem:
-        click.echo(f"{finding.where}: cannot close the slots: {problem}", err=True)
-    return not problem
+        trio.run(commit_request, directory, ChangeSlots(request_id=1, close=(finding.auto_fix,)))
+    except SupervisorError as exc:
+        click.echo(f"{finding.where}: cannot close the slots: {exc}", err=True)
+        return False
+    return True
 
 
 def _rebuild_state(directory: ClusterDirectory, config: ClusterConfig) -> bool:

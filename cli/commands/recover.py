@@ -82,7 +82,9 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     lines += failover_lines
     lines += loss.describe_partial_losses(partial(format_command, path=path))
     if gaps:
-        _check_supervisor(directory, config, path)
+        if not config.nodes:
+            raise InputError("a witness cannot recreate lost shards: run `recover` on a host with nodes")
+        _request(directory, path, {"t": "Ping"})
         lines.append(f"{gaps}: the data is lost, because no remaining host has a copy")
         lines += _describe_recreation(directory, config, lost_ids, gaps)
     if gaps or emptied:
@@ -198,13 +200,6 @@ def _failover_losses(
     return emptied, lines
 
 
-def _check_supervisor(directory: ClusterDirectory, config: ClusterConfig, path: Path) -> None:
-    """Raise `SupervisorError` unless this host can recreate shards."""
-    if not config.nodes:
-        raise InputError("a witness cannot recreate lost shards: run `recover` on a host with nodes")
-    _request(directory, path, {"t": "Ping"})
-
-
 def _describe_recreation(
     directory: ClusterDirectory, config: ClusterConfig, lost: set[str], gaps: KeyspaceGaps
 ) -> list[str]:
@@ -292,19 +287,14 @@ def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"], los
     from pycluster.bus.runner.shared_lease import host_display_name
     from pycluster.cluster.map.lost_hosts import AbandonNodes
     from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
-    from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
+    from pycluster.supervisor.monitoring.connections.bus_watchdog import request_bus
 
     abandon = AbandonNodes(
         host_ids=tuple(host.host_id for host in lost), shard_ids=tuple(each.shard_id for each in loss.shards)
     )
     for host in lost:
         request = RemoveHostRequest(host_id=host.host_id, abandon=abandon if loss.shards else None)
-        try:
-            answer = trio.run(
-                partial(query_bus, directory.bus_socket, request, MembershipReply, timeout_s=REMOVE_TIMEOUT_S)
-            )
-        except BusUnresponsiveError as exc:
-            raise SupervisorError(f"the bus is not responding: {exc}") from exc
+        answer = trio.run(request_bus, directory, request, MembershipReply, REMOVE_TIMEOUT_S)
         if answer.problem:
             hint = ""
             if not all(each.is_fenced for each in lost):

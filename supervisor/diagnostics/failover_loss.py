@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable
 from pycluster.cluster.history.loss import is_promoted_empty, is_promoted_out_of_sync
 from pycluster.cluster.history.record import FailoverRecord
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
-from pycluster.supervisor.diagnostics.history import LOSS_REPORT_WINDOW_MS
+from pycluster.supervisor.diagnostics.history import LOSS_REPORT_WINDOW_MS, plain_port_of
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.slot_ranges import parse_slots
 
@@ -43,6 +43,6 @@ def lossy_failovers(
 
 def gaps_of(failover: FailoverRecord) -> KeyspaceGaps:
     """Return the slots or the port that the shard served at the time of the failover."""
-    if failover.slots.startswith("port "):
-        return KeyspaceGaps(ports=(int(failover.slots.removeprefix("port ")),))
+    if port := plain_port_of(failover):
+        return KeyspaceGaps(ports=(port,))
     return KeyspaceGaps(() if failover.slots == "no slots" else parse_slots([failover.slots]))

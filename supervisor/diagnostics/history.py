@@ -161,7 +161,7 @@ def _with_history(
     cluster_map: ClusterMap | None,
 ) -> NodeReport:
     # The record may refer to an earlier node on the same port.
-    if node.role == "primary" and promotion is not None and _plain_port_of(promotion) == node.plain_port:
+    if node.role == "primary" and promotion is not None and plain_port_of(promotion) == node.plain_port:
         if cluster_map is None or not _is_superseded(promotion, cluster_map):
             node = attrs.evolve(
                 node, leads_since_unix_ms=promotion.unix_ms, leads_because=promotion_reason(promotion)
@@ -187,7 +187,7 @@ def _is_superseded(promotion: FailoverRecord, cluster_map: ClusterMap) -> bool:
     return shard is None or shard.primary_run_id not in (None, promotion.after_run_id)
 
 
-def _plain_port_of(failover: FailoverRecord) -> int:
+def plain_port_of(failover: FailoverRecord) -> int:
     """Return the plain port of the record's shard, or 0 for a shard with slots."""
     kind, _, port = failover.slots.partition(" ")
     return int(port) if kind == "port" and port.isdecimal() else 0
@@ -201,7 +201,7 @@ def promotion_reason(failover: FailoverRecord) -> str:
 
 def describe_crash(node: NodeReport) -> str:
     """Describe the node's last crash: the command that it was executing, and the time."""
-    return f"{node.name} crashed while executing {node.died_in} at {_format_time(node.died_unix_ms)}"
+    return f"{node.name} crashed while executing {node.died_in} at {format_time(node.died_unix_ms)}"
 
 
 def describe_loss(node: NodeReport) -> str:
@@ -212,7 +212,7 @@ def describe_loss(node: NodeReport) -> str:
     )
     losses = [text for text, amount in ((known, node.lost_bytes), (unknown, node.unknown_losses)) if amount]
     return (
-        f"{node.name} {', and '.join(losses)}, most recently at {_format_time(node.lost_unix_ms)}; "
+        f"{node.name} {', and '.join(losses)}, most recently at {format_time(node.lost_unix_ms)}; "
         "run `history` for details"
     )
 
@@ -233,7 +233,7 @@ def describe_removed_shard_losses(
     }
     return tuple(
         f"the removed shard of {each.slots} may have lost writes in failovers, most recently at "
-        f"{_format_time(each.unix_ms)}; run `history` for details"
+        f"{format_time(each.unix_ms)}; run `history` for details"
         for each in latest.values()
     )
 
@@ -254,8 +254,9 @@ def describe_promotion(failover: FailoverRecord) -> str:
     """Describe the promotion of a node that was not in sync."""
     state = "without keys" if is_promoted_empty(failover) else "while it was not in sync"
     node = failover.after_at or failover.after
-    return f"{node} became the primary {state} at {_format_time(failover.unix_ms)}"
+    return f"{node} became the primary {state} at {format_time(failover.unix_ms)}"
 
 
-def _format_time(unix_ms: int | None) -> str:
+def format_time(unix_ms: int | None) -> str:
+    """Format a time in the local time zone, to the second."""
     return datetime.fromtimestamp((unix_ms or 0) / 1_000).astimezone().isoformat(" ", "seconds")

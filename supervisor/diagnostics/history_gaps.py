@@ -1,7 +1,6 @@
 """Finds changes of primary that have no record in the failover history of any queried host."""
 
 from collections.abc import Iterator, Sequence
-from datetime import datetime
 
 import attrs
 
@@ -11,7 +10,12 @@ from pycluster.runtime import clock
 from pycluster.shared_state.history import HISTORY_BYTES_MAX
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.diagnostics.history import HISTORY_BYTES_MAX as STATUS_BYTES_MAX
-from pycluster.supervisor.diagnostics.history import LOSS_REPORT_WINDOW_MS, FailoverHistory, collect_history
+from pycluster.supervisor.diagnostics.history import (
+    LOSS_REPORT_WINDOW_MS,
+    FailoverHistory,
+    collect_history,
+    format_time,
+)
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -87,7 +91,9 @@ def _numbered_gaps(failovers: Sequence[FailoverRecord]) -> Iterator[Gap]:
     last_seqs: dict[str, int] = {}
     for each in sorted(failovers, key=lambda each: each.seq):
         if seqs := range(last_seqs.get(each.log_id, 0) + 1, each.seq):
-            text = f"records are missing: {pluralize(len(seqs), 'promotion')} before {_format_time(each)}"
+            text = (
+                f"records are missing: {pluralize(len(seqs), 'promotion')} before {format_time(each.unix_ms)}"
+            )
             yield Gap(text=text, unix_ms=each.unix_ms, log_id=each.log_id, seqs=seqs)
         last_seqs[each.log_id] = each.seq
 
@@ -107,10 +113,8 @@ def _unnumbered_gaps(failovers: Sequence[FailoverRecord], cluster_map: ClusterMa
         run_id, log_id, unix_ms = following.get(each.shard_id, ("", "", 0))
         is_numbered = each.log_id and each.log_id == log_id
         if run_id and run_id not in recorded and not is_numbered and each.unix_ms > unlinked_unix_ms:
-            text = f"records are missing: the primary of {each.slots} changed after {_format_time(each)}"
+            text = (
+                f"records are missing: the primary of {each.slots} changed after {format_time(each.unix_ms)}"
+            )
             yield Gap(text=text, unix_ms=unix_ms)
         following[each.shard_id] = each.before_run_id, each.log_id, each.unix_ms
-
-
-def _format_time(record: FailoverRecord) -> str:
-    return datetime.fromtimestamp(record.unix_ms / 1_000).astimezone().isoformat(" ", "seconds")

@@ -24,7 +24,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
-from pycluster.supervisor.monitoring.connections.placement_requests import check_reply, send_to_bus
+from pycluster.supervisor.monitoring.connections.placement_requests import commit_request
 from pycluster.supervisor.runner.membership import Membership
 
 log = logging.getLogger(__name__)
@@ -57,7 +57,7 @@ class PlacementAgent:
         request = ChangePlacement(replicas=options.replicas if options.is_auto else None)
         for attempt in range(APPLY_ATTEMPTS_MAX):
             try:
-                check_reply(await send_to_bus(self._directory, request))
+                await commit_request(self._directory, request)
             except SupervisorError as exc:
                 log.warning("cannot change the placement yet: %s", exc)
                 await trio.sleep(min(RETRY_DELAY_S * 2**attempt, RETRY_DELAY_MAX_S))
@@ -95,9 +95,7 @@ class PlacementAgent:
             self._limited_log.warning("cannot start the replica that automatic placement needs: %s", exc)
             host_id = await trio.to_thread.run_sync(own_host_id, self._directory)
             replica = PortReplica(host_id=host_id, plain_port=plain_port)
-            check_reply(
-                await send_to_bus(self._directory, RefusePortReplica(replica=replica, reason=str(exc)))
-            )
+            await commit_request(self._directory, RefusePortReplica(replica=replica, reason=str(exc)))
             return False
         log.info("started %s as a replica of port %d", plans[0].name, plain_port)
         return True

@@ -13,7 +13,7 @@ from pycluster.supervisor.changes.new_nodes import plan_missing_shards
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
-from pycluster.supervisor.monitoring.connections.placement_requests import check_reply, send_to_bus
+from pycluster.supervisor.monitoring.connections.placement_requests import commit_request
 from pycluster.supervisor.monitoring.convergence import wait_for_first_sync
 from pycluster.supervisor.runner.membership import Membership
 from pycluster.supervisor.runner.process_tree import ProcessTree
@@ -43,8 +43,8 @@ async def _assign_slots(tree: ProcessTree) -> None:
     slots = KeyspaceGaps.find(tree.config, cluster_map.shards).slots
     if not (changes := spread_slots(slots, slot_recipients(cluster_map))):
         return
-    check_reply(await send_to_bus(tree.directory, ChangeSlots(request_id=0, assign=changes)))
+    await commit_request(tree.directory, ChangeSlots(request_id=0, assign=changes))
     if cluster_map.placement.is_auto:
         # A change of slots alone starts no plan.
         request = ChangePlacement(replicas=cluster_map.placement.replicas)
-        check_reply(await send_to_bus(tree.directory, request))
+        await commit_request(tree.directory, request)

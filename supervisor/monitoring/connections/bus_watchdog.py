@@ -21,6 +21,7 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.polling import next_tick_s
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
+from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.connections.hang_detection import (
     CHECK_INTERVAL_MS,
     HangDetector,
@@ -100,6 +101,14 @@ def try_query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: fl
         return trio.run(partial(query_bus, socket, request, kind, timeout_s=timeout_s))
     except BusUnresponsiveError:
         return None
+
+
+async def request_bus(directory: ClusterDirectory, request: object, kind: type[A], timeout_s: float) -> A:
+    """Like `query_bus`, but raise a `SupervisorError` for the user if the bus does not respond."""
+    try:
+        return await query_bus(directory.bus_socket, request, kind, timeout_s=timeout_s)
+    except BusUnresponsiveError as exc:
+        raise SupervisorError(f"the bus is not responding: {exc}") from exc
 
 
 async def query_hosts(

@@ -1,7 +1,6 @@
 """Sends the requests of automatic placement to the coordinator."""
 
 from collections.abc import Callable
-from functools import partial
 
 import attrs
 import trio
@@ -16,7 +15,9 @@ from pycluster.cluster.placement.messages import (
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.monitoring.connections.bus_watchdog import (
+    request_bus,
+)
 
 REPLY_TIMEOUT_S = 20.0
 """Longer than the bus needs to report that there is no coordinator."""
@@ -44,17 +45,12 @@ class PlacementClient:
 
 def local_client(directory: ClusterDirectory, *, timeout_s: float = REPLY_TIMEOUT_S) -> PlacementClient:
     """Return a client that reaches the coordinator through this host's bus."""
-    return PlacementClient(lambda request: trio.run(partial(send_to_bus, directory, request, timeout_s)))
+    return PlacementClient(lambda request: trio.run(request_bus, directory, request, object, timeout_s))
 
 
-async def send_to_bus(
-    directory: ClusterDirectory, request: PlacementRequest | ChangeSlots, timeout_s: float = REPLY_TIMEOUT_S
-) -> object:
-    """Send a request to this host's bus, and return the first reply. Raises `SupervisorError`."""
-    try:
-        return await query_bus(directory.bus_socket, request, object, timeout_s=timeout_s)
-    except BusUnresponsiveError as exc:
-        raise SupervisorError(f"the bus is not responding: {exc}") from exc
+async def commit_request(directory: ClusterDirectory, request: PlacementRequest | ChangeSlots) -> None:
+    """Send a change to this host's bus, and wait until it is committed. Raises `SupervisorError`."""
+    check_reply(await request_bus(directory, request, object, REPLY_TIMEOUT_S))
 
 
 def check_reply(reply: object) -> None:
