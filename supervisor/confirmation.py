@@ -7,7 +7,7 @@ from typing import Any, Self, TypeVar
 import attrs
 import click
 
-from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
+from pycluster.supervisor.errors import InvalidChangeError
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -28,6 +28,11 @@ class Impact:
     losses: Sequence[str] = ()
     refusal: str = ""
     remedy: str = ""
+
+    @property
+    def lines(self) -> list[str]:
+        """The notes, and a warning for each loss."""
+        return [*self.notes, *(f"warning: {loss}" for loss in self.losses)]
 
     def with_decompression(self, losses: Sequence[str]) -> Self:
         """Add the losses from switching `value-compression` off, which always need a confirmation."""
@@ -52,13 +57,13 @@ def confirm_impact(impact: Impact, *, assume_yes: bool) -> None:
         click.Abort: the user declined.
         InputError: the impact has a `refusal`, and nobody can confirm it.
     """
-    for line in (*impact.notes, *(f"warning: {loss}" for loss in impact.losses)):
+    for line in impact.lines:
         click.echo(line, err=True)
     if not impact.losses or assume_yes:
         return
     if not _is_interactive():
         if impact.refusal:
-            raise InputError(f"{impact.refusal}{NOTHING_CHANGED}")
+            raise InvalidChangeError(impact.refusal)
         return
     if impact.remedy:
         click.echo(impact.remedy, err=True)

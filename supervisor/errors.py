@@ -2,9 +2,8 @@
 
 import errno
 
-NOTHING_CHANGED = ". Nothing has changed"
-"""Ends the message of a cluster-wide change that was rejected before any host applied it."""
-
+HOST_CONFIG_NAME = "this host's configuration"
+"""The name in a `ConflictError` about anything that is not cluster-wide."""
 STOPPED_DURING_REEXEC_ERROR = "the cluster was stopped while its supervisor was being replaced"
 
 _INVALID_PATH_ERRNOS = frozenset(
@@ -17,9 +16,38 @@ _RESOURCE_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.E
 class SupervisorError(Exception):
     """An operation failed. Unless it is an `InputError`, the command line exits with status 1."""
 
+    @property
+    def reason(self) -> str:
+        """The cause, for use inside another message."""
+        return str(self.args[0])
+
 
 class InputError(SupervisorError):
     """The user's input is invalid. The message is one line, and the command line exits with status 2."""
+
+
+class RefusedChangeError(SupervisorError):
+    """A change was refused before any host applied it."""
+
+    def __init__(self, reason: str, advice: str = "") -> None:
+        super().__init__(reason)
+        self._advice = f"; {advice}" if advice else ""
+
+    def __str__(self) -> str:
+        return f"{self.reason}. Nothing has changed{self._advice}"
+
+
+class InvalidChangeError(RefusedChangeError, InputError):
+    """A change was refused, and repeating it unmodified would not help."""
+
+
+class ConflictError(RefusedChangeError):
+    """Another command has changed something that this change depends on. `names` lists those things."""
+
+    def __init__(self, *names: str) -> None:
+        reason = f"another command has changed {', '.join(names)} at the same time"
+        super().__init__(reason, "check the current values and retry")
+        self.names = names
 
 
 class StartError(SupervisorError):

@@ -3,19 +3,19 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-from pycluster.cli.commands.up import supervise
 from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.reporting import logs
 from pycluster.supervisor.changes.change_messages import print_notes
 from pycluster.supervisor.changes.checks.exposure import exposure_warnings
-from pycluster.supervisor.changes.claim import claim_directory
 from pycluster.supervisor.changes.options.host_options import BUS_PORT_OFFSET, HostOptions
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
+from pycluster.supervisor.changes.procedure import apply_options
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.runner.main import supervise
 
 CLUSTER_SETTINGS = ("cluster-enabled", "cluster-port", "cluster-config-file")
 """Redis's cluster settings, which this module handles instead of the engine."""
@@ -53,7 +53,7 @@ def run_cluster_node(
     print_notes(switch_to_owner(directory, StartNeeds(settings=settings, ports=up_options.opened_ports)))
     started_ms = clock.monotonic_ms()
     try:
-        claimed = claim_directory(directory, up_options, allow_running=False)
+        _plan, claimed = apply_options(directory, up_options, allow_running=False)
     except InputError as exc:
         raise InputError(str(exc).replace("--bus-port", "--cluster-port")) from exc
     assert claimed is not None, "without allow_running, the claim either succeeds or raises"

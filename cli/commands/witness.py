@@ -17,6 +17,7 @@ from pycluster.supervisor.changes.joining import write_joined_state
 from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
+from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.configuration.tls_settings import check_tls, with_absolute_paths
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -101,7 +102,9 @@ def witness(
         config = stored_config.with_settings(settings)
         if bind is not None:
             config = attrs.evolve(config, bind=bind, host=main_host(bind))
-        config = up_options.applied_to(config)
+        config = up_options.applied_to(
+            config, Supplies(address=up_options.detect_address(config, config.bind))
+        )
     options = UpOptions(settings=settings, makes_certificates=makes_certificates, tls_names=tls_names)
     config = options.with_certificate(config).with_tls_directory(directory.path)
     config = attrs.evolve(config, log_format=log_format or config.log_format)

@@ -9,22 +9,13 @@ import attrs
 import click
 
 from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
-from pycluster.supervisor.changes.change_messages import print_notes
-from pycluster.supervisor.changes.description.duties import describe_scope, follower_with, scope_of
-from pycluster.supervisor.changes.description.last_start import StartFacts, outdated_warning
-from pycluster.supervisor.changes.description.saved_duties import (
-    dismissed_duties,
-    review_duties,
-    review_own_duty,
-    saved_duties,
-)
-from pycluster.supervisor.configuration.facts import Facts
+from pycluster.supervisor.changes.description.duties import describe_scope, scope_of
+from pycluster.supervisor.changes.observation import Observation
+from pycluster.supervisor.changes.options.duty_options import DutyChange
 from pycluster.supervisor.directory.duties import FOLLOWER
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.duties.follower_settings import FollowerSettings, store_settings
-from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.duties.follower_settings import FollowerSettings
+from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.monitoring.connections import control
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -109,29 +100,21 @@ class FollowOptions:
             raise InputError(f"--follow-file {file} is empty; write the connection string into it")
         return attrs.evolve(self, dsn=lines[0], replicas=(*lines[1:], *self.replicas))
 
-    @property
-    def any_given(self) -> bool:
-        """True if at least one option was given."""
-        return self != FollowOptions()
-
-    def applied_to(self, directory: ClusterDirectory) -> "FollowerChange":
+    def applied_to(self, seen: Observation) -> DutyChange[FollowerSettings | None]:
         """Apply these options to the stored settings, or to the cluster's if this host has none.
 
         Raises:
             InputError: the options are incomplete or invalid.
         """
+        before = seen.follower
         if self.dsn == "":
             if self != FollowOptions(""):
                 raise InputError('--follow "" stops following, so it takes no other --follow options')
-            return FollowerChange(None, dismissed_duties(directory, FOLLOWER))
-        try:
-            before = FollowerSettings.load(directory)
-        except SupervisorError:
-            if not (self.dsn and (self.tables or self.schemas)):
-                raise
-            before = None
-        duties, facts = saved_duties(directory, FOLLOWER)
-        followed = {each.subject for each in duties}
+            notes = _change_notes(seen.path, before, None)
+            return DutyChange(None, seen.dismissals(FOLLOWER), subject="", notes=notes)
+        if FOLLOWER in seen.unreadable and not (self.dsn and (self.tables or self.schemas)):
+            raise seen.unreadable[FOLLOWER]
+        followed = {each.subject for each in seen.duties(FOLLOWER)}
         dsn = self.dsn or (before.dsn if before else "")
         given_name = before.name if self.name is None and before and before.is_name_given else self.name
         replicas = tuple(filter(None, self.replicas or (before.replicas if before else ())))
@@ -146,7 +129,7 @@ class FollowOptions:
             )
         given = {"tables": self.tables, "schemas": self.schemas}
         if name in followed and not (before and before.name == name):
-            current = {kind: scope_of(facts, name, kind) for kind in given}
+            current = {kind: scope_of(seen.facts, name, kind) for kind in given}
         else:
             current = {kind: getattr(before, kind, ()) for kind in given}
         scope = {kind: tuple(filter(None, given[kind] or current[kind])) for kind in given}
@@ -163,83 +146,21 @@ class FollowOptions:
                 schemas=scope["schemas"],
                 replicas=replicas,
             )
-        return FollowerChange(
-            settings, describe_scope(name, **stated), describe_scope(name, **current), is_local=bool(dsn)
+        return DutyChange(
+            settings,
+            describe_scope(name, **stated),
+            describe_scope(name, **current),
+            subject=name if dsn else None,
+            notes=_change_notes(seen.path, before, settings),
         )
 
 
-@attrs.frozen
-class FollowerChange:
-    """The effect of `FollowOptions`.
-
-    Attributes:
-        settings: This host's new settings; None if it runs no follower.
-        facts: The facts of the cluster's description that the options state.
-        current: The facts of the database before the change.
-        is_local: False if the options concern only the followers of other hosts.
-    """
-
-    settings: FollowerSettings | None
-    facts: Facts
-    current: Facts = attrs.field(factory=dict)
-    is_local: bool = True
-
-    def apply_to_running(self, directory: ClusterDirectory) -> None:
-        """Have the running supervisor store and apply the change, and print the result.
-
-        Raises:
-            SupervisorError: the new follower has failed.
-        """
-        socket, settings = directory.control_socket, self.settings
-        if not self.is_local:
-            reply = control.request(socket, {"t": "ChangeDescription", "facts": self.facts})
-            print_notes(reply["problems"] or ["the followers of the other hosts have applied the change"])
-            return
-        before = _stored_settings(directory)
-        plain = attrs.asdict(settings) if settings else None
-        reply = control.request(socket, {"t": "ChangeFollower", "settings": plain, "facts": self.facts})
-        if _stored_settings(directory) == settings:
-            print_notes(_change_notes(directory, before, settings))
-        print_notes([reply["message"] or "this host runs no follower", *reply.get("problems", ())])
-        if reply["has_failed"]:
-            raise SupervisorError("the database is not followed with these options; fix the error above")
-
-    def store_for_start(self, directory: ClusterDirectory, start: StartFacts) -> StartFacts:
-        """Store the options that are not outdated, and return `start` with their facts."""
-        before, settings = _stored_settings(directory), self.settings
-        if self.is_local:
-            stated = settings.name if settings else ""
-            current = before.name if before else None if directory.follower_settings_file.exists() else ""
-            start, is_outdated = review_own_duty(directory, start, FOLLOWER, stated=stated, current=current)
-            if is_outdated:
-                print_notes([outdated_warning("the follower's options")])
-                return start
-        start, outdated = review_duties(directory, start, self.facts, self.current)
-        if outdated:
-            print_notes([outdated_warning("the followed tables and schemas")])
-            settings = settings and follower_with(
-                settings, {name: self.current.get(name, "") for name in outdated}
-            )
-        store_settings(directory, settings)
-        print_notes(_change_notes(directory, before, settings))
-        return start
-
-
-def _stored_settings(directory: ClusterDirectory) -> FollowerSettings | None:
-    try:
-        return FollowerSettings.load(directory)
-    except SupervisorError:
-        return None  # The new options replace a corrupt file.
-
-
-def _change_notes(
-    directory: ClusterDirectory, before: FollowerSettings | None, after: FollowerSettings | None
-) -> list[str]:
+def _change_notes(path: Path, before: FollowerSettings | None, after: FollowerSettings | None) -> list[str]:
     """Return a note about the database, or the tables and columns, that only `before` follows."""
     if before is None:
         return []
     if after is None or after.name != before.name:
-        forget = format_command(f"follow --forget {shlex.quote(before.name)}", directory.path)
+        forget = format_command(f"follow --forget {shlex.quote(before.name)}", path)
         return [f"if no other follower of {before.name} remains, run `{forget}` to clear the alerts"]
     from pycluster.cdc.options import parse_tables
 

@@ -12,7 +12,6 @@ from pycluster.cli.options.settings_command import SettingsCommand
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.node.proxy.spec import DERIVED_WORKERS_MAX, WORKERS_MAX
 from pycluster.runtime.bind import PORT_MAX
-from pycluster.supervisor.changes.options.backup_options import backup_options
 from pycluster.supervisor.changes.options.up_options import (
     ACK_REPLICAS_MAX,
     NODES_DEFAULT,
@@ -20,6 +19,7 @@ from pycluster.supervisor.changes.options.up_options import (
     REPLICAS_DEFAULT,
 )
 from pycluster.supervisor.confirmation import yes_option
+from pycluster.supervisor.duties.backup_schedule import INTERVAL_DEFAULT, KEEP_COUNT_DEFAULT
 from pycluster.supervisor.hints import BIND_DEFAULT, DIRECTORY_DEFAULT
 
 # The rows of `pycluster up --help`, which must fit on a screen of 80 by 24 characters.
@@ -35,12 +35,13 @@ COMMON_OPTIONS = (
     ("--tls", "Enable TLS with generated certificates."),
     ("--dir DIRECTORY", f"Cluster directory.  [default: ./{DIRECTORY_DEFAULT}]"),
     ("-d, --detach", "Run in the background."),
+    ("--dry-run", "Print the changes without making them."),
     ("--help-all", "Show all options, such as for several hosts."),
 )
 
 # The sections of `pycluster up --help-all`.
 OPTION_GROUPS = {
-    "General": ("--dir", "--detach", "--config", "--yes", "--help", "--help-all"),
+    "General": ("--dir", "--detach", "--config", "--dry-run", "--yes", "--help", "--help-all"),
     "Topology": ("--nodes", "--replicas", "--placement"),
     "Network": ("--bind", "--port", "--redis-port", "--cache-port", "--memcached-port", "--proxy-workers"),
     "Memory": ("--cache", "--maxmemory", "--maxmemory-policy"),
@@ -193,7 +194,19 @@ _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
         help="Read options and settings from a file in redis.conf syntax.",
     ),
     tls_options,
-    backup_options,
+    click.option(
+        "--backup-dir", metavar="FOLDER", help='Write scheduled backups to this folder; "" disables them.'
+    ),
+    click.option(
+        "--backup-every",
+        metavar="TIME",
+        help=f"Interval between backups, such as 6h.  [default: {INTERVAL_DEFAULT}]",
+    ),
+    click.option(
+        "--backup-keep",
+        type=click.IntRange(1),
+        help=f"Number of backups to keep.  [default: {KEEP_COUNT_DEFAULT}]",
+    ),
     follow_options,
     click.option(
         "--consistency",
@@ -214,6 +227,11 @@ _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
         is_flag=True,
         help="Accept writes in a new cluster although another cluster expects one of its hosts at this "
         "address.",
+    ),
+    click.option(
+        "--dry-run",
+        is_flag=True,
+        help="Print the changes, and any data that they would evict or delete, without making them.",
     ),
     yes_option,
     click.option("--lifeline", type=int, hidden=True),

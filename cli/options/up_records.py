@@ -1,5 +1,6 @@
 """Groups the values of `up`'s options into records. Each function removes the values that it uses."""
 
+from pathlib import Path
 from typing import Any
 
 import attrs
@@ -7,7 +8,7 @@ import attrs
 from pycluster.cli.options.common import settings_from_options
 from pycluster.cli.options.follow import FollowOptions
 from pycluster.supervisor.changes.checks.ports import parse_console_port
-from pycluster.supervisor.changes.options.backup_options import BackupOptions
+from pycluster.supervisor.changes.options.duty_options import BackupOptions
 from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret
 from pycluster.supervisor.changes.options.placement_options import PlacementOptions
 from pycluster.supervisor.changes.options.up_options import UpOptions
@@ -30,17 +31,6 @@ _UNPARSED_OPTIONS = (
 _HOST_OPTIONS = ("join", "bus_port", "announce_host", "primaries", "is_separate")
 
 
-def pop_backup_options(values: dict[str, Any]) -> BackupOptions:
-    """Return the options of the scheduled backups."""
-    return BackupOptions(values.pop("backup_dir"), values.pop("backup_every"), values.pop("backup_keep"))
-
-
-def pop_follow_options(values: dict[str, Any]) -> FollowOptions:
-    """Return the options of the supervised follower. Raises `InputError` or `SecretFileError`."""
-    given = {each.name: values.pop(f"follow_{each.name}") for each in attrs.fields(FollowOptions)}
-    return FollowOptions(**given).with_file(values.pop("follow_file"))
-
-
 def to_up_options(values: dict[str, Any], settings: dict[str, str]) -> UpOptions:
     """Return the options of the cluster. The remaining `values` are added to `settings`.
 
@@ -56,6 +46,8 @@ def to_up_options(values: dict[str, Any], settings: dict[str, str]) -> UpOptions
     ports, port_settings = parse_ports({kind: values.pop(f"{kind}_ports") for kind in PORT_KINDS})
     options = attrs.evolve(
         options,
+        backups=_pop_backup_options(values),
+        follow=_pop_follow_options(values),
         ports=ports,
         port_settings=port_settings,
         placement=PlacementOptions(placement, options.replicas) if placement else PlacementOptions(),
@@ -68,3 +60,15 @@ def to_up_options(values: dict[str, Any], settings: dict[str, str]) -> UpOptions
     )
     settings = with_absolute_paths(normalize_units(settings | settings_from_options(values)))
     return attrs.evolve(options, settings=settings)
+
+
+def _pop_backup_options(values: dict[str, Any]) -> BackupOptions | None:
+    folder, every, keep = (values.pop(f"backup_{name}") for name in ("dir", "every", "keep"))
+    options = BackupOptions(folder and str(Path(folder).absolute()), every, keep)
+    return None if options == BackupOptions() else options
+
+
+def _pop_follow_options(values: dict[str, Any]) -> FollowOptions | None:
+    given = {each.name: values.pop(f"follow_{each.name}") for each in attrs.fields(FollowOptions)}
+    options = FollowOptions(**given).with_file(values.pop("follow_file"))
+    return None if options == FollowOptions() else options

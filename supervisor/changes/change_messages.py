@@ -1,21 +1,25 @@
 """The messages in which `up` reports applied changes and ignored options."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
+import attrs
 import click
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.runtime.setting_scopes import SECRET_SETTINGS
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.changes.checks.databases import cluster_databases_count
 from pycluster.supervisor.changes.checks.eviction_policies import describe_policies
 from pycluster.supervisor.changes.checks.ports import console_url
-from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.port_entries import PortEntry, port_entries
+from pycluster.supervisor.configuration.port_entries import port_entries
 from pycluster.supervisor.configuration.port_records import memcached_records, proxy_records
 from pycluster.supervisor.configuration.settings import describe_changes, setting_default
 from pycluster.supervisor.configuration.tls_settings import client_files
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
+from pycluster.supervisor.directory.duties import BACKUPS
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import describe_share_change, effective_settings
 from pycluster.supervisor.hints import (
@@ -30,6 +34,61 @@ from pycluster.supervisor.monitoring.report.capacity import describe_memory
 from pycluster.supervisor.monitoring.report.connection_help import Credentials
 from pycluster.supervisor.monitoring.report.report import SERVING, ProcessReport
 from pycluster.supervisor.monitoring.report_builder import build_report
+from pycluster.supervisor.wording import join_truncated
+
+
+def describe_plan(plan: Plan) -> list[str]:
+    """Return a line for each change of a setting, a user or a port. Secrets are omitted."""
+    change = plan.settings_change
+    lines = [
+        f"discarded CONFIG SET {each.setting} of {each.scope}" for each in port_entries(change.taken_back)
+    ]
+    for name, value in change.given.items():
+        if name.startswith(USER_SETTING_PREFIX):
+            lines.append(f"{name} was {'updated' if value else 'deleted'} on all hosts")
+        else:
+            lines.append(f"{name} is now {value or 'none'} on all hosts")
+    before, after = (
+        each.with_cluster_wide_change(change.given, change.taken_back) for each in (plan.before, plan.config)
+    )
+    return [*lines, *describe_config_changes(before, after), *(plan.follower.notes if plan.follower else ())]
+
+
+def describe_new_host(config: ClusterConfig) -> list[str]:
+    """Return a line for each option and port of a new host. Secrets are omitted."""
+    options = {name: value for name, value in _options_by_name(config).items() if value}
+    lines = [f"{name} is {'set' if name in SECRET_SETTINGS else value}" for name, value in options.items()]
+    return [*lines, *(f"now serving {address}" for address in plain_port_addresses(config).values())]
+
+
+def describe_reloads(plan: Plan) -> list[str]:
+    """Return a line for each kind of file that the running nodes read again."""
+    acl, tls = (
+        "the nodes of this host have reloaded the ACL file",
+        "the nodes have reloaded their certificate",
+    )
+    return sorted({acl if name == "aclfile" else tls for name in plan.reloaded_files})
+
+
+def describe_backups(plan: Plan) -> list[str]:
+    """Return the new backup schedule, if the plan has one."""
+    if plan.backups is None:
+        return []
+    schedule = plan.backups.settings
+    folders = {each.subject for each in plan.seen.duties(BACKUPS) if each.host_id != plan.seen.host_id}
+    if folders and not schedule.folder:
+        schedule = attrs.evolve(schedule, folder=f"{join_truncated(sorted(folders))} on other hosts")
+    return [str(schedule)]
+
+
+def describe_placement_change(plan: Plan) -> list[str]:
+    """Return the new placement, if the plan has one."""
+    if (options := plan.placement) is None:
+        return []
+    if not plan.seen.is_running:
+        return [f"placement will be {options} once all hosts are up; check with `status`"]
+    keeps_mode = plan.seen.placement is not None and options.is_auto == plan.seen.placement.is_auto
+    return [f"--replicas is now {options.replicas}" if keeps_mode else f"placement is now {options}"]
 
 
 def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list[str]:
@@ -117,27 +176,22 @@ def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after:
     return advice if advice and has_other_hosts(directory) else []
 
 
-def describe_overridden_options(
-    config: ClusterConfig, up_options: UpOptions, replaced: Collection[PortEntry]
-) -> list[str]:
-    """Return a line for each option that is ignored because a cluster-wide setting overrides it.
-
-    `replaced` lists the port entries that this `up` is about to remove.
-    """
+def describe_overridden_options(plan: Plan) -> list[str]:
+    """Return a line for each option that is ignored because a cluster-wide setting overrides it."""
+    config, up_options = plan.result, plan.options
     given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
     cluster_values = {name: config.common[name].value for name in given if name in config.common}
     kept_at_ports = [
         f"{each.setting} of {each.scope} keeps its value from CONFIG SET; remove that override with "
         f"`{program_name()} config unset {each.setting}`"
         for each in port_entries(config.common)
-        if each not in replaced
-        and (each.setting in given or each.setting in up_options.port_settings.get(each.port, {}))
+        if each.setting in given or each.setting in up_options.port_settings.get(each.port, {})
     ]
     kept_settings = [
         f"{name} remains {value}, because it is set cluster-wide; remove that override with "
         f"`{program_name()} config unset {name}`"
         for name, value in cluster_values.items()
-        if value != given[name]
+        if value != given[name] and name not in plan.change.given
     ]
     return [*kept_at_ports, *kept_settings]
 

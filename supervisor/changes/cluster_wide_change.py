@@ -1,8 +1,8 @@
 """Changes cluster-wide settings in two phases: every host validates the change, then it is committed."""
 
-import re
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from itertools import takewhile
 from typing import TypeVar
@@ -14,7 +14,7 @@ from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
-from pycluster.cluster.messages.constants import NOT_APPLIED_ERROR, NOT_COMMITTED_ERROR
+from pycluster.cluster.messages.failures import Failure, classify_failure
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import (
     AwaitSettings,
@@ -24,10 +24,18 @@ from pycluster.cluster.messages.settings import (
     ValidateSettings,
 )
 from pycluster.runtime.sockets.supervisor_request import NO_SUPERVISOR_ERROR
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import entries_for_settings
+from pycluster.supervisor.configuration.swaps import Swaps, to_change
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import NOTHING_CHANGED, InputError, SupervisorError
+from pycluster.supervisor.errors import (
+    ConflictError,
+    InputError,
+    InvalidChangeError,
+    RefusedChangeError,
+    SupervisorError,
+)
 from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.wording import group_by_problem, join_with_and
 
@@ -39,21 +47,22 @@ ATTEMPT_INTERVAL_S = 0.1
 REPLY_TIMEOUT_S = 10.0
 """Timeout for this host's bus, which uses a shorter timeout for other hosts."""
 
-# The requester has checked the names, so a host that does not know one runs an older release.
-_UNKNOWN_SETTING_PATTERN = re.compile(r"unknown option --(?!port )([\w-]+)(?:; did you mean --[\w-]+\?)?")
-_OLDER_HOST_ERROR = r"runs an older version that does not support \1; upgrade it first"
+FAILURE_GRACE_S = 3.0
+"""How long a host's failure to apply a fact may be temporary: a port's shard is added after the commit."""
+_UNKNOWN_SETTING_PREFIX = "unknown option --"
+"""A wire constant: the start of a host's reply to a setting that its release lacks."""
 
 
 class PartiallyAppliedError(SupervisorError):
     """The change was committed, or may still be committed, but not all nodes have applied it."""
 
 
-class UnresponsiveHostsError(SupervisorError):
+class NotAppliedError(PartiallyAppliedError):
+    """The change was committed, but the coordinator has not seen all nodes apply it."""
+
+
+class UnresponsiveHostsError(RefusedChangeError):
     """Some hosts are not responding and are not fenced yet. Nothing was changed."""
-
-
-class _ConcurrentChangeError(SupervisorError):
-    """The settings were changed concurrently after this change was computed."""
 
 
 def change_cluster_settings(
@@ -71,26 +80,31 @@ def change_cluster_settings(
     return _with_retries(directory, build_change, _commit_and_wait)
 
 
-def commit_cluster_settings(
-    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings], *, validates: bool
-) -> int | None:
-    """Like `change_cluster_settings`, but do not wait for the hosts to apply the change.
+def commit_swaps(directory: ClusterDirectory, config: ClusterConfig, swaps: Swaps) -> int | None:
+    """Commit all swaps or none, without validating them. Blocks until this host has stored the new map.
 
-    Without `validates`, no host is queried. Returns the settings
-    version before the change, or None if the change is empty.
+    Returns the settings version before the commit, or None if the entries already have these values.
+
+    Raises:
+        ConflictError: another command has changed one of the entries.
+        SupervisorError: the cluster could not commit the change.
     """
 
-    async def commit(
-        directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
-    ) -> int | None:
+    async def commit(directory: ClusterDirectory, _map: ClusterMap, change: ChangeSettings) -> int | None:
         if not (change.given or change.taken_back):
             return None
-        if validates:
-            await _validate(directory, cluster_map, change)
-        await _commit(directory, change)
-        return change.since
+        # The caller's wait for the hosts reports the nodes that lag.
+        with suppress(NotAppliedError):
+            await _commit(directory, change)
+        with trio.move_on_after(REPLY_TIMEOUT_S):
+            while load_cluster_map(directory).settings.version == change.since:  # noqa: ASYNC110
+                await trio.sleep(ATTEMPT_INTERVAL_S)
+            return change.since
+        raise PartiallyAppliedError("the change was committed, but has not reached this host; repeat it")
 
-    return _with_retries(directory, build_change, commit)
+    return _with_retries(
+        directory, lambda common: to_change(config.with_cluster_wide_settings(common), swaps), commit
+    )
 
 
 def _with_retries(
@@ -108,7 +122,7 @@ def _with_retries(
         _check_utf8(change)
         try:
             return trio.run(commit, directory, cluster_map, change)
-        except _ConcurrentChangeError:
+        except ConflictError:
             if not attempts_left:
                 raise
             time.sleep(ATTEMPT_INTERVAL_S)
@@ -125,11 +139,11 @@ def validate_cluster_settings(
     assumes that they are confirmed.
     """
     _check_utf8(change)
-    validations = trio.run(_validate, directory, cluster_map, change)
+    validations = trio.run(_validate, directory, cluster_map, change, except_host)
     return [
         loss if len(cluster_map.hosts) == 1 else f"host {host_display_name(host)}: {loss}"
         for host in cluster_map.hosts
-        if host.host_id in validations and host.host_id != except_host
+        if host.host_id in validations
         for loss in validations[host.host_id].losses
     ]
 
@@ -155,7 +169,7 @@ async def wait_for_hosts(
     `before_host` restricts this to the hosts that precede it in the cluster map. Returns a message for each
     host that lacks the changes.
     """
-    deadline_s = trio.current_time() + timeout_s
+    started_s = trio.current_time()
     while True:
         cluster_map = await trio.to_thread.run_sync(load_cluster_map, directory)
         hosts = takewhile(lambda host: host.host_id != before_host, cluster_map.hosts)
@@ -164,10 +178,12 @@ async def wait_for_hosts(
             [host for host in hosts if not host.is_fenced],
             lambda host: AwaitSettings(host_id=host.host_id, base_version=since),
         )
+        waited_s = trio.current_time() - started_s
         is_settled = all(
-            each.is_failure or each.problem in ("", NO_SUPERVISOR_ERROR) for each in replies.values()
+            (each.is_failure and waited_s >= FAILURE_GRACE_S) or each.problem in ("", NO_SUPERVISOR_ERROR)
+            for each in replies.values()
         )
-        if is_settled or trio.current_time() >= deadline_s:
+        if is_settled or waited_s >= timeout_s:
             problems = (f"warning: {line}" for line in _problem_lines(cluster_map, replies))
             return [*problems, *_fenced_notes(cluster_map)]
         await trio.sleep(ATTEMPT_INTERVAL_S)
@@ -185,9 +201,9 @@ def _check_utf8(change: ChangeSettings) -> None:
 
 
 async def _validate(
-    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings, except_host: HostId = ""
 ) -> dict[HostId, SettingsReply]:
-    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
+    hosts = [host for host in cluster_map.hosts if not host.is_fenced and host.host_id != except_host]
     validations = await _query_hosts(
         directory, hosts, lambda host: ValidateSettings(host_id=host.host_id, change=change)
     )
@@ -202,18 +218,17 @@ async def _commit(directory: ClusterDirectory, change: ChangeSettings) -> None:
         reply = await query_bus(directory.bus_socket, request, RequestDone, timeout_s=REPLY_TIMEOUT_S)
     except BusUnresponsiveError as exc:
         raise SupervisorError(f"this host's bus is not responding: {exc}") from exc
-    if reply.problem.startswith(NOT_COMMITTED_ERROR):
+    failure = classify_failure(reply.problem)
+    if failure is Failure.NOT_COMMITTED:
         # The coordinator keeps trying to commit it.
         raise PartiallyAppliedError(
             f"{reply.problem}. The change may still be committed later; check the current value before "
             "retrying"
         )
-    if reply.problem.startswith(NOT_APPLIED_ERROR):
-        raise PartiallyAppliedError(reply.problem)
+    if failure is Failure.NOT_APPLIED:
+        raise NotAppliedError(reply.problem)
     if reply.problem == SETTINGS_CONFLICT_ERROR:
-        raise _ConcurrentChangeError(
-            "the settings were changed concurrently by another command; check the current values and retry"
-        )
+        raise ConflictError("the settings")
     if reply.problem:
         raise SupervisorError(reply.problem)
 
@@ -223,9 +238,14 @@ async def _commit_and_wait(
 ) -> list[str]:
     await _validate(directory, cluster_map, change)
     await _commit(directory, change)
+    return await confirm_applied(directory, cluster_map, change.since)
+
+
+async def confirm_applied(directory: ClusterDirectory, cluster_map: ClusterMap, since: int) -> list[str]:
+    """Return a message for each host that lacks a committed change. Raises `PartiallyAppliedError`."""
     hosts = [host for host in cluster_map.hosts if not host.is_fenced]
     applied = await _query_hosts(
-        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=change.since)
+        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=since)
     )
     if any(each.is_failure for each in applied.values()):
         lines = "; ".join(_problem_lines(cluster_map, applied))
@@ -248,13 +268,14 @@ def validation_error(
 ) -> SupervisorError | None:
     """Return the error that the hosts' validation replies imply, or None if the change can proceed."""
     if refusals := {
-        host: each for host, each in validations.items() if each.problem and not each.is_unreachable
+        host: _decode_refusal(each)
+        for host, each in validations.items()
+        if each.problem and not each.is_unreachable
     }:
         is_failure = all(each.is_failure for each in refusals.values())
         text = "; ".join(_problem_lines(cluster_map, refusals))
-        text = _UNKNOWN_SETTING_PATTERN.sub(_OLDER_HOST_ERROR, text)
         text = text if text.endswith("...") else text.removesuffix(".")
-        return (SupervisorError if is_failure else InputError)(f"{text}{NOTHING_CHANGED}")
+        return (RefusedChangeError if is_failure else InvalidChangeError)(text)
     unresponsive = [
         host
         for host in cluster_map.hosts
@@ -265,10 +286,20 @@ def validation_error(
     names = join_with_and([f"host {host_display_name(host)}" for host in unresponsive])
     missing = {host.host_id for host in cluster_map.hosts if host.is_fenced or host in unresponsive}
     if 2 * len(missing.intersection(cluster_map.voters)) >= len(cluster_map.voters):
-        return UnresponsiveHostsError(f"no quorum of voting hosts: no response from {names}{NOTHING_CHANGED}")
+        return UnresponsiveHostsError(f"no quorum of voting hosts: no response from {names}")
     return UnresponsiveHostsError(
-        f"no response from {names}{NOTHING_CHANGED}; retry in a few seconds, once the cluster "
-        "has marked the missing hosts as unreachable"
+        f"no response from {names}",
+        "retry in a few seconds, once the cluster has marked the missing hosts as unreachable",
+    )
+
+
+def _decode_refusal(reply: SettingsReply) -> SettingsReply:
+    """The requester has checked the settings' names, so a host that lacks one runs an older release."""
+    if not reply.problem.startswith(_UNKNOWN_SETTING_PREFIX):
+        return reply
+    name = reply.problem.removeprefix(_UNKNOWN_SETTING_PREFIX).partition(";")[0]
+    return attrs.evolve(
+        reply, problem=f"runs an older version that does not support {name}; upgrade it first"
     )
 
 
@@ -287,7 +318,7 @@ async def _query_hosts(
         try:
             replies[host.host_id] = await query()
         except BusUnresponsiveError as exc:
-            problem = f"this host's bus is not responding ({exc}) or runs an older version"
+            problem = f"this host's bus is not responding ({exc})"
             replies[host.host_id] = SettingsReply(problem=problem, is_failure=True)
 
     async with trio.open_nursery() as tasks:

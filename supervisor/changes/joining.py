@@ -4,7 +4,7 @@ import re
 import socket
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Self, TypeVar
@@ -218,7 +218,13 @@ class JoiningHost:
         return config.with_own_certificate(self.cluster.tls_names)
 
     def plan_nodes(
-        self, *, port: int, nodes: int | None, primaries: int, zone: str = ""
+        self,
+        *,
+        port: int,
+        nodes: int | None,
+        primaries: int,
+        zone: str = "",
+        new_id: Callable[[], str] = clock.new_node_id,
     ) -> tuple[NodePlan, ...]:
         """Plan this host's nodes: new primaries without slots first, then replicas of existing primaries.
 
@@ -239,7 +245,7 @@ class JoiningHost:
         roles = [*(None for _ in range(count - len(primary_ids))), *primary_ids]
         return tuple(
             NodePlan(
-                node_id=clock.new_node_id(),
+                node_id=new_id(),
                 port=port + index,
                 replica_of=primary_id,
                 plain_port=plain_ports[primary_id] if primary_id else 0,

@@ -293,6 +293,23 @@ def changed_settings(
     return {name: value for name, value in new.items() if old.get(name) != value or name in dropped}
 
 
+def find_node_overrides(
+    directory: ClusterDirectory, config: ClusterConfig, settings_for: Callable[[NodePlan], Mapping[str, str]]
+) -> dict[str, str]:
+    """Like `drop_node_overrides`, but change nothing."""
+    from pycluster.node.settings.override_file import read_overrides
+
+    found: dict[str, list[str]] = {}
+    for plan in filter(settings_for, config.nodes):
+        try:
+            saved = read_overrides(directory.node_directory(plan))
+        except ConfigFileError as exc:
+            raise InputError(f"{directory.node_directory(plan) / KEPT_NAME}: {exc}") from exc
+        for name in saved.keys() & settings_for(plan).keys():
+            found.setdefault(name, []).append(plan.name)
+    return {name: ", ".join(nodes) for name, nodes in found.items()}
+
+
 def drop_node_overrides(
     directory: ClusterDirectory, config: ClusterConfig, settings_for: Callable[[NodePlan], Mapping[str, str]]
 ) -> dict[str, str]:

@@ -8,7 +8,10 @@ from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.cluster.map.lost_hosts import slot_recipients
 from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import clock
-from pycluster.supervisor.changes.checks.eviction_policies import replica_ports_needing_noeviction
+from pycluster.supervisor.changes.checks.eviction_policies import (
+    query_policies,
+    replica_ports_needing_noeviction,
+)
 from pycluster.supervisor.changes.checks.ports import (
     bind_errno,
     check_port_range,
@@ -128,7 +131,7 @@ def plan_missing_shards(config: ClusterConfig, cluster_map: ClusterMap) -> list[
 
 def _check_replica_policy(config: ClusterConfig, port: int, primary: MemberRecord) -> None:
     """Raise `InputError` if this host's first replica of a port would evict although its primary does not."""
-    if replica_ports_needing_noeviction(config, {port: primary}):
+    if replica_ports_needing_noeviction(config, query_policies(config, {port: primary})):
         raise InputError(
             f"port {port} evicts nothing, but a replica on this host would evict after a failover; add the "
             f"replica with the port's own option instead, such as `up --redis-port {port}`"

@@ -10,7 +10,6 @@ import attrs
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cluster.plan import assign_roles
 from pycluster.node.settings.layers import Resolved
-from pycluster.runtime import clock
 from pycluster.runtime.bind import main_host, parse_bind
 from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
 from pycluster.runtime.reporting.logs import LogFormat
@@ -22,6 +21,7 @@ from pycluster.supervisor.configuration.settings import (
     merge_partial_settings,
     snapshot_defaults,
 )
+from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.configuration.topology import NodePlan, Topology
 from pycluster.supervisor.configuration.users import with_users
 from pycluster.supervisor.errors import InputError
@@ -133,6 +133,7 @@ class ClusterConfig(Topology):
         replicas: int,
         settings: dict[str, str],
         log_format: LogFormat,
+        supplies: Supplies | None = None,
     ) -> Self:
         """Plan a cluster of `nodes` nodes with new ids, on consecutive ports starting at `port`, primaries
         first.
@@ -142,16 +143,17 @@ class ClusterConfig(Topology):
         Raises:
             PlanError: `nodes` is not a multiple of `1 + replicas`.
         """
-        defaults = snapshot_defaults(settings)
-        ids = [clock.new_node_id() for _ in range(nodes)]
+        supplies = supplies or Supplies()
+        defaults, new_id = snapshot_defaults(settings), supplies.id_source("cluster")
+        ids = [new_id() for _ in range(nodes)]
         roles = assign_roles(nodes, replicas)
         plans = (
             NodePlan(node_id=node_id, port=port + index, replica_of=None if primary is None else ids[primary])
             for index, (node_id, primary) in enumerate(zip(ids, roles, strict=True))
         )
         return cls(
-            cluster_id=clock.new_node_id(),
-            secret=clock.new_secret(),
+            cluster_id=new_id(),
+            secret=supplies.secret,
             host=main_host(host),
             bind=host,
             port=port,

@@ -59,3 +59,8 @@ def differences(before: Facts, after: Facts) -> dict[str, str]:
         for name in {**before, **after}
         if before.get(name, "") != after.get(name, "")
     }
+
+
+def has_description(config: "ClusterConfig") -> bool:
+    """Return whether the map holds the facts. A host that never had a bus port keeps them in its files."""
+    return bool(config.bus_port or received_facts(config))

@@ -31,15 +31,12 @@ class UserHistory:
     Attributes:
         declared: The declarations of the latest start that named each user.
         superseded: The rules that each user has had and lost since the host last started with current ones.
-        pending: The declarations that await their commit, each with the version of the user's entry in the
-            cluster map that it may replace; 0 if there is no entry.
         refused: The changed declarations that would undo a newer change.
         is_inferred: An earlier release started the host, so `declared` is a guess and `superseded` has gaps.
     """
 
     declared: Mapping[str, str] = attrs.field(factory=dict)
     superseded: Mapping[str, list[str]] = attrs.field(factory=dict)
-    pending: Mapping[str, int] = attrs.field(factory=dict)
     refused: list[str] = attrs.field(factory=list)
     is_inferred: bool = False
 
@@ -64,23 +61,15 @@ class UserHistory:
         The options are now known to be current, so a later return to earlier ones is a deliberate rollback.
         """
         superseded = {name: each for name, each in self.superseded.items() if name not in names}
-        return attrs.evolve(self.without_requests(names), superseded=superseded)
-
-    def with_pending(self, name: str, version: int) -> Self:
-        """Record that a declaration is to replace this version of the user."""
-        return attrs.evolve(self.without_requests([name]), pending={**self.pending, name: version})
+        return attrs.evolve(self.without_refusals(names), superseded=superseded)
 
     def with_refused(self, name: str) -> Self:
         """Record that a declaration must not be applied."""
-        return attrs.evolve(self.without_requests([name]), refused=sorted({*self.refused, name}))
+        return attrs.evolve(self, refused=sorted({*self.refused, name}))
 
-    def without_requests(self, names: Collection[str]) -> Self:
-        """Return a copy in which these users are neither pending nor refused."""
-        return attrs.evolve(
-            self,
-            pending={name: each for name, each in self.pending.items() if name not in names},
-            refused=[name for name in self.refused if name not in names],
-        )
+    def without_refusals(self, names: Collection[str]) -> Self:
+        """Return a copy in which these users are not refused."""
+        return attrs.evolve(self, refused=[name for name in self.refused if name not in names])
 
 
 def effective_users(settings: Mapping[str, str]) -> dict[str, str]:

@@ -82,6 +82,7 @@ _PRIVATE_FILES = (
     "restart.log",
     "restarts.jsonl",
     "secret",
+    "start.json",
     "supervisor.lock",
     "supervisor.log",
     "user-history.json",
@@ -103,14 +104,9 @@ class ClusterDirectory:
         return self.path / "cluster.json"
 
     @property
-    def user_history_file(self) -> Path:
-        """The users that the host was started with, and the rules that have been replaced since then."""
-        return self.path / "user-history.json"
-
-    @property
-    def last_start_file(self) -> Path:
-        """The ports, backup schedule and followed tables that the host was started with."""
-        return self.path / "last-start.json"
+    def start_file(self) -> Path:
+        """The options that the host was started with, and its uncommitted changes."""
+        return self.path / "start.json"
 
     @property
     def supervisor_lock_path(self) -> Path:

@@ -8,6 +8,7 @@ DEFERRED_MODULES = (
     "node.settings.override_file",
     "node.settings.units",
     "runtime.own_certificate",
-    "supervisor.changes.options.cluster_wide_options",
+    "supervisor.changes.checks.plan_impact",
+    "supervisor.changes.commit",
     "supervisor.terminal",
 )

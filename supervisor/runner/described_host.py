@@ -26,12 +26,9 @@ from pycluster.supervisor.duties.follower_settings import FollowerSettings
 from pycluster.supervisor.errors import SupervisorError, file_error
 from pycluster.supervisor.runner.membership import Membership
 from pycluster.supervisor.runner.process_tree import ProcessTree
-from pycluster.supervisor.runner.reconfiguration import Reconfiguration
+from pycluster.supervisor.runner.reconfiguration import TURN_TIMEOUT_S, Reconfiguration
 
 log = logging.getLogger(__name__)
-
-TURN_TIMEOUT_S = 45.0
-"""How long a host waits for the hosts that precede it in the map to restart their bus and nodes."""
 
 
 @attrs.frozen
@@ -111,7 +108,7 @@ class DescribedHost:
             if (after := with_port_facts(before, facts)) != before:
                 for line in describe_config_changes(before, after):
                     log.info("cluster-wide change: %s", line)
-                for problem in await self._reconfiguration.switch_ports(after):
+                for problem in (await self._reconfiguration.switch_to(after)).problems:
                     log.warning("%s", problem)
                 if not state.committed_map.placement.is_auto:
                     for port in ports_needing_replicas(before, after, facts):

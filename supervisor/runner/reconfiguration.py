@@ -1,24 +1,30 @@
 """Changes the configuration of a running host."""
 
+import logging
+from collections.abc import Collection
 from functools import partial
-from typing import Any
 
 import attrs
 import trio
 
-from pycluster.supervisor.changes.configure_ports import decode_ports
-from pycluster.supervisor.changes.live_settings import ApplyResult, ack_replicas_delta
-from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.cluster_wide_change import wait_for_hosts
+from pycluster.supervisor.changes.live_settings import ack_replicas_delta
+from pycluster.supervisor.changes.plan import PlanOutcome
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.adoption import bus_startup_settings
-from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.bus_state import load_cluster_map, own_host_id
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.runner.declared_users import DeclaredUsers
-from pycluster.supervisor.runner.membership import Membership
+from pycluster.supervisor.runner.membership import Membership, RefusedError
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.restarts import NodeRestarter
 from pycluster.supervisor.runner.settings_sync import SettingsSync
+from pycluster.supervisor.runner.start_record import StartRecord
+
+log = logging.getLogger(__name__)
+
+TURN_TIMEOUT_S = 45.0
+"""How long a host waits for the hosts that precede it in the map to restart their bus and nodes."""
 
 
 @attrs.frozen
@@ -29,69 +35,79 @@ class Reconfiguration:
     _membership: Membership
     _restarter: NodeRestarter
     _settings_sync: SettingsSync
-    _users: DeclaredUsers
-    _change_lock: trio.Lock
+    _record: StartRecord
 
-    async def configure(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Apply new settings, and reply once all nodes have applied them."""
-        async with self._change_lock:
-            before = self._tree.config
-            given, after = _parse_request(request, before)
-            after = after.with_tls_directory(self._tree.directory.path)
-            await trio.to_thread.run_sync(ensure_certificate, self._tree.directory, after)
-            cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._tree.directory)
-            primaries = {
-                shard.plain_port: shard.primary_id for shard in cluster_map.shards if shard.plain_port
-            }
-            is_placed = cluster_map.placement.is_auto and len(cluster_map.hosts) > 1
-            wanted = given.with_ports(after, primaries, is_placed=is_placed)
-            shards = (0, *after.plain_ports)
-            after = after.with_ports(each for each in wanted.ports.values() if each.plain_port in shards)
-            self._users.record_change(before, after)
-            self._commit_config(after)
-            self._users.dismiss_refusals(given.settings)
-            # A repeated `up` must not succeed without applying what a node has rejected.
-            rejected = {
-                name for each in self._tree.nodes for name in self._settings_sync.progress_of(each).errors
-            }
-            dropped = [*request.get("dropped", ()), *rejected.intersection(given.settings)]
-            change = partial(self._settings_sync.apply_to_nodes, dropped=dropped)
-            outcome: ApplyResult | None = None
-            if ack_replicas_delta(before, after) > 0:
-                outcome = await change(before, after)
-            failures = (
-                await self._tree.restart_bus_with_timeout()
-                if bus_startup_settings(before) != bus_startup_settings(after)
-                else []
-            )
-            existing = {plan.node_id for plan in after.nodes}
-            leaving = [plan for plan in wanted.nodes if plan.is_leaving]
-            if added := [plan for plan in wanted.nodes if plan.node_id not in existing]:
-                # Counting both the new and the leaving nodes would evict more keys than the final shares
-                # require.
-                await self._membership.add(added, ports_of=wanted, defers_shares=bool(leaving))
-            if leaving:
-                await self._membership.remove(leaving, drops_data=bool(given.closed_shard_ports))
-            failures += await self._tree.proxy.wait_applied_with_timeout()
-            if outcome is None:
-                # Use the current config, whose memory shares include the new nodes.
-                outcome = await change(before, self._tree.config)
-            failures += await self._restarter.restart_each(outcome.to_restart)
-            problems = [*outcome.problems, *failures]
-        restarted = 0 if failures else len(outcome.to_restart)
-        has_failed = outcome.settings_rejected or bool(failures)
-        return {"t": "Done", "problems": problems, "has_failed": has_failed, "restarted": restarted}
+    async def switch_to(
+        self,
+        wanted: ClusterConfig,
+        *,
+        stale: Collection[str] = (),
+        retried: Collection[str] = (),
+        turn_since: int | None = None,
+    ) -> PlanOutcome:
+        """Store a config, and return once all processes use it. The caller must hold the change lock.
 
-    async def switch_ports(self, after: ClusterConfig) -> list[str]:
-        """Use a config that differs in its ports, and return the problems. The caller must hold the lock."""
-        before = self._tree.config
+        Args:
+            wanted: The config. Its new nodes are added, and its leaving nodes are removed with their data.
+            stale: The settings to apply even if they are unchanged.
+            retried: The settings to apply again if a node has rejected them.
+            turn_since: A settings version. Restarts wait until the preceding hosts have applied a newer one.
+        """
+        before, sync = self._tree.config, self._settings_sync
+        new_shards = {plan.plain_port for plan in wanted.nodes} - {0, *before.plain_ports}
+        after = attrs.evolve(wanted, nodes=before.nodes, nodes_first=before.nodes_first)
+        after = after.with_ports(each for each in wanted.ports.values() if each.plain_port not in new_shards)
+        await trio.to_thread.run_sync(ensure_certificate, self._tree.directory, after)
+        entries = await sync.prepare_entries(before, after)
+        self._record.record_change(before, after)
         self._commit_config(after)
-        problems = []
+        rejected = {name for each in self._tree.nodes for name in sync.progress_of(each).errors}
+        change = partial(sync.apply_to_nodes, dropped={*stale, *entries, *rejected.intersection(retried)})
+        result = await change(before, after) if ack_replicas_delta(before, after) > 0 else None
+        failures = []
         if bus_startup_settings(before) != bus_startup_settings(after):
-            problems += await self._tree.restart_bus_with_timeout()
-        problems += await self._tree.proxy.wait_applied_with_timeout()
-        outcome = await self._settings_sync.apply_to_nodes(before, after)
-        return [*problems, *outcome.problems, *await self._restarter.restart_each(outcome.to_restart)]
+            await self._wait_for_turn(turn_since)
+            failures += await self._tree.restart_bus_with_timeout()
+        await self._change_nodes(wanted, new_shards, turn_since)
+        failures += await self._tree.proxy.wait_applied_with_timeout()
+        # Use the current config, whose memory shares include the new nodes.
+        result = result or await change(before, self._tree.config)
+        if result.to_restart:
+            await self._wait_for_turn(turn_since)
+            failures += await self._restarter.restart_each(result.to_restart)
+        return PlanOutcome(
+            problems=[*result.problems, *failures],
+            restarted=0 if failures else len(result.to_restart),
+            has_failed=result.settings_rejected or bool(failures),
+        )
+
+    async def _change_nodes(
+        self, wanted: ClusterConfig, new_shards: Collection[int], turn_since: int | None
+    ) -> None:
+        """Add the nodes of new ports, and remove those of closed ports."""
+        current = self._tree.config
+        leaving = [plan for plan in wanted.nodes if plan.is_leaving and plan not in current.nodes]
+        if added := [plan for plan in wanted.nodes if plan.plain_port in new_shards]:
+            restarts_bus = bus_startup_settings(current) != bus_startup_settings(wanted)
+            turn = partial(self._wait_for_turn, turn_since if restarts_bus else None)
+            try:
+                # Counting the new and the leaving nodes would evict more keys than the final shares require.
+                await self._membership.add(
+                    added, ports_of=wanted, defers_shares=bool(leaving), on_joined=turn
+                )
+            except RefusedError as exc:
+                cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._tree.directory)
+                if not {*new_shards} <= {shard.plain_port for shard in cluster_map.shards}:
+                    raise
+                log.info("another host has opened the same port, and this host will serve it too: %s", exc)
+        if leaving:
+            await self._membership.remove(leaving, drops_data=True)
+
+    async def _wait_for_turn(self, since: int | None) -> None:
+        """Hosts restart their processes one at a time, so that the quorum and the replicas stay available."""
+        if since is not None:
+            host_id = await trio.to_thread.run_sync(own_host_id, self._tree.directory)
+            await wait_for_hosts(self._tree.directory, since, timeout_s=TURN_TIMEOUT_S, before_host=host_id)
 
     def _commit_config(self, config: ClusterConfig) -> None:
         """Listen on the ports of `config`, store it, and use it from now on. Raises `SupervisorError`."""
@@ -102,31 +118,3 @@ class Reconfiguration:
             self._tree.open_ports(self._tree.config)
             raise
         self._tree.apply_config(config)
-
-
-def _parse_request(request: dict[str, Any], before: ClusterConfig) -> tuple[UpOptions, ClusterConfig]:
-    """Return the options of a `Configure` request, and `before` with those that add or remove no nodes."""
-    given = UpOptions(
-        settings=request["settings"],
-        cache=request.get("cache"),
-        port_settings=request.get("port_settings", {}),
-        ports=decode_ports(request, before),
-        makes_certificates=request.get("makes_certificates", False),
-        tls_names=request.get("tls_names"),
-    )
-    after = attrs.evolve(
-        given.with_settings(before),
-        log_format=request["log_format"],
-        bus_port=request.get("bus_port", before.bus_port),
-        bus_secret=request.get("bus_secret", before.bus_secret),
-        metrics_port=request.get("metrics_port", before.metrics_port),
-        console_port=request.get("console_port", before.console_port),
-        console_bind=request.get("console_bind", before.console_bind),
-        proxy_workers=request.get("proxy_workers", before.proxy_workers),
-    )
-    if (host := request.get("announce_host")) is not None:
-        # The command line of an earlier release omits the flag.
-        is_unchanged = before.is_announce_host_detected and host == before.announce_host
-        is_detected = request.get("is_announce_host_detected", is_unchanged)
-        after = after.with_announce_host(host, is_detected=is_detected)
-    return given, after

@@ -32,8 +32,11 @@ from pycluster.supervisor.changes.live_settings import (
     drop_node_overrides,
 )
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.facts import received_facts
 from pycluster.supervisor.configuration.port_entries import names_at_port, port_entries
+from pycluster.supervisor.configuration.port_facts import setting_fact, with_port_facts
 from pycluster.supervisor.configuration.settings import describe_changes
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.runner.children import Child
 from pycluster.supervisor.runner.process_tree import ProcessTree
@@ -115,6 +118,21 @@ class SettingsSync:
             self.schedule_retry()
         return outcome
 
+    async def prepare_entries(self, before: ClusterConfig, after: ClusterConfig) -> set[str]:
+        """Log the changed cluster-wide entries, remove their per-node overrides, and return their names."""
+        names = {
+            name
+            for name in before.common.keys() | after.common.keys()
+            if before.common.get(name) != after.common.get(name)
+        }
+        for line in describe_changes(before.settings, attrs.evolve(before, common=after.common).settings):
+            log.info("cluster-wide change: %s", line)
+        for entry in port_entries(sorted(names)):
+            action = "set by a client" if entry.name in after.common else "reset"
+            log.info("cluster-wide change: %s of %s was %s", entry.setting, entry.scope, action)
+        await trio.to_thread.run_sync(self._drop_node_overrides, after, names)
+        return names
+
     def schedule_retry(self) -> None:
         """Reconcile the nodes soon, for example because one was starting during the previous attempt."""
         self._is_due.set()
@@ -184,6 +202,9 @@ class SettingsSync:
         while True:
             async with self._change_lock:
                 try:
+                    if common.version < (self._tree.config.common_version or 0):
+                        # A plan has applied newer entries while this update waited for the lock.
+                        common = (await trio.to_thread.run_sync(load_cluster_map, self._directory)).settings
                     await self._apply(self._tree.config.with_cluster_wide_settings(common))
                     break
                 except (SupervisorError, OSError) as exc:
@@ -197,21 +218,16 @@ class SettingsSync:
 
     async def _apply(self, after: ClusterConfig) -> None:
         before = self._tree.config
-        names = {
-            name
-            for name in before.common.keys() | after.common.keys()
-            if before.common.get(name) != after.common.get(name)
-        }
-        for line in describe_changes(before.settings, after.settings):
-            log.info("cluster-wide change: %s", line)
-        for entry in port_entries(sorted(names)):
-            action = "set by a client" if entry.name in after.common else "reset"
-            log.info("cluster-wide change: %s of %s was %s", entry.setting, entry.scope, action)
+        # A port's new option replaces a discarded override at once, or its previous limit could evict keys.
+        discarded = {setting_fact(*each) for each in port_entries(before.common.keys() - after.common.keys())}
+        after = with_port_facts(
+            after, {name: each for name, each in received_facts(after).items() if name in discarded}
+        )
         # Processes that start in the meantime get the new settings. The file is written last, so that the
         # next supervisor redoes the change if this one exits early.
         self._tree.apply_config(after)
         try:
-            await trio.to_thread.run_sync(self._drop_node_overrides, after, names)
+            names = await self.prepare_entries(before, after)
             outcome = await self.apply_to_nodes(before, after, names)
             if outcome.to_restart:
                 self._to_restart += outcome.to_restart

@@ -1,6 +1,7 @@
 """One command on any host changes the ports and the backup schedule of all hosts."""
 
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 from hosts.machines import Host, connect, wait_for_placement, wait_for_replicas, wait_for_voters
@@ -79,15 +80,27 @@ def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts:
         wait_until(lambda: all(timeouts(host) == expected for host in hosts), "the timeout")  # noqa: B023
 
 
-def test_host_that_cannot_open_a_port_is_reported_and_catches_up(hosts: tuple[Host, ...]) -> None:
+def test_port_that_is_taken_on_another_host_is_refused_or_opened_later(hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up(*NODE, "--cluster-databases", "16")
+    join = ("--bind", second.machine.address, "--join", f"{first.machine.address}:17000")
+    preview = second.cli.succeed("up", "--dry-run", *join, "--secret-file", str(first.cli.path / "secret"))
+    assert "added 1 node" in preview
+    assert (second.cli.path.exists(), len(first.cluster_map.hosts)) == (False, 1)
     second.join(first)
     wait_for_replicas(first, 1)
     with closing(second.machine.run(lambda: socket.create_server((second.machine.address, 6380)))):
-        notes = up(first, "--cache-port", "6380", "--cache", "200mb")
-        assert "cannot listen on port 6380" in notes
-        assert "--cache applies only to this host" in notes
+        configs = first.cli.config, second.cli.config
+        refused = first.cli.run("up", "--redis-port", "6380", "--hz", "20", "--cache", "200mb")
+        assert refused.returncode == 2
+        assert f"{second.machine.address}:17000: port 6380 is in use" in refused.stderr
+        assert (first.cli.config, second.cli.config) == configs
+
+        # A host without a supervisor cannot check the port.
+        second.cli.kill_supervisor()
+        assert "--cache applies only to this host" in up(first, "--cache-port", "6380", "--cache", "200mb")
+        up(second, "--detach")
+        wait_until(lambda: "cannot listen" in second.cli.run("status").stdout, "the report")
         status = second.cli.run("status")
         assert "cannot listen on port 6380" in status.stdout
         assert status.returncode == 1
@@ -95,13 +108,23 @@ def test_host_that_cannot_open_a_port_is_reported_and_catches_up(hosts: tuple[Ho
         assert second.node().config_get("maxmemory-policy") == {"maxmemory-policy": "allkeys-s3fifo"}
     wait_until(lambda: timeouts(second) == {6380: 5_000}, "the retry")
 
+    commands = {
+        first: ("--hz", "20", "--cache-port", "6381,timeout=2", "--redis-port", "6379"),
+        second: ("--hz", "30", "--cache-port", "6381,timeout=3", "--redis-port", "6379"),
+    }
+    with ThreadPoolExecutor(2) as pool:
+        list(pool.map(lambda host: up(host, *commands[host]), commands))
+    results = {(host.node().config_get("hz")["hz"], timeouts(host)[6381]) for host in commands}
+    assert results in ({("20", 2_000)}, {("30", 3_000)})
+    assert [len(host.cli.config.nodes_of_port("6379")) for host in commands] == [1, 1]
+
     # Without a quorum, a change stays on its host, and is committed even after a restart.
     first.cli.succeed("down")
     assert "only this host has the change" in up(second, "--cache-port", "6380,timeout=9")
     second.cli.succeed("down")
     for host in (first, second):
         up(host, "--detach")
-    wait_until(lambda: timeouts(first) == timeouts(second) == {6380: 9_000}, "the late commit")
+    wait_until(lambda: timeouts(first)[6380] == timeouts(second)[6380] == 9_000, "the late commit")
 
 
 def test_automatic_placement_gives_a_new_port_its_replica_on_another_host(hosts: tuple[Host, ...]) -> None:

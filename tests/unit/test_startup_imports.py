@@ -13,8 +13,8 @@ import pytest
 SCANNER = Path(__file__).parents[1] / "upgrade/late_imports.py"
 IMPORT_NOW = "from pycluster.runtime.lifecycle.loaded_code import import_now; "
 STARTUP_CODE = {
-    "supervisor": "from pycluster.cli.commands.up import DEFERRED_MODULES; "
-    "import_now('supervisor.runner.run', *DEFERRED_MODULES)",
+    "supervisor": "from pycluster.supervisor.runner.main import DEFERRED_MODULES; "
+    "import_now('cli.commands.up', 'supervisor.runner.run', *DEFERRED_MODULES)",
     "fork server and its children": "from pycluster.supervisor.nursery import preload; preload()",
     "witness": "import_now('bus.process')",
     "metrics": "from pycluster.supervisor.metrics.process import DEFERRED_MODULES; "

@@ -6,13 +6,14 @@ from pathlib import Path
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
+from pycluster.supervisor.changes.check import check_host
 from pycluster.supervisor.changes.checks.eviction_policies import (
     check_no_new_eviction,
 )
 from pycluster.supervisor.changes.checks.settings_validation import check_nodes
-from pycluster.supervisor.changes.checks.up_checks import check_running_nodes, plan_change
-from pycluster.supervisor.changes.claim import claim_directory
 from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
+from pycluster.supervisor.changes.commit import check_can_commit
+from pycluster.supervisor.changes.procedure import apply_options, plan_options
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.user_rules import apply_user_rules
 from pycluster.supervisor.directory.opening import open_cluster
@@ -25,14 +26,14 @@ def check_settings_change(path: Path, settings: Settings) -> None:
     InputError.
     """
     directory, config = open_cluster(path)
-    after, _options, _ports = plan_change(directory, config, settings.options())
-    check_no_new_eviction(config, after, exempt=settings.restored_ports)
-    # `up` runs these checks too, but only after the keys have been restored, and never in a dry run.
-    check_running_nodes(directory, config, after)
-    if common := _cluster_wide_changes(config, settings):
-        check_nodes(directory, after.with_cluster_wide_change(common), list(common))
+    plan = plan_options(directory, settings.options(), is_running=True)
+    check_no_new_eviction(config, plan.result, exempt=settings.restored_ports)
+    # `up` runs these checks too, but only after the keys have been restored.
+    check_host(directory, plan)
+    if common := [name for name in settings.shared if name in config.common]:
+        check_nodes(directory, plan.result, common)
     with control.require_supervisor(path, "its users and settings cannot be changed"):
-        control.request(directory.control_socket, {"t": "Ping"})
+        check_can_commit(directory, plan)
 
 
 def configs_before_and_after(path: Path, settings: Settings) -> tuple[ClusterConfig, ClusterConfig]:
@@ -40,13 +41,7 @@ def configs_before_and_after(path: Path, settings: Settings) -> tuple[ClusterCon
     InputError.
     """
     directory, config = open_cluster(path)
-    after, _options, _ports = plan_change(directory, config, settings.options())
-    return config, after.with_cluster_wide_change(_cluster_wide_changes(config, settings))
-
-
-def _cluster_wide_changes(config: ClusterConfig, settings: Settings) -> dict[str, str]:
-    """Return the settings that `up` changes on all hosts, because they already have a cluster-wide value."""
-    return {name: value for name, value in settings.shared.items() if name in config.common}
+    return config, plan_options(directory, settings.options(), is_running=True).result
 
 
 def has_acl_file(path: Path) -> bool:
@@ -84,4 +79,4 @@ def apply_settings(path: Path, settings: Settings) -> None:
     """
     if settings.names:
         directory, _config = open_cluster(path)
-        claim_directory(directory, settings.options(), allow_running=True)
+        apply_options(directory, settings.options(), allow_running=True)

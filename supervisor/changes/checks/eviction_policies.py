@@ -31,22 +31,20 @@ def ports_needing_noeviction(before: ClusterConfig, after: ClusterConfig) -> lis
     return [port for port in ports if after.bus_port or eviction_policy(after, port) != NOEVICTION]
 
 
-def replica_ports_needing_noeviction(
-    after: ClusterConfig, primaries: Mapping[int, MemberRecord]
-) -> list[int]:
-    """Return the new plain ports that would evict on this host although their remote `primaries` do not.
-    Blocks.
+def replica_ports_needing_noeviction(after: ClusterConfig, policies: Mapping[int, str]) -> list[int]:
+    """Return the new plain ports that would evict on this host although their remote primaries do not.
 
-    Raises:
-        InputError: a primary does not report its policy.
+    `policies` is the result of `query_policies`. Raises `InputError` if a relevant policy is unknown.
     """
-    ports = (port for port in _ports_inheriting_policy(after, after) if port in primaries)
-    return [
-        port
-        for port in ports
-        if eviction_policy(after, port) != NOEVICTION
-        and _query_policy(after, port, primaries[port]) == NOEVICTION
-    ]
+    ports = (port for port in _ports_inheriting_policy(after, after) if port in policies)
+    evicting = [port for port in ports if eviction_policy(after, port) != NOEVICTION]
+    for port in evicting:
+        if not policies[port]:
+            raise InputError(
+                f"cannot get the eviction policy from the primary of port {port}; set it for this host "
+                f"with `--plain-port {port},{POLICY_SETTING}=POLICY`"
+            )
+    return [port for port in evicting if policies[port] == NOEVICTION]
 
 
 def with_noeviction(
@@ -107,15 +105,14 @@ def _ports_inheriting_policy(before: ClusterConfig, after: ClusterConfig) -> lis
     ]
 
 
-def _query_policy(config: ClusterConfig, port: int, primary: MemberRecord) -> str:
-    target = Target.for_node(config, primary.host, primary.port, is_plain=True)
-    try:
-        [reply] = execute(target, [("CONFIG", "GET", POLICY_SETTING)])
-    except OSError:
-        reply = None
-    if (policy := reply_to_dict(reply).get(POLICY_SETTING)) is None:
-        raise InputError(
-            f"cannot get the eviction policy from the primary of port {port}; set it for this host "
-            f"with `--plain-port {port},{POLICY_SETTING}=POLICY`"
-        )
-    return str(policy)
+def query_policies(config: ClusterConfig, primaries: Mapping[int, MemberRecord]) -> dict[int, str]:
+    """Return the eviction policy of each port's primary; empty if the primary does not respond. Blocks."""
+    policies = {}
+    for port, primary in primaries.items():
+        target = Target.for_node(config, primary.host, primary.port, is_plain=True)
+        try:
+            [reply] = execute(target, [("CONFIG", "GET", POLICY_SETTING)])
+        except OSError:
+            reply = None
+        policies[port] = str(reply_to_dict(reply).get(POLICY_SETTING, ""))
+    return policies

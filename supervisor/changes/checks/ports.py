@@ -142,9 +142,9 @@ def check_http_ports(before: ClusterConfig | None, config: ClusterConfig) -> Non
         _check_option_port("--console-port", config.console_bind or BIND_DEFAULT, config.console_port)
 
 
-def check_added_proxy_ports(before: ClusterConfig, config: ClusterConfig) -> None:
-    """Raise `InputError` if a new Redis port or cache port cannot be bound."""
-    for port in sorted({*config.port_numbers("redis", "cache")} - {*before.ports}):
+def check_added_ports(before: ClusterConfig, config: ClusterConfig) -> None:
+    """Raise `InputError` if a new client port cannot be bound."""
+    for port in sorted(config.ports.keys() - before.ports.keys()):
         _check_option_port(config.port_option(port), config.bind, port)
 
 

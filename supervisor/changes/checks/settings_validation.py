@@ -38,7 +38,7 @@ from pycluster.supervisor.directory.node_settings import (
     maxmemory_bytes,
     shard_settings,
 )
-from pycluster.supervisor.errors import NOTHING_CHANGED, InputError
+from pycluster.supervisor.errors import InputError, InvalidChangeError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections.probe import (
     CONCURRENT_PROBES_MAX,
@@ -184,7 +184,7 @@ def check_maxmemory_shares(directory: ClusterDirectory, before: ClusterConfig, a
     try:
         check_nodes(directory, after, ["maxmemory"], only=plans)
     except InputError as exc:
-        raise InputError(f"{exc}{NOTHING_CHANGED}") from exc
+        raise InvalidChangeError(exc.reason) from exc
 
 
 def lowers_maxmemory(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:

@@ -1,8 +1,14 @@
 """Plans the replica that a host starts when another host opens a port with its own shard."""
 
+from collections.abc import Collection, Mapping
+
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.supervisor.changes.checks.data_loss import predict_impact
-from pycluster.supervisor.changes.checks.eviction_policies import replica_ports_needing_noeviction
+from pycluster.supervisor.changes.checks.eviction_policies import (
+    query_policies,
+    replica_ports_needing_noeviction,
+)
+from pycluster.supervisor.changes.checks.ports import check_added_ports
 from pycluster.supervisor.changes.checks.settings_validation import (
     check_maxmemory_shares,
     check_nodes,
@@ -10,13 +16,12 @@ from pycluster.supervisor.changes.checks.settings_validation import (
 )
 from pycluster.supervisor.changes.new_nodes import AddNodesOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.configuration.facts import Facts
+from pycluster.supervisor.configuration.facts import Facts, facts_among
+from pycluster.supervisor.configuration.port_entries import is_port_entry
 from pycluster.supervisor.configuration.port_facts import with_port_facts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share, eviction_policy
 from pycluster.supervisor.errors import InputError
-
-LIMIT_REFUSAL = "cannot apply the port's maxmemory"
 
 
 def ports_needing_replicas(before: ClusterConfig, after: ClusterConfig, facts: Facts) -> list[int]:
@@ -29,19 +34,24 @@ def ports_needing_replicas(before: ClusterConfig, after: ClusterConfig, facts: F
     return [port for port in opened if facts.get(f"port {port} replica")]
 
 
-def predict_replica_losses(directory: ClusterDirectory, config: ClusterConfig, facts: Facts) -> list[str]:
+def predict_replica_losses(
+    directory: ClusterDirectory, config: ClusterConfig, given: Mapping[str, str], unset: Collection[str]
+) -> list[str]:
     """Describe the evictions that the ports' new limits and replicas would cause on this host. Blocks.
 
     Raises:
-        InputError: a new limit leaves a node too little memory.
+        InputError: a new port is in use, or a new limit leaves a node too little memory.
     """
-    after = with_port_facts(config, facts)
+    facts = facts_among(given)
+    settings = {name: value for name, value in given.items() if not is_port_entry(name)}
+    after = with_port_facts(config, facts).with_cluster_wide_change(settings, unset)
+    check_added_ports(config, after)
     if lowered := [plan for plan in after.active_nodes if lowers_maxmemory(config, after, plan)]:
         try:
             check_maxmemory_share(after)
             check_nodes(directory, after, ["maxmemory"], only=lowered)
         except InputError as exc:
-            raise InputError(f"{LIMIT_REFUSAL}: {exc}") from exc
+            raise InputError(f"cannot apply the port's maxmemory: {exc}") from exc
     for port in ports_needing_replicas(config, after, facts):
         after = after.with_plain_port(port, [port])
     return [*predict_impact(directory, config, after).losses]
@@ -56,6 +66,8 @@ def plan_replica(
     after = config.with_nodes(plans)
     check_maxmemory_share(after)
     check_maxmemory_shares(directory, config, after)
-    if replica_ports_needing_noeviction(after, {port: cluster_map.members_by_id[primary_id]}):
+    if replica_ports_needing_noeviction(
+        after, query_policies(after, {port: cluster_map.members_by_id[primary_id]})
+    ):
         raise InputError(f"it would evict keys under {eviction_policy(after, port)}, unlike its primary")
     return plans

@@ -2,11 +2,16 @@
 
 from typing import TYPE_CHECKING
 
+import attrs
+
 from pycluster.node.settings.layers import Source
+from pycluster.supervisor.changes.joining import JoiningHost
+from pycluster.supervisor.changes.options.up_options import REPLICAS_DEFAULT, UpOptions
 from pycluster.supervisor.configuration.cgroups import usable_cores_count
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.memory import cache_bytes, shrinks_to_safe_size, total_memory_bytes
 from pycluster.supervisor.configuration.node_count import HostResources, NodeCount, choose_node_count
+from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import maxmemory_bytes, shard_settings
@@ -16,6 +21,22 @@ from pycluster.supervisor.wording import pluralize
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import ClusterMap
+
+
+def with_auto_nodes(options: UpOptions, joiner: JoiningHost | None) -> UpOptions:
+    """Return the options of a new host with a number in place of `--nodes auto`. Raises `InputError`."""
+    if not options.has_auto_nodes:
+        return options
+    if joiner is None:
+        replicas = REPLICAS_DEFAULT if options.replicas is None else options.replicas
+        chosen = auto_node_count(attrs.evolve(options, nodes=1 + replicas).new_config())
+    elif (cluster_map := joiner.cluster.cluster_map).placement.is_auto:
+        smallest = attrs.evolve(options, nodes=max(options.hosts.primaries, 1))
+        config = smallest.config_for_join(joiner, Supplies())
+        chosen = auto_node_count(config.with_cluster_wide_settings(cluster_map.settings), cluster_map)
+    else:
+        return options
+    return attrs.evolve(options, nodes=chosen.count)
 
 
 def auto_node_count(config: ClusterConfig, cluster_map: "ClusterMap | None" = None) -> NodeCount:

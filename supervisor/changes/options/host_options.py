@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.runtime import clock
-from pycluster.runtime.bind import PORT_MAX, is_foreign_ip, is_loopback
+from pycluster.runtime.bind import PORT_MAX, is_foreign_ip, is_loopback, main_host
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_text
 from pycluster.shared_state.join_files import end_probation, read_seed, write_probation, write_seed
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.errors import InputError, file_error
 
 if TYPE_CHECKING:
@@ -105,7 +105,7 @@ class HostOptions:
         except OSError as exc:
             raise file_error(f"cannot write to {path}", exc) from exc
 
-    def applied_to(self, config: ClusterConfig) -> ClusterConfig:
+    def applied_to(self, config: ClusterConfig, supplies: Supplies) -> ClusterConfig:
         """Return `config` with these options applied.
 
         Raises:
@@ -121,15 +121,17 @@ class HostOptions:
         config = attrs.evolve(
             config,
             bus_port=bus_port,
-            bus_secret=config.bus_secret or self.secret or (clock.new_secret() if needs_secret else ""),
+            bus_secret=config.bus_secret or self.secret or (supplies.bus_secret if needs_secret else ""),
         )
         check_bus_port_conflict(config)
         if self.announce_host is not None:
             return config.with_announce_host(self.announce_host, is_detected=False)
-        return self._with_current_address(config) if config.is_announce_host_detected else config
+        if config.is_announce_host_detected:
+            return config.with_announce_host(supplies.address, is_detected=bool(supplies.address))
+        return config
 
-    def _with_current_address(self, config: ClusterConfig) -> ClusterConfig:
-        """Replace a detected address that the host no longer has.
+    def detect_address(self, config: ClusterConfig, bind: str) -> str:
+        """Return the detected address of an existing host, or a new one if the host no longer has it.
 
         If no new address is found, the other hosts use this host's `--bind` address, or the source address of
         its connections.
@@ -137,12 +139,11 @@ class HostOptions:
         from pycluster.cluster.view import WILDCARD_HOSTS
         from pycluster.supervisor.changes.joining import JoinTarget
 
-        is_wildcard = config.host in WILDCARD_HOSTS
+        is_wildcard = config.is_announce_host_detected and main_host(bind) in WILDCARD_HOSTS
         if is_wildcard and not is_foreign_ip(config.announce_host):
-            return config
+            return config.announce_host
         host = JoinTarget.parse(self.join, "", {}).local_address() if is_wildcard and self.join else ""
-        host = "" if is_loopback(host) else host
-        return config.with_announce_host(host, is_detected=bool(host))
+        return "" if is_loopback(host) else host
 
 
 def check_bus_port_conflict(config: ClusterConfig) -> None:

@@ -1,4 +1,4 @@
-"""Decides which password and user options a starting host applies. See `settings.user_history`."""
+"""Decides which password and user options a starting host applies. See `configuration.user_history`."""
 
 import shlex
 from collections.abc import Collection, Mapping, Sequence
@@ -8,6 +8,8 @@ import attrs
 
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS, with_password
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.last_start import LastStart, is_cluster_wide
+from pycluster.supervisor.configuration.swaps import swaps_for, without_facts
 from pycluster.supervisor.configuration.user_history import (
     USER_OPTIONS,
     UserHistory,
@@ -28,63 +30,52 @@ class StartUsers:
 
     Attributes:
         settings: The options to store on this host, without the declarations that are outdated.
-        history: The history to store. The supervisor commits its pending declarations.
+        record: The record of this start, in which the changed users are pending.
         notes: Messages for the user.
     """
 
     settings: dict[str, str] = attrs.field(repr=False)
-    history: UserHistory
+    record: LastStart
     notes: Sequence[str] = ()
 
 
 def plan_start_users(
-    path: Path, before: ClusterConfig, history: UserHistory, options: Mapping[str, str], *, has_hosts: bool
+    path: Path, before: ClusterConfig, record: LastStart, options: Mapping[str, str], *, has_hosts: bool
 ) -> StartUsers:
     """Merge the valid `options` of a start with the users of a stopped host."""
-    declared = declarations(options, before.settings)
+    declared, history = declarations(options, before.settings), record.users
     if bool(before.with_settings(options).settings.get("aclfile")) != bool(before.settings.get("aclfile")):
         # The source of the users changes, so the history does not apply.
-        return StartUsers(settings=dict(options), history=UserHistory(declared=declared))
+        record = attrs.evolve(record, users=UserHistory(declared=declared))
+        return StartUsers(
+            settings=dict(options), record=record.without_pending(without_facts(record.pending))
+        )
     if not options.keys() & USER_OPTIONS:
-        return StartUsers(settings=dict(options), history=history)
+        return StartUsers(settings=dict(options), record=record)
     remaining: list[str] = []
     if USERS in options:
         # An inferred list may include users that this host has inherited when it joined.
         if not (history.is_inferred and has_hosts):
-            declared = dict.fromkeys(_deletable_users(history), "") | declared
-        omitted = (name for name in _previously_defined_users(before) if name not in declared)
+            declared = dict.fromkeys(_deletable_users(record), "") | declared
+        omitted = (name for name in previously_defined_users(before) if name not in declared)
         remaining = [name for name in omitted if is_cluster_wide(before, name, has_hosts=has_hosts)]
-    history, skipped = _merge(before, history, declared, has_hosts=has_hosts)
+    record, skipped = _merge(before, record, declared, has_hosts=has_hosts)
     keeps_list = not (USERS in options or history.is_inferred)
     kept = {name: each for name, each in history.declared.items() if keeps_list or name == DEFAULT_USER}
     notes = [
         f"user {name} has changed since the previous start; applying that on all hosts"
-        for name in history.pending
+        for name in record.pending_users
         if is_cluster_wide(before, name, has_hosts=has_hosts)
     ]
     if remaining:
         note = "a start deletes only the users that this host's previous start defined"
         notes.append(f"{note}: {_describe_remaining_users(path, remaining)}")
+    history = attrs.evolve(record.users, declared=kept | declared, is_inferred=False)
     return StartUsers(
         settings=_with_stored_users(before, options, [*skipped, *remaining], has_hosts=has_hosts),
-        history=attrs.evolve(history, declared=kept | declared, is_inferred=False),
+        record=attrs.evolve(record, users=history),
         notes=notes,
     )
-
-
-def is_cluster_wide(config: ClusterConfig, name: str, *, has_hosts: bool) -> bool:
-    """Return whether a change of this user must be committed to the cluster map.
-
-    ACL files belong to one host, and individually started nodes each have their own users, as in Redis.
-    """
-    is_per_host = config.takes_guests or bool(config.settings.get("aclfile"))
-    return USER_SETTING_PREFIX + name in config.common or (has_hosts and not is_per_host)
-
-
-def user_version(config: ClusterConfig, name: str) -> int:
-    """Return the version of a user's entry in the cluster map, or 0 if there is none."""
-    entry = config.common.get(USER_SETTING_PREFIX + name)
-    return entry.version if entry else 0
 
 
 def join_user_notes(config: ClusterConfig, inherited: Mapping[str, str], history: UserHistory) -> list[str]:
@@ -94,50 +85,56 @@ def join_user_notes(config: ClusterConfig, inherited: Mapping[str, str], history
         f"warning: user {name} has another password or other rules on this host than on the other hosts; "
         "set it on all hosts with `acl set`"
         for name, declaration in history.declared.items()
-        if not (user_version(config, name) or is_satisfied(declaration, current.get(name, "")))
+        if not (
+            USER_SETTING_PREFIX + name in config.common or is_satisfied(declaration, current.get(name, ""))
+        )
     ]
 
 
 def config_file_user_notes(path: Path, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
     """Return a note if a config file defines no users although an earlier `up` defined users."""
-    names = [] if USERS in given else _previously_defined_users(config)
+    names = [] if USERS in given else previously_defined_users(config)
     note = "a config file without `user` lines does not delete users"
     return [f"{note}: {_describe_remaining_users(path, names)}"] if names else []
 
 
 def _merge(
-    before: ClusterConfig, history: UserHistory, declared: Mapping[str, str], *, has_hosts: bool
-) -> tuple[UserHistory, list[str]]:
-    """Return the history with a decision for each declaration, and the users that must remain unchanged."""
-    current, skipped = effective_users(before.settings), []
+    before: ClusterConfig, record: LastStart, declared: Mapping[str, str], *, has_hosts: bool
+) -> tuple[LastStart, list[str]]:
+    """Return the record with a decision for each declaration, and the users that must remain unchanged."""
+    current, history, skipped = effective_users(before.settings), record.users, []
     for name, declaration in declared.items():
-        rules, version = current.get(name, ""), user_version(before, name)
+        rules, entry = current.get(name, ""), USER_SETTING_PREFIX + name
         is_changed = declaration != history.declared.get(name)
         is_in_effect = resolve(declaration, rules) == rules
         adds_password = name == DEFAULT_USER and "nopass" in logins(rules) - logins(declaration)
-        if name in history.pending and (is_in_effect or not is_changed):
+        if entry in record.pending and (is_in_effect or not is_changed):
+            record = record.with_pending(
+                {entry: record.pending[entry]._replace(value=resolve(declaration, rules))}
+            )
             continue
+        # Even an outdated password is safer than none.
+        is_forced = adds_password and not is_cluster_wide(before, name, has_hosts=has_hosts)
+        has_unknown_past = history.is_inferred and entry in before.common
         if is_in_effect:
             history = history.with_applied([name])
-        elif adds_password and not is_cluster_wide(before, name, has_hosts=has_hosts):
-            # Even an outdated password is safer than none.
-            history = history.with_pending(name, version)
-        elif not is_changed:
+        elif not (is_forced or is_changed):
             skipped.append(name)
-        elif history.would_undo_change(name, declaration, rules) or (history.is_inferred and version):
+        elif not is_forced and (has_unknown_past or history.would_undo_change(name, declaration, rules)):
             skipped.append(name)
-            history = history.with_refused(name)
+            history, record = history.with_refused(name), record.without_pending([entry])
         else:
-            history = history.with_pending(name, version)
-    return history, skipped
+            history = history.without_refusals([name])
+            record = record.with_pending(swaps_for(before, {entry: resolve(declaration, rules)}))
+    return attrs.evolve(record, users=history), skipped
 
 
-def _deletable_users(history: UserHistory) -> list[str]:
+def _deletable_users(record: LastStart) -> list[str]:
     """Return the users that the previous start defined, or whose deletion has not taken effect."""
-    unsettled = {*history.pending, *history.refused}
+    unsettled = {*record.pending_users, *record.users.refused}
     return [
         name
-        for name, each in history.declared.items()
+        for name, each in record.users.declared.items()
         if name != DEFAULT_USER and (each or name in unsettled)
     ]
 
@@ -161,7 +158,7 @@ def _with_stored_users(
     return settings
 
 
-def _previously_defined_users(config: ClusterConfig) -> list[str]:
+def previously_defined_users(config: ClusterConfig) -> list[str]:
     """Return the users, other than the default user, that an earlier `up` defined and that still exist."""
     existing = lines_by_name(config.settings)
     return [name for name in lines_by_name(config.given) if name in existing and name != DEFAULT_USER]

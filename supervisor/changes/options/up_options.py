@@ -1,38 +1,34 @@
-"""The options of `up`, and how they create or change a cluster config."""
+"""The options of `up`, and how they create or change a cluster config. No I/O."""
 
 from collections.abc import Mapping
+from pathlib import Path
 from types import MappingProxyType
 
 import attrs
 
+from pycluster.cluster.map.placement import Placement
 from pycluster.cluster.plan import PlanError
 from pycluster.cluster.view import NODE_COUNT_MAX
-from pycluster.runtime import clock
 from pycluster.runtime.bind import main_host
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES, DATABASES_DEFAULT
-from pycluster.supervisor.changes.checks.machine import check_socket_group
-from pycluster.supervisor.changes.checks.ports import bind_errno, check_port_range, with_http_ports
+from pycluster.supervisor.changes.checks.ports import check_port_range, with_http_ports
 from pycluster.supervisor.changes.joining import JoiningHost
-from pycluster.supervisor.changes.options.auto_nodes import auto_node_count
+from pycluster.supervisor.changes.observation import Observation
+from pycluster.supervisor.changes.options.duty_options import BackupOptions, FollowerRequest
 from pycluster.supervisor.changes.options.host_options import HostOptions, check_bus_port_conflict
 from pycluster.supervisor.changes.options.placement_options import (
     PlacementOptions,
-    describe_missing_replicas,
     describe_replicas_mismatch,
 )
 from pycluster.supervisor.changes.options.port_requests import apply_ports
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.ports import Port, PortKind
-from pycluster.supervisor.configuration.settings import check_combination, check_settings
+from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.configuration.topology import settings_by_port
-from pycluster.supervisor.configuration.users import check_password, check_user_source
-from pycluster.supervisor.directory.bus_state import load_cluster_map, places_replicas, saved_placement
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import check_maxmemory_share
-from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT, format_command
 
 NODES_DEFAULT = 6
@@ -56,6 +52,8 @@ class UpOptions:
         has_slots: Whether a new cluster starts with all slots assigned.
         makes_certificates: Whether hosts generate their own TLS certificates.
         tls_names: Additional names for the generated certificates.
+        follow: The options of the follower.
+        is_detached: Whether the command has `--detach`.
     """
 
     nodes: int | None = None
@@ -76,6 +74,16 @@ class UpOptions:
     console: tuple[str, int] | None = None
     makes_certificates: bool = False
     tls_names: tuple[str, ...] | None = None
+    backups: BackupOptions | None = None
+    follow: FollowerRequest | None = None
+    is_detached: bool = attrs.field(default=False, eq=False)
+
+    @property
+    def has_only_duties(self) -> bool:
+        """True if the options concern the backups or the follower, and nothing else."""
+        return bool(self.backups or self.follow) and self == UpOptions(
+            backups=self.backups, follow=self.follow
+        )
 
     @property
     def opened_ports(self) -> tuple[int, ...]:
@@ -87,18 +95,15 @@ class UpOptions:
         """Return the ports of one kind to open or change."""
         return {each.number for each in self.ports if each.kind == kind and not each.is_closed}
 
-    def new_config(self) -> ClusterConfig:
+    def new_config(self, supplies: Supplies | None = None) -> ClusterConfig:
         """Build the config of a new cluster from these options and the defaults. Raises `InputError` if they
         are invalid.
         """
         nodes = NODES_DEFAULT if self.nodes is None else self.nodes
         replicas = REPLICAS_DEFAULT if self.replicas is None else self.replicas
-        if self.has_auto_nodes:
-            one_shard = self._with_nodes(1 + replicas).new_config()
-            nodes = auto_node_count(one_shard).count
+        supplies = supplies or Supplies()
         port = PORT_DEFAULT if self.port is None else self.port
         check_port_range(port, nodes)
-        self._check_settings()
         _check_consistency(self.settings, None if self.hosts.bus_port else replicas, up_options=self.settings)
         # Automatic placement adds the missing replicas on the hosts that join.
         awaits_hosts = self.placement.is_auto and bool(self.hosts.bus_port)
@@ -113,6 +118,7 @@ class UpOptions:
                 replicas=local_replicas,
                 settings=self.settings,
                 log_format=self.log_format or LOG_FORMAT_DEFAULT,
+                supplies=supplies,
             )
         except PlanError as exc:
             hint = ", or pass --bus-port and join more hosts" if self.placement.is_auto else ""
@@ -121,25 +127,11 @@ class UpOptions:
             raise InputError(f"invalid cluster layout: {exc.args[0]}") from exc
         config = self.with_certificate(attrs.evolve(config, takes_guests=self.hosts.takes_guests))
         config = self._with_default_databases(attrs.evolve(config, replicas=replicas))
-        config = self.with_ports(self._with_memory_settings(config), is_placed=awaits_hosts)
-        config = self.hosts.applied_to(config)
-        check_maxmemory_share(config)
+        config = self.with_ports(self._with_memory_settings(config), supplies, is_placed=awaits_hosts)
+        config = self.hosts.applied_to(config, supplies)
         return with_http_ports(config, self.metrics_port, self.console)
 
-    def _with_nodes(self, count: int) -> "UpOptions":
-        return attrs.evolve(self, nodes=count, has_auto_nodes=False)
-
-    def contact_cluster(self) -> JoiningHost | None:
-        """Contact the cluster given by `--join`, if any. Raises `InputError`."""
-        port = PORT_DEFAULT if self.port is None else self.port
-        return self.hosts.contact_cluster(
-            main_host(self.bind or BIND_DEFAULT),
-            port,
-            self.settings,
-            makes_certificate=self.makes_certificates,
-        )
-
-    def config_for_join(self, joiner: JoiningHost) -> ClusterConfig:
+    def config_for_join(self, joiner: JoiningHost, supplies: Supplies) -> ClusterConfig:
         """Build the config of a host that is joining a cluster. Raises `InputError`."""
         opens_shared_port = any(not (each.is_proxied or each.is_closed) for each in self.ports)
         if opens_shared_port or (self.replicas is not None and not self.placement.is_auto):
@@ -149,16 +141,15 @@ class UpOptions:
                 f"--redis-port {unknown[0]}: the cluster has no such port. A joining host inherits the "
                 "cluster's ports; add a new port after joining"
             )
-        if self.has_auto_nodes and (cluster_map := joiner.cluster.cluster_map).placement.is_auto:
-            smallest = self._with_nodes(max(self.hosts.primaries, 1)).config_for_join(joiner)
-            chosen = auto_node_count(smallest.with_cluster_wide_settings(cluster_map.settings), cluster_map)
-            return self._with_nodes(chosen.count).config_for_join(joiner)
         if self.nodes is not None and self.nodes < self.hosts.primaries:
             raise InputError(f"--primaries {self.hosts.primaries} cannot exceed --nodes {self.nodes}")
-        self._check_settings()
         port = PORT_DEFAULT if self.port is None else self.port
         nodes = joiner.plan_nodes(
-            port=port, nodes=self.nodes, primaries=self.hosts.primaries, zone=zone_of(self.settings)
+            port=port,
+            nodes=self.nodes,
+            primaries=self.hosts.primaries,
+            zone=zone_of(self.settings),
+            new_id=supplies.id_source("host"),
         )
         if not nodes:
             raise InputError("--join needs at least one node")
@@ -173,14 +164,10 @@ class UpOptions:
             ports=joiner.ports,
             proxy_workers=joiner.cluster.proxy_workers,
         )
-        entries = [each.name for each in joiner.cluster.cluster_map.settings.entries if each.value]
-        check_user_source(joiner.cluster.settings, config.settings, self.settings, entries)
         self.placement.check(config, joiner.cluster.cluster_map.placement)
         opened = tuple(each for each in self.ports if not each.is_closed)
-        config = attrs.evolve(self, ports=opened).with_ports(config)
+        config = attrs.evolve(self, ports=opened).with_ports(config, supplies)
         config = self.with_certificate(joiner.with_certificate(self._with_memory_settings(config)))
-        check_maxmemory_share(config)
-        check_socket_group(config.settings)
         for plan in nodes:
             if plan.port in config.ports:
                 raise InputError(
@@ -190,27 +177,36 @@ class UpOptions:
         check_bus_port_conflict(config)
         return with_http_ports(config, self.metrics_port, self.console)
 
-    def applied_to(
-        self,
-        directory: ClusterDirectory,
-        config: ClusterConfig,
-        remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES,
-    ) -> ClusterConfig:
-        """Return the directory's config with these options applied. For `remote_primaries`, see `with_ports`.
+    def applied_to(self, config: ClusterConfig, seen: Observation) -> ClusterConfig:
+        """Return an existing host's config with these options applied. Raises `InputError`."""
+        placement = seen.placement
+        self._check_fixed_values(seen.path, config, placement)
+        changed = self.with_settings(config)
+        self.placement.check(changed, placement)
+        can_grow = self.hosts.bus_port or config.bus_port or self.placement.is_auto
+        _check_consistency(changed.settings, None if can_grow else config.replicas, up_options=self.settings)
+        changed = attrs.evolve(changed, log_format=self.log_format or config.log_format)
+        if self.bind is not None:
+            changed = attrs.evolve(changed, bind=self.bind, host=main_host(self.bind))
+        primaries = {port: each.node_id for port, each in seen.remote_primaries.items()}
+        is_placed = seen.has_other_hosts and placement is not None and placement.is_auto
+        changed = self.with_ports(changed, seen.supplies, primaries, is_placed=is_placed)
+        changed = with_http_ports(
+            self.hosts.applied_to(changed, seen.supplies), self.metrics_port, self.console
+        )
+        return changed.with_tls_directory(seen.path)
 
-        Raises:
-            InputError: a setting is invalid, or an option differs from a value that was fixed at creation.
-        """
+    def _check_fixed_values(self, path: Path, config: ClusterConfig, placement: Placement | None) -> None:
+        """Raise `InputError` if an option differs from a value that was fixed at creation."""
         count = len(config.sharded_nodes)
         # Accept the original node count too, so that the original command line still works after a resize.
         if self.nodes not in (None, count, config.nodes_first):
             command = "add-node" if (self.nodes or 0) > count else "remove-node"
             raise InputError(
-                f"the cluster in {directory.path} has {count} nodes, not {self.nodes}; to resize "
-                f"it, run `{format_command(command, directory.path)}` while it is running"
+                f"the cluster in {path} has {count} nodes, not {self.nodes}; to resize "
+                f"it, run `{format_command(command, path)}` while it is running"
             )
         fixed_values = {"replicas": config.replicas, "port": config.port}
-        placement = saved_placement(directory) if self.placement.mode or self.replicas is not None else None
         if self.placement.is_auto or (
             placement and placement.is_auto and self.replicas == placement.replicas
         ):
@@ -219,69 +215,22 @@ class UpOptions:
             requested = getattr(self, name)
             if requested not in (None, actual):
                 if name == "replicas" and (
-                    mismatch := describe_replicas_mismatch(requested, placement, directory.path)
+                    mismatch := describe_replicas_mismatch(requested, placement, path)
                 ):
                     raise InputError(mismatch)
                 hint = " without --placement auto" if name == "replicas" else ""
                 if name == "replicas" and requested > actual:
-                    add = format_command("add-node --replica-of PORT", directory.path)
+                    add = format_command("add-node --replica-of PORT", path)
                     hint += f"; omit --replicas, and add each replica with `{add}`"
                 raise InputError(
-                    f"the cluster in {directory.path} was created with --{name} {actual}, which "
+                    f"the cluster in {path} was created with --{name} {actual}, which "
                     f"cannot be changed to {requested}{hint}"
                 )
-        self._check_settings()
-        changed = self.with_settings(config)
-        if self.settings:
-            check_password(changed.settings, self.settings)
-            check_combination(changed.settings)
-            entries = [name for name, each in config.common.items() if each.value]
-            check_user_source(config.settings, changed.settings, self.settings, entries)
-        self.placement.check(changed, placement)
-        replicas = (
-            None if self.hosts.bus_port or config.bus_port or self.placement.is_auto else config.replicas
-        )
-        _check_consistency(changed.settings, replicas, up_options=self.settings)
-        changed = attrs.evolve(changed, log_format=self.log_format or config.log_format)
-        if self.bind is not None:
-            changed = attrs.evolve(changed, bind=self.bind, host=main_host(self.bind))
-        changed = self.hosts.applied_to(
-            self.with_ports(changed, remote_primaries, is_placed=places_replicas(directory))
-        )
-        if self.cache or self.port_settings or self.opened_shard_ports:
-            check_maxmemory_share(changed)
-        return with_http_ports(changed, self.metrics_port, self.console)
-
-    def replicas_warnings(self, directory: ClusterDirectory) -> list[str]:
-        """Warn if the cluster does not have the number of `--replicas`.
-
-        This is no error, because the original command line must still start the host.
-        """
-        if self.replicas is None:
-            return []
-        try:
-            cluster_map = load_cluster_map(directory)
-        except SupervisorError:
-            # The start of the bus reports an unreadable state file.
-            return []
-        if self.placement.is_auto:
-            shortage = describe_missing_replicas(self.replicas, cluster_map)
-            is_first_host = len(cluster_map.hosts) == 1 and cluster_map.placement.replicas == self.replicas
-            return (
-                [f"--replicas {self.replicas} is not met yet: {shortage}"]
-                if shortage and is_first_host
-                else []
-            )
-        if cluster_map.placement.is_auto and self.placement.mode is None:
-            mismatch = describe_replicas_mismatch(self.replicas, cluster_map.placement, directory.path)
-        elif mismatch := describe_missing_replicas(self.replicas, cluster_map):
-            change = format_command(f"up --placement auto --replicas {self.replicas}", directory.path)
-            mismatch += f"; to change the number, run `{change}`"
-        return [f"--replicas {self.replicas} has no effect: {mismatch}"] if mismatch else []
 
     def with_ports(
         self,
         config: ClusterConfig,
+        supplies: Supplies,
         remote_primaries: Mapping[int, str] = NO_REMOTE_PRIMARIES,
         *,
         is_placed: bool = False,
@@ -294,8 +243,8 @@ class UpOptions:
         return apply_ports(
             config,
             self.ports,
-            is_free=lambda port: bind_errno(config.bind, port) is None,
-            new_id=clock.new_node_id,
+            is_free=lambda port: port in supplies.free_ports,
+            new_id=supplies.id_source("ports"),
             replicas=0 if is_placed else config.replicas,
             remote_primaries=remote_primaries,
         )
@@ -361,20 +310,6 @@ class UpOptions:
         """Return the settings in these options that apply to one node."""
         shared = {} if self.cache is None else {"maxmemory": self.cache}
         return {**shared, **self.settings, **self.port_settings.get(plan.plain_port, {})}
-
-    def _check_settings(self) -> None:
-        """Raise `InputError` for a setting that is invalid or cannot be shared by several nodes."""
-        if self.cache is not None and "maxmemory" in self.settings:
-            raise InputError(
-                "--cache (shared by all nodes) and --maxmemory (per node) cannot be combined; pass only one"
-            )
-        check_settings(self.settings)
-        check_combination(self.settings)
-        check_socket_group(self.settings)
-        if self.settings.get("unixsocket"):
-            raise InputError(
-                "--unixsocket is not supported for a cluster, because all nodes would listen on the same path"
-            )
 
 
 def _suggest_layouts(nodes: int, replicas: int) -> str:

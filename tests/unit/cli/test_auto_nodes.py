@@ -3,12 +3,14 @@
 from pathlib import Path
 
 import pytest
+from unit.supervisor.planning import planned_config
 
 from pycluster.cli.commands.up import up
 from pycluster.cli.options.up_records import to_up_options
 from pycluster.supervisor.changes.options import auto_nodes
 from pycluster.supervisor.changes.options.auto_nodes import auto_nodes_notes, unused_cores_notes
 from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.procedure import plan_options
 from pycluster.supervisor.configuration import memory
 from pycluster.supervisor.configuration.node_count import HostResources, NodeCount, choose_node_count
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -55,7 +57,9 @@ def _options(line: str) -> UpOptions:
 )
 def test_new_cluster_fits_the_machine(machine, tmp_path: Path, cores, gib, line, count, reason) -> None:
     machine(cores, gib)
-    config = _options(f"--nodes auto {line}").new_config()
+    config = plan_options(
+        ClusterDirectory(tmp_path), _options(f"--nodes auto {line}"), is_running=False
+    ).config
     assert len(config.sharded_nodes) == count
     [note] = auto_nodes_notes(ClusterDirectory(tmp_path), config, is_new=True)
     assert note.startswith(f"--nodes auto chose {count} nodes: ")
@@ -73,10 +77,10 @@ def test_existing_host_keeps_its_nodes_with_other_cores(machine, tmp_path: Path,
     (tmp_path / "up.conf").write_text("nodes auto\n")
     options, directory = _options(f"--config {tmp_path}/up.conf"), ClusterDirectory(tmp_path)
     machine(8)
-    config = options.new_config()
+    config = plan_options(directory, options, is_running=False).config
     assert auto_nodes_notes(directory, config, is_new=False) == []
     machine(cores)
-    assert options.applied_to(directory, config) == config
+    assert planned_config(options, config) == config
     choice, advice = auto_nodes_notes(directory, config, is_new=False)
     assert f"would now choose {cores} nodes" in choice
     assert "keeps its 8 nodes" in advice

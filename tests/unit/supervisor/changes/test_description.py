@@ -1,7 +1,6 @@
 """The facts of the cluster's description: their round trip, the migration, outdated starts and duties."""
 
 import itertools
-from pathlib import Path
 
 import attrs
 import pytest
@@ -16,17 +15,16 @@ from pycluster.supervisor.changes.description.duties import (
     describe_duties,
     describe_scope,
 )
-from pycluster.supervisor.changes.description.last_start import LastStart, StartFacts
 from pycluster.supervisor.changes.description.migration import resolve_disagreements
 from pycluster.supervisor.changes.description.reconciliation import facts_to_commit
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import CACHE_POLICY, Facts, as_entries, differences
+from pycluster.supervisor.configuration.last_start import LastStart
 from pycluster.supervisor.configuration.port_entries import port_entries
 from pycluster.supervisor.configuration.port_facts import conflicting_ports, describe_ports, with_port_facts
 from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory.duties import check_duties_continue, ended_duties
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
@@ -113,21 +111,12 @@ def test_hosts_that_disagree_keep_the_safer_value_in_either_order() -> None:
         assert cluster | resolve_disagreements(own, cluster) == expected
 
 
-def test_start_changes_only_what_its_command_has_changed(tmp_path: Path) -> None:
-    directory = ClusterDirectory(tmp_path)
+def test_start_changes_only_what_its_command_has_changed() -> None:
     old = {"a": "1", "b": "1", "c": "1"}
-    record = (
-        StartFacts(last=LastStart(stated={}), stated=old).completed(old, old).with_changes({"d": "1"}, old)
-    )
-    record.store(directory)
-    assert LastStart.load(directory) == record
+    record = LastStart(stated={}).completed(old, old, old)
     # The cluster has changed `a`, the command has changed `b`, and both have changed `c`.
     current = {"a": "2", "b": "1", "c": "2"}
-    start, outdated = StartFacts(last=record).review({"a": "1", "b": "3", "c": "3"}, current, current)
-    assert (outdated, start.changed) == (["a", "c"], {"b": "3"})
-    directory.last_start_file.write_text("[]")
-    with pytest.raises(InputError, match="is corrupt"):
-        LastStart.load(directory)
+    assert record.new_facts({"a": "1", "b": "3", "c": "3"}, current, current) == {"b": "3"}
 
 
 def test_host_with_the_only_backup_folder_or_follower_is_not_removed() -> None:

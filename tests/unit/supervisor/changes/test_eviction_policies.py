@@ -4,6 +4,7 @@ from pathlib import Path
 
 import attrs
 import pytest
+from unit.supervisor.planning import planned_config
 
 from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.map.cluster_map import ClusterMap
@@ -11,9 +12,8 @@ from pycluster.cluster.messages.join import ClusterInfoReply
 from pycluster.runtime import clock
 from pycluster.supervisor.changes.checks import eviction_policies
 from pycluster.supervisor.changes.checks.settings_validation import check_change
-from pycluster.supervisor.changes.checks.up_checks import plan_change
-from pycluster.supervisor.changes.description.start import adopt_description
 from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.planner import adopt_description
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.memory import POLICY_SETTING
 from pycluster.supervisor.configuration.ports import Port
@@ -34,8 +34,8 @@ def make_config(cache: str | None, settings: dict[str, str]) -> ClusterConfig:
     ).new_config()
 
 
-def up(folder: Path, before: ClusterConfig, options: UpOptions) -> ClusterConfig:
-    return plan_change(ClusterDirectory(folder), before, options)[0]
+def up(before: ClusterConfig, options: UpOptions) -> ClusterConfig:
+    return planned_config(options, before)
 
 
 def cluster_map_of(config: ClusterConfig) -> ClusterMap:
@@ -52,25 +52,22 @@ def cluster_map_of(config: ClusterConfig) -> ClusterMap:
         UpOptions(settings={"maxmemory": "40mb", **LRU}),
     ],
 )
-def test_plain_port_keeps_noeviction_when_cache_is_removed(options: UpOptions, tmp_path: Path) -> None:
-    after = up(tmp_path, make_config("120mb", LRU), options)
+def test_plain_port_keeps_noeviction_when_cache_is_removed(options: UpOptions) -> None:
+    after = up(make_config("120mb", LRU), options)
     assert (eviction_policy(after, 0), eviction_policy(after, QUEUE_PORT)) == ("allkeys-lru", "noeviction")
-    assert up(tmp_path, after, options) == after
+    assert up(after, options) == after
 
 
-def test_explicit_port_policy_applies(tmp_path: Path) -> None:
-    assert (
-        eviction_policy(up(tmp_path, make_config(None, {}), UpOptions(settings=LRU)), QUEUE_PORT)
-        == "allkeys-lru"
-    )
+def test_explicit_port_policy_applies() -> None:
+    assert eviction_policy(up(make_config(None, {}), UpOptions(settings=LRU)), QUEUE_PORT) == "allkeys-lru"
     for own, policy in (("allkeys-lfu", "allkeys-lfu"), ("", "allkeys-lru")):
         options = UpOptions(cache="0", port_settings={QUEUE_PORT: {POLICY_SETTING: own}})
-        assert eviction_policy(up(tmp_path, make_config("120mb", LRU), options), QUEUE_PORT) == policy
+        assert eviction_policy(up(make_config("120mb", LRU), options), QUEUE_PORT) == policy
 
 
-def test_eviction_policy_change_caused_by_the_cache_option_is_reported(tmp_path: Path) -> None:
+def test_eviction_policy_change_caused_by_the_cache_option_is_reported() -> None:
     before = make_config("120mb", {})
-    after = up(tmp_path, before, UpOptions(cache="0"))
+    after = up(before, UpOptions(cache="0"))
     assert not after.port_settings
     assert eviction_policies.describe_policies(before, after) == [
         "sharded nodes: maxmemory-policy is now noeviction (was allkeys-s3fifo)"
@@ -106,7 +103,7 @@ def test_new_replica_inherits_noeviction_from_its_primary(
     monkeypatch.setattr(eviction_policies, "execute", lambda _target, _commands: [[POLICY_SETTING, policy]])
     assert (
         eviction_policies.replica_ports_needing_noeviction(
-            config, {QUEUE_PORT: cluster_map_of(config).members[0]}
+            config, eviction_policies.query_policies(config, {QUEUE_PORT: cluster_map_of(config).members[0]})
         )
         == kept
     )

@@ -22,6 +22,7 @@ from pycluster.supervisor.changes.joining import (
 from pycluster.supervisor.changes.options import auto_nodes, host_options
 from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret
 from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.diagnostics.hosts import format_host_lines, is_needed_for_quorum
 from pycluster.supervisor.errors import InputError
 
@@ -82,7 +83,9 @@ def test_auto_nodes_follow_the_placement_and_ports_of_the_cluster(
         placement=Placement(is_auto=is_auto, replicas=2),
     )
     joiner.cluster = attrs.evolve(joiner.cluster, cluster_map=cluster_map)
-    config = UpOptions(bind="10.0.0.2", has_auto_nodes=True).config_for_join(joiner)
+    config = auto_nodes.with_auto_nodes(
+        UpOptions(bind="10.0.0.2", has_auto_nodes=True), joiner
+    ).config_for_join(joiner, Supplies())
     reported = auto_nodes.auto_node_count(config, cluster_map)
     assert len(config.sharded_nodes) == reported.count == count
     assert reason in reported.reason
@@ -95,14 +98,14 @@ def test_joining_host_replicates_and_serves_plain_port() -> None:
     joiner.cluster = attrs.evolve(
         joiner.cluster, cluster_map=attrs.evolve(joiner.cluster.cluster_map, shards=shards)
     )
-    config = UpOptions(bind="10.0.0.2").config_for_join(joiner)
+    config = UpOptions(bind="10.0.0.2").config_for_join(joiner, Supplies())
     assert [(plan.replica_of, plan.plain_port) for plan in config.nodes if plan.plain_port] == [
         (last.primary_id, 6379)
     ]
     assert (config.plain_ports, config.relayed_ports) == ((6379,), ())
-    assert UpOptions(bind="10.0.0.2", nodes=1).config_for_join(joiner).plain_ports == (6379,)
+    assert UpOptions(bind="10.0.0.2", nodes=1).config_for_join(joiner, Supplies()).plain_ports == (6379,)
     with pytest.raises(InputError, match="port 6379 is a plain port of the cluster"):
-        UpOptions(bind="10.0.0.2", port=6378).config_for_join(joiner)
+        UpOptions(bind="10.0.0.2", port=6378).config_for_join(joiner, Supplies())
 
 
 def test_joining_host_replicates_every_shard_by_default() -> None:
@@ -127,13 +130,13 @@ def test_joining_host_config_is_derived_from_cluster() -> None:
     up_options = UpOptions(
         bind="10.0.0.2", port=7100, hosts=HostOptions(join="10.0.0.1:17000", secret=SECRET)
     )
-    config = up_options.config_for_join(joining_host())
+    config = up_options.config_for_join(joining_host(), Supplies())
     assert (config.secret, config.bus_secret) == ("of nodes", SECRET)
     assert (config.public_host, config.bus_port, len(config.nodes)) == ("10.0.0.2", 17000, 3)
     with pytest.raises(InputError, match="is already assigned to a node"):
-        attrs.evolve(up_options, port=17000).config_for_join(joining_host())
+        attrs.evolve(up_options, port=17000).config_for_join(joining_host(), Supplies())
     for announced, host in (("cache-2", "cache-2"), (None, "cache-2"), ("", "10.0.0.2")):
-        config = HostOptions(announce_host=announced).applied_to(config)
+        config = HostOptions(announce_host=announced).applied_to(config, Supplies())
         assert config.public_host == host
 
 
@@ -153,20 +156,27 @@ def test_only_a_detected_address_follows_the_machine(
     monkeypatch.setattr(host_options, "is_foreign_ip", lambda _host: has_moved)
     monkeypatch.setattr(JoinTarget, "local_address", lambda _target: "10.0.1.2")
     joined = attrs.evolve(joining_host(), is_address_detected=True).host_config("0.0.0.0", {})
-    config = options.applied_to(attrs.evolve(joined, host=bind, bind=bind))
+    config = options.applied_to(
+        attrs.evolve(joined, host=bind, bind=bind), Supplies(address=options.detect_address(joined, bind))
+    )
     assert config.announce_host == announced
-    assert HostOptions(join=options.join).applied_to(config).announce_host == announced
+    assert (
+        HostOptions(join=options.join)
+        .applied_to(config, Supplies(address=options.detect_address(config, bind)))
+        .announce_host
+        == announced
+    )
 
 
 def test_joining_host_inherits_memory_limits_by_default() -> None:
     joiner = joining_host()
     ports = {"6379": {"maxmemory": "100mb"}}
     joiner.cluster = attrs.evolve(joiner.cluster, settings={}, cache="60%", port_settings=ports)
-    config = UpOptions(bind="10.0.0.2").config_for_join(joiner)
+    config = UpOptions(bind="10.0.0.2").config_for_join(joiner, Supplies())
     assert (config.cache, config.port_settings) == ("60%", {6379: {"maxmemory": "100mb"}})
-    config = UpOptions(bind="10.0.0.2", settings={"maxmemory": "50mb"}).config_for_join(joiner)
+    config = UpOptions(bind="10.0.0.2", settings={"maxmemory": "50mb"}).config_for_join(joiner, Supplies())
     assert (config.cache, config.settings["maxmemory"]) == ("", "50mb")
-    config = UpOptions(bind="10.0.0.2", cache="1gb").config_for_join(joining_host())
+    config = UpOptions(bind="10.0.0.2", cache="1gb").config_for_join(joining_host(), Supplies())
     assert (config.cache, config.settings) == ("1gb", {"consistency": "acknowledged"})
 
 
@@ -238,7 +248,7 @@ def test_join_retries_at_new_coordinator_if_old_one_is_unreachable(
         return attrs.evolve(joiner.cluster, coordinator=other), None, ""
 
     monkeypatch.setattr("pycluster.supervisor.changes.joining.query_remote_bus", fake_query_bus)
-    joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
+    joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner, Supplies()))
     assert requests == [
         ("10.0.0.9", "JoinRequest"),
         ("10.0.0.1", "ClusterInfoRequest"),
@@ -276,7 +286,7 @@ def test_join_retries_at_new_coordinator_after_no_quorum(
         return JoinReply(problem=NO_QUORUM_ERROR), None, ""
 
     monkeypatch.setattr("pycluster.supervisor.changes.joining.query_remote_bus", fake_query_bus)
-    joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
+    joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner, Supplies()))
     assert requests == ["10.0.0.1", "10.0.0.3"]
 
 
@@ -309,7 +319,7 @@ def test_join_repeats_the_same_request_while_the_cluster_is_busy(monkeypatch: py
         UnreachableError("timed out"),
         JoinReply(cluster_map=joiner.cluster.cluster_map),
     )
-    cluster_map, _ = joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner))
+    cluster_map, _ = joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner, Supplies()))
     assert cluster_map == joiner.cluster.cluster_map
     assert requests == [requests[0]] * 5
 
@@ -327,5 +337,5 @@ def test_join_ends_at_its_timeout_or_at_a_rejection(
     joiner = joining_host()
     requests = script_join_replies(monkeypatch, joiner, JoinReply(problem=problem))
     with pytest.raises(InputError, match=message):
-        joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner), timeout_ms=timeout_ms)
+        joiner.join(UpOptions(bind="10.0.0.2").config_for_join(joiner, Supplies()), timeout_ms=timeout_ms)
     assert len(requests) == 1

@@ -4,6 +4,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from unit.supervisor.planning import planned_config
 
 from pycluster.cli.options.parser import parse_options
 from pycluster.runtime import redis_conf
@@ -28,14 +29,15 @@ from pycluster.supervisor.errors import InputError
 def make_config(*, cache: str | None = None, ports: str = "", **settings: str) -> ClusterConfig:
     """Return a cluster with four sharded nodes, plus two for each plain port."""
     requests, port_settings = parse_ports({"plain": ports.split()})
-    return UpOptions(
+    options = UpOptions(
         nodes=4,
         replicas=1,
         ports=requests,
         port_settings=port_settings,
         cache=cache,
         settings={name.replace("_", "-"): value for name, value in settings.items()},
-    ).new_config()
+    )
+    return planned_config(options)
 
 
 def limits(config: ClusterConfig) -> dict[int, tuple[str | None, str | None]]:

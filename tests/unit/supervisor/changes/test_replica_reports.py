@@ -7,6 +7,7 @@ from support.layouts import even_cluster
 from unit.cluster.plans import planned_cluster_map
 from unit.cluster.test_recovery import LOST, two_host_cluster_map
 
+from pycluster.cli.commands.up_output import replicas_warnings
 from pycluster.cli.slots.replica_rebuild import describe_rebuild
 from pycluster.cluster.map.changes import SetHostFenced, apply_changes
 from pycluster.cluster.messages.requests import RequestDone
@@ -62,7 +63,7 @@ def test_up_reports_fewer_replicas_than_requested(tmp_path: Path) -> None:
     for directory in (first, manual):
         directory.path.mkdir()
         write_initial_state(directory, auto.new_config(), is_auto=directory is first)
-    assert auto.replicas_warnings(first) == ["--replicas 2 is not met yet: a shard has 1 replica"]
-    [warning] = UpOptions(replicas=2).replicas_warnings(manual)
+    assert replicas_warnings(auto, first) == ["--replicas 2 is not met yet: a shard has 1 replica"]
+    [warning] = replicas_warnings(UpOptions(replicas=2), manual)
     assert warning.startswith("--replicas 2 has no effect: a shard has 1 replica; to change the number")
-    assert UpOptions(replicas=1).replicas_warnings(manual) == []
+    assert replicas_warnings(UpOptions(replicas=1), manual) == []

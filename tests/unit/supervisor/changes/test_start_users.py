@@ -4,23 +4,24 @@ from pathlib import Path
 
 import attrs
 import pytest
+from unit.supervisor.planning import TWO_HOSTS, observation
 
-from pycluster.supervisor.changes.options.start_users import join_user_notes, plan_start_users, user_version
+from pycluster.supervisor.changes.options.start_users import join_user_notes
 from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.plan import Plan
+from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.configuration.user_history import (
     SUPERSEDED_RULES_MAX,
     UserHistory,
-    declarations,
     effective_users,
-    resolve,
 )
 from pycluster.supervisor.configuration.user_rules import apply_user_rules
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.user_history_file import load_user_history, store_user_history
+from pycluster.supervisor.directory.start_file import load_last_start, store_last_start
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.runner import declared_users
-from pycluster.supervisor.runner.declared_users import DeclaredUsers
+from pycluster.supervisor.runner import start_record
+from pycluster.supervisor.runner.start_record import StartRecord
 
 BOB, CY = "bob on >b ~* +@all", "cy on >c ~* +@all"
 
@@ -32,29 +33,37 @@ class Host:
         self.directory, self.has_hosts = ClusterDirectory(path), has_hosts
 
     def create(self, **options: str) -> None:
-        self.config = UpOptions(nodes=1, replicas=0, settings=options).new_config()
-        store_user_history(self.directory, UserHistory(declared=declarations(options, {})))
-        self.supervisor = DeclaredUsers(self.directory, lambda: self.config)
+        self._launch(make_plan(UpOptions(nodes=1, replicas=0, settings=options), observation(None)))
 
     @property
     def history(self) -> UserHistory:
-        return load_user_history(self.directory, self.config)
+        return load_last_start(self.directory, self.config).users
 
     def start(self, *, has_quorum: bool = True, **options: str) -> str:
-        plan = plan_start_users(Path("here"), self.config, self.history, options, has_hosts=self.has_hosts)
-        store_user_history(self.directory, plan.history)
-        self.config = self.config.with_settings(plan.settings)
-        self.supervisor = DeclaredUsers(self.directory, lambda: self.config)
-        for name in self.history.pending if has_quorum else ():
-            current = effective_users(self.config.settings).get(name, "")
-            self.commit(name, resolve(self.history.declared[name], current))
+        record, cluster_map = (
+            load_last_start(self.directory, self.config),
+            TWO_HOSTS if self.has_hosts else None,
+        )
+        plan = make_plan(
+            UpOptions(settings=options), observation(self.config, last_start=record, cluster_map=cluster_map)
+        )
+        self._launch(plan)
+        for name in plan.record.pending_users if has_quorum else ():
+            self.commit(name, plan.record.pending[f"user {name}"].value or "")
         return "\n".join(plan.notes)
+
+    def _launch(self, plan: Plan) -> None:
+        store_last_start(self.directory, plan.record)
+        self.config: ClusterConfig = plan.config
+        self.supervisor = StartRecord(self.directory, plan.record, plan.record)
 
     def acl_set(self, name: str, rules: str) -> None:
         self.commit(name, apply_user_rules(self.config.settings, name, rules.split()).partition(" ")[2])
 
     def commit(self, name: str, rules: str) -> None:
-        entry = ClusterWideValue(value=rules, version=user_version(self.config, name) + 1)
+        entry = ClusterWideValue(
+            value=rules, version=1 + max((each.version for each in self.config.common.values()), default=0)
+        )
         self.change(attrs.evolve(self.config, common={**self.config.common, f"user {name}": entry}))
 
     def change(self, after: ClusterConfig) -> None:
@@ -63,13 +72,13 @@ class Host:
 
     def assert_users(self, *, is_refused: bool = False, **settings: str) -> None:
         assert effective_users(self.config.settings) == effective_users(settings)
-        assert not self.supervisor.has_pending
-        assert bool(self.supervisor.problem) is is_refused
+        assert not self.supervisor.value.pending
+        assert bool(self.supervisor.users_problem("")) is is_refused
 
 
 @pytest.fixture(params=[False, True], ids=["one host", "several hosts"])
 def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
-    monkeypatch.setattr(declared_users, "has_other_hosts", lambda _directory: request.param)
+    monkeypatch.setattr(start_record, "has_other_hosts", lambda _directory: request.param)
     return Host(tmp_path, has_hosts=request.param)
 
 
@@ -141,7 +150,7 @@ def test_pending_change_yields_to_a_missed_change(host: Host, missed: str, is_re
     host.acl_set("default", ">a")
     for _ in range(2):
         host.start(requirepass="new", has_quorum=False)
-        assert "on all hosts yet" in host.supervisor.problem
+        assert "on all hosts yet" in host.supervisor.users_problem("")
     host.acl_set("default", f"resetpass >{missed}")
     host.assert_users(requirepass=missed, is_refused=is_refused)
 
@@ -157,14 +166,14 @@ def test_start_keeps_cluster_wide_users_that_no_start_has_defined(host: Host) ->
 def test_directory_of_an_earlier_release_changes_only_users_without_an_unknown_past(host: Host) -> None:
     host.create(requirepass="a", user=BOB)
     host.acl_set("default", "resetpass >c")
-    host.directory.user_history_file.unlink()
+    host.directory.start_file.unlink()
     host.start(requirepass="b", user="bob on >new")
     host.assert_users(requirepass="c", user="bob on >new", is_refused=True)
 
 
 def test_corrupt_history_is_an_error(host: Host) -> None:
     host.create()
-    host.directory.user_history_file.write_text("[]")
+    host.directory.start_file.write_text("[]")
     with pytest.raises(InputError, match="is corrupt"):
         host.start()
 

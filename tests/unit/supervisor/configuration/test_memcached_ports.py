@@ -10,6 +10,7 @@ from pycluster.supervisor.changes.live_settings import changed_settings
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.ports import Port
+from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.directory import node_settings
 from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.errors import InputError
@@ -129,26 +130,26 @@ def test_port_in_use_or_with_invalid_target_is_rejected(specs: str, problem: str
 
 def test_memcached_port_can_change_its_target_but_not_its_kind() -> None:
     config = make_config("11211", "11212=6379/1")
-    moved = options("11212=6379/2").with_ports(config)
+    moved = options("11212=6379/2").with_ports(config, Supplies())
     assert moved.ports == config.ports | {11212: attrs.evolve(MAPPED_PORT, database=2)}
-    assert options("11211").with_ports(config) == config
+    assert options("11211").with_ports(config, Supplies()) == config
     for specs, closes in (
         ("11211=6379/1", "11211=0`, "),
         ("11212", "11212=0`$"),
     ):
         with pytest.raises(InputError, match=f"`--memcached-port {closes}"):
-            options(specs).with_ports(config)
+            options(specs).with_ports(config, Supplies())
     with pytest.raises(
         InputError, match="port 11211 is already a memcached port; choose another --plain-port"
     ):
-        UpOptions(ports=(Port(11211, "plain"),)).with_ports(config)
+        UpOptions(ports=(Port(11211, "plain"),)).with_ports(config, Supplies())
     with pytest.raises(InputError, match="between 0 and 0"):
-        options().with_ports(config.with_settings({"databases": "1"}))
+        options().with_ports(config.with_settings({"databases": "1"}), Supplies())
 
 
 def test_dedicated_nodes_are_removed_with_their_port() -> None:
     config = make_config("11211,maxmemory=1gb", "11212=6379/1")
-    closing = options("0").with_ports(config)
+    closing = options("0").with_ports(config, Supplies())
     assert [plan.is_leaving for plan in closing.nodes] == [False] * 4 + [True] * 2
     assert closing.port_numbers("memcached") == (11211,)
     leaving = [plan.node_id for plan in closing.nodes if plan.is_leaving]
@@ -159,23 +160,23 @@ def test_dedicated_nodes_are_removed_with_their_port() -> None:
 
 def test_closing_one_port_keeps_the_others() -> None:
     config = make_config("11211,maxmemory=1gb", "11212=6379/1", "11213,maxmemory=2gb")
-    closing = options("11211=0").with_ports(config)
+    closing = options("11211=0").with_ports(config, Supplies())
     assert [plan.plain_port for plan in closing.nodes if plan.is_leaving] == [11211, 11211]
     assert [each.number for each in closing.open_ports] == [6379, 11212, 11213]
     assert closing.port_settings == {11213: {"maxmemory": "2gb"}}
-    closing = options("11212=0", "11214=0").with_ports(config)
+    closing = options("11212=0", "11214=0").with_ports(config, Supplies())
     assert [each.number for each in closing.open_ports] == [6379, 11211, 11213]
     assert closing.nodes == config.nodes
     with pytest.raises(InputError, match="6379=0: that is a plain port"):
-        options("6379=0").with_ports(config)
+        options("6379=0").with_ports(config, Supplies())
 
 
 def test_plain_port_closes_only_if_no_memcached_port_maps_to_it() -> None:
     config = make_config("11211", "11212=6379/1")
     closes = port_options("plain:6379=0 plain:6380=0")
     with pytest.raises(InputError, match="`--memcached-port 11212=0`"):
-        closes.with_ports(config)
-    closing = closes.with_ports(options("11212=0").with_ports(config))
+        closes.with_ports(config, Supplies())
+    closing = closes.with_ports(options("11212=0").with_ports(config, Supplies()), Supplies())
     assert [plan.plain_port for plan in closing.nodes if plan.is_leaving] == [6379, 6379]
     assert closing.open_ports == [DEDICATED_PORT]
 
@@ -190,5 +191,5 @@ def test_dedicated_cache_accepts_writes_after_failed_save() -> None:
 
 def test_adding_mapped_port_changes_no_node_settings() -> None:
     config = make_config()
-    after = options("11212=6379/1").with_ports(config)
+    after = options("11212=6379/1").with_ports(config, Supplies())
     assert all(changed_settings(config, after, plan) == {} for plan in config.nodes)

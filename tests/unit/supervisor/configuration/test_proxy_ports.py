@@ -13,6 +13,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_records import proxy_records
 from pycluster.supervisor.configuration.port_syntax import parse_ports
 from pycluster.supervisor.configuration.ports import Port
+from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.metrics.stats.proxy_rows import proxy_rows
@@ -80,7 +81,7 @@ def test_port_syntax() -> None:
 )
 def test_invalid_change_is_rejected(config: ClusterConfig, arguments: dict[str, Any], problem: str) -> None:
     with pytest.raises(InputError) as refused:
-        options(**arguments).with_ports(config)
+        options(**arguments).with_ports(config, Supplies())
     assert problem in str(refused.value)
 
 
@@ -105,7 +106,7 @@ def test_new_cluster_behind_the_proxy_has_sixteen_databases(given: UpOptions, co
 
 def test_adding_a_proxy_port_changes_no_node_setting() -> None:
     created = options().new_config()
-    assert options("6380").with_ports(created).settings == created.settings
+    assert options("6380").with_ports(created, Supplies()).settings == created.settings
 
 
 def test_new_nodes_skip_proxy_ports() -> None:
@@ -126,19 +127,20 @@ def test_each_option_closes_only_its_own_ports(
     config: ClusterConfig, proxy: str, memcached: str, remaining: tuple[int, ...]
 ) -> None:
     assert (
-        tuple(each.number for each in options(proxy, memcached).with_ports(config).proxy_ports) == remaining
+        tuple(each.number for each in options(proxy, memcached).with_ports(config, Supplies()).proxy_ports)
+        == remaining
     )
 
 
 def test_repeating_a_port_replaces_its_options(config: ClusterConfig) -> None:
-    assert options("6380,transactions=per-shard", "11211=cluster").with_ports(config) == config
-    changed = options("6380,timeout=1").with_ports(config)
+    assert options("6380,transactions=per-shard", "11211=cluster").with_ports(config, Supplies()) == config
+    changed = options("6380,timeout=1").with_ports(config, Supplies())
     assert changed.proxy_ports == [Port(6380, "proxy", timeout_ms=1_000), *config.proxy_ports[1:]]
 
 
 def test_config_file_names_the_proxy_only_while_it_is_used(config: ClusterConfig) -> None:
     assert from_plain(json.loads(json.dumps(to_plain(config)))) == config
-    assert "proxy" not in json.dumps(to_plain(options("0", "0").with_ports(config)))
+    assert "proxy" not in json.dumps(to_plain(options("0", "0").with_ports(config, Supplies())))
 
 
 def test_proxy_gets_the_settings_of_each_target_and_the_current_secret(config: ClusterConfig) -> None:

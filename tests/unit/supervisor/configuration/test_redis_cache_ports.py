@@ -7,18 +7,18 @@ from pathlib import Path
 import attrs
 import pytest
 from unit.cluster.plans import HOST_ID, planned_cluster_map
+from unit.supervisor.planning import planned_config
 from unit.supervisor.port_options import port_options
 
 from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.cluster.messages.join import ClusterInfoReply
 from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.changes.checks.databases import cache_database_warnings
-from pycluster.supervisor.changes.checks.up_checks import plan_change
 from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.ports import Port
+from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.directory.config_file import from_plain, to_plain
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.processes.proxy import proxy_config
@@ -37,9 +37,9 @@ def config() -> ClusterConfig:
 
 
 @pytest.fixture
-def change(config: ClusterConfig, tmp_path: Path) -> Change:
+def change(config: ClusterConfig) -> Change:
     """A function that plans a later `up` with these port options."""
-    return lambda text: plan_change(ClusterDirectory(tmp_path), config, port_options(text))[0]
+    return lambda text: planned_config(port_options(text), config)
 
 
 def test_only_the_proxy_listens_on_a_redis_port(config: ClusterConfig) -> None:
@@ -165,8 +165,8 @@ def test_joining_host_inherits_both_ports() -> None:
     identity = PeerIdentity(host_id="b" * 40, bus_host="127.0.0.1", bus_port=17001)
     joiner = JoiningHost(JoinTarget(host="127.0.0.1", port=17000, secret="secret"), identity, reply)
     for text in ("", "redis:6379 cache:6380"):
-        joined = port_options(text).config_for_join(joiner)
+        joined = port_options(text).config_for_join(joiner, Supplies())
         assert joined.proxy_ports == [Port(6379, "redis", timeout_ms=2_000), Port(6380, "cache")]
         assert joined.shared_ports == ()
     with pytest.raises(InputError, match="--redis-port 6390: the cluster has no such port"):
-        port_options("redis:6390").config_for_join(joiner)
+        port_options("redis:6390").config_for_join(joiner, Supplies())

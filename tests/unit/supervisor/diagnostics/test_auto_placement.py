@@ -7,6 +7,7 @@ import pytest
 from support.layouts import GIB, even_cluster, host_nodes, with_spares
 from unit.cluster.plans import planned_cluster_map
 
+from pycluster.cli.commands.up_output import replicas_warnings
 from pycluster.cli.slots.auto_placement import describe_effect, describe_steps
 from pycluster.cli.slots.host_drain import preview_drain
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
@@ -158,7 +159,7 @@ def test_repeated_placement_options_change_nothing(
 def test_original_replicas_option_is_accepted_with_a_warning_after_a_change(tmp_path: Path) -> None:
     directory, config = ClusterDirectory(tmp_path), UpOptions(nodes=6, replicas=1).new_config()
     write_initial_state(directory, attrs.evolve(config, replicas=2), is_auto=True)
-    [warning] = UpOptions(replicas=1).replicas_warnings(directory)
+    [warning] = replicas_warnings(UpOptions(replicas=1), directory)
     assert warning.startswith("--replicas 1 has no effect")
     assert "automatic placement with --replicas 2" in warning
     for options in (
@@ -166,4 +167,4 @@ def test_original_replicas_option_is_accepted_with_a_warning_after_a_change(tmp_
         UpOptions(replicas=2),
         UpOptions(replicas=1, placement=PlacementOptions("auto", 1)),
     ):
-        assert options.replicas_warnings(directory) == []
+        assert replicas_warnings(options, directory) == []

@@ -18,7 +18,7 @@ from pycluster.cli.commands.status import status_text
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.runtime import clock, polling
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
-from pycluster.supervisor.changes.checks.up_checks import check_membership
+from pycluster.supervisor.changes.check import check_membership
 from pycluster.supervisor.changes.options.host_options import HostOptions
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.diagnostics import hosts

@@ -15,9 +15,10 @@ from pycluster.cluster.view import Health, Role
 from pycluster.runtime import clock
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.last_start import LastStart
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring import convergence
-from pycluster.supervisor.runner import run
+from pycluster.supervisor.runner import announcement, run
 
 CONFIG = UpOptions(nodes=1, replicas=0, port=7000).new_config()
 
@@ -75,29 +76,29 @@ def test_view_wait_polls_a_lagging_node_until_it_catches_up_or_stops_responding(
 
 
 async def test_settings_are_applied_while_startup_waits_for_the_replicas(monkeypatch):
-    monkeypatch.setattr(run, "exposure_warnings", lambda *_args: [])
+    monkeypatch.setattr(announcement, "exposure_warnings", lambda *_args: [])
     is_waiting = trio.Event()
 
     async def wait_for_replicas(_stop_requested):
         is_waiting.set()
         await trio.sleep_forever()
 
-    supervisor = Mock(
-        _claimed=Mock(initial_files={}),
-        _commit_users=AsyncMock(),
-        _keep_on_failure=False,
-        _may_sync_settings=trio.Event(),
-        _settings_sync=AsyncMock(),
-        _startup=Mock(awaited_hosts="", wait_for_replicas=wait_for_replicas),
+    startup = Mock(awaited_hosts="", wait_for_replicas=wait_for_replicas)
+    host = Mock(
+        may_sync_settings=trio.Event(),
+        settings_sync=AsyncMock(),
+        startup=startup,
+        record=Mock(value=LastStart()),
     )
+    supervisor = Mock(_claimed=Mock(initial_files={}), _keep_on_failure=False, _host=host)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(run.SupervisorRun._sync_settings, supervisor)
         await trio.testing.wait_all_tasks_blocked()
-        supervisor._settings_sync.run.assert_not_awaited()
+        host.settings_sync.run.assert_not_awaited()
         tasks.start_soon(run.SupervisorRun._announce_startup, supervisor, "")
         await is_waiting.wait()
         await trio.testing.wait_all_tasks_blocked()
-        supervisor._settings_sync.run.assert_awaited_once()
+        host.settings_sync.run.assert_awaited_once()
         tasks.cancel_scope.cancel()
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import attrs
 import pytest
+from unit.supervisor.planning import planned_config
 
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets, socket_path
 from pycluster.supervisor.changes.options.up_options import UpOptions
@@ -46,6 +47,4 @@ def test_unusable_socket_group_is_input_error(
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1_000)
     with pytest.raises(InputError, match=problem):
-        UpOptions(settings={"unixsocketgroup": group}).applied_to(
-            ClusterDirectory(tmp_path), UpOptions().new_config()
-        )
+        planned_config(UpOptions(settings={"unixsocketgroup": group}), UpOptions().new_config())

@@ -1,0 +1,117 @@
+"""Has every reachable host check a plan, and predicts the data that the plan evicts or deletes."""
+
+import attrs
+
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.supervisor.changes.checks.data_loss import predict_impact, predict_new_replicas
+from pycluster.supervisor.changes.checks.settings_validation import check_nodes
+from pycluster.supervisor.changes.cluster_wide_change import validate_cluster_settings
+from pycluster.supervisor.changes.compression_migration import has_compression_marker
+from pycluster.supervisor.changes.plan import Plan
+from pycluster.supervisor.changes.planner import make_plan
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
+from pycluster.supervisor.configuration.eviction import EVICTION_SETTINGS
+from pycluster.supervisor.configuration.facts import facts_among
+from pycluster.supervisor.configuration.port_entries import port_entries
+from pycluster.supervisor.configuration.swaps import outstanding, without_facts
+from pycluster.supervisor.confirmation import Impact
+from pycluster.supervisor.diagnostics.decompression import (
+    nodes_switching_off,
+    predict_decompression,
+    starts_with_compression,
+)
+from pycluster.supervisor.diagnostics.versions import known_versions
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import InputError, InvalidChangeError, RefusedChangeError
+from pycluster.supervisor.monitoring.host import HostState
+from pycluster.supervisor.wording import join_with_and
+
+
+def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impact]:
+    """Return the plan that the hosts accept, and its impact. Blocks; raises `SupervisorError`."""
+    cluster_map = plan.seen.cluster_map
+    if plan.seen.joiner and cluster_map:
+        return plan, predict_new_replicas(directory, plan.config, plan.config.nodes, cluster_map)
+    losses, decompression = [], []
+    if plan.seen.is_running and cluster_map:
+        try:
+            decompression = _check_settings(directory, plan, cluster_map)
+        except RefusedChangeError as refusal:
+            plan = _with_local_settings(directory, plan, refusal)
+        losses = _check_facts(directory, plan, cluster_map)
+    all_hosts = cluster_map if "maxmemory" in plan.change.given else None
+    impact = predict_impact(directory, plan.before, plan.result, all_hosts=all_hosts, warns_of_oom=True)
+    impact = attrs.evolve(impact, losses=[*impact.losses, *losses])
+    return plan, impact.with_decompression(decompression or _predict_decompression(directory, plan))
+
+
+def _check_settings(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMap) -> list[str]:
+    """Validate the settings and users on all hosts. Return the harm of switching compression off."""
+    change = plan.settings_change
+    return (
+        validate_cluster_settings(directory, cluster_map, change) if change.given or change.taken_back else []
+    )
+
+
+def _with_local_settings(directory: ClusterDirectory, plan: Plan, refusal: RefusedChangeError) -> Plan:
+    """Plan again with the settings on this host only, or raise `refusal` if they must be cluster-wide."""
+    names = [*plan.settings_change.given]
+    seen = attrs.evolve(plan.seen, host_settings={*plan.seen.host_settings, *names})
+    local = make_plan(plan.options, seen)
+    if outstanding(local.config, without_facts(local.swaps)):
+        raise refusal
+    try:
+        check_nodes(directory, local.result, names)
+    except InputError:
+        raise refusal from None
+    note = f"applying {join_with_and(names)} to this host only, because the cluster-wide change failed"
+    return attrs.evolve(plan, swaps=local.swaps, notes=[*plan.notes, f"{note}: {refusal.reason}"])
+
+
+def _check_facts(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMap) -> list[str]:
+    """Validate the ports on the other hosts, and return their evictions. This needs no quorum."""
+    change = plan.change
+    if not (plan.seen.has_other_hosts and facts_among(change.given)) or plan.options.has_only_duties:
+        return []
+    if any(each.port and each.setting in EVICTION_SETTINGS for each in port_entries(change.taken_back)):
+        _check_same_release(directory, plan.before)
+    needs_room = any(name.endswith((" replica", " maxmemory")) for name in change.given)
+    if cluster_map.placement.is_auto:
+        given = {name: value for name, value in change.given.items() if not name.endswith(" replica")}
+        change = attrs.evolve(change, given=given)
+    try:
+        return validate_cluster_settings(directory, cluster_map, change, except_host=plan.seen.host_id)
+    except InvalidChangeError:
+        raise
+    except RefusedChangeError as exc:
+        unknown = f"cannot check whether the other hosts evict keys to make room for the port: {exc.reason}"
+        return [unknown] if needs_room else []
+
+
+def _check_same_release(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Release 0.6.0 would apply a port's previous limit between a discarded override and the new option."""
+    if len({*known_versions(HostState(directory, config)).values()}) > 1:
+        raise InvalidChangeError(
+            "a port's option cannot replace a limit from CONFIG SET while the hosts run different releases",
+            "finish the upgrade first",
+        )
+
+
+def _predict_decompression(directory: ClusterDirectory, plan: Plan) -> list[str]:
+    """Describe the harm of `--value-compression no` on this host."""
+    if COMPRESSION_SETTING not in plan.options.settings:
+        return []
+    before, after = plan.before, plan.result
+    is_changed = before.settings.get(COMPRESSION_SETTING) != after.settings.get(COMPRESSION_SETTING)
+    nodes = [
+        each
+        for each in nodes_switching_off(after, [COMPRESSION_SETTING])
+        if each in before.nodes
+        and (
+            is_changed
+            or starts_with_compression(directory, before, each)
+            or has_compression_marker(directory, each)
+        )
+    ]
+    return predict_decompression(directory, before, after, nodes)

@@ -1,0 +1,180 @@
+"""Step 4 of `up` on a host without a supervisor: locks the directory and stores the plan."""
+
+from collections.abc import Collection, Mapping
+from typing import TYPE_CHECKING, Literal
+
+import attrs
+
+from pycluster.supervisor.changes.change_messages import (
+    describe_dropped_overrides,
+    describe_placement_change,
+    describe_plan,
+    multi_host_advice,
+    print_notes,
+)
+from pycluster.supervisor.changes.compression_migration import migrate_compression
+from pycluster.supervisor.changes.joining import write_joined_state
+from pycluster.supervisor.changes.live_settings import (
+    ApplyResult,
+    ack_replicas_delta,
+    apply_to_running_nodes,
+    drop_node_overrides,
+)
+from pycluster.supervisor.changes.plan import Plan
+from pycluster.supervisor.changes.secrets import without_weak_secrets
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.topology import NodePlan
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import (
+    nodes_missing_from_config,
+    prepare_state,
+    write_initial_state,
+)
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.own_certificate import ensure_certificate
+from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.directory.start_file import store_last_start
+from pycluster.supervisor.duties.follower_settings import store_settings
+from pycluster.supervisor.errors import (
+    HOST_CONFIG_NAME,
+    STOPPED_DURING_REEXEC_ERROR,
+    ConflictError,
+    SupervisorError,
+)
+from pycluster.supervisor.hints import save_points_hint
+from pycluster.supervisor.processes.process import stop_all
+from pycluster.supervisor.wording import join_truncated
+
+if TYPE_CHECKING:
+    from pycluster.supervisor.changes.initial_persistence import InitialFile
+
+Origin = Literal["created", "joined", "loaded", "adopted"]
+
+
+@attrs.frozen(kw_only=True)
+class DirectoryClaim:
+    """A cluster that this process supervises for as long as it holds `lock`.
+
+    Attributes:
+        origin: How this process obtained the cluster.
+        applied: The result of applying changed settings to the nodes that were already running.
+        initial_files: The initial persistence files that running nodes are writing for the new settings.
+    """
+
+    directory: ClusterDirectory
+    config: ClusterConfig
+    lock: FileLock
+    plan: Plan
+    origin: Origin = "loaded"
+    applied: ApplyResult = attrs.field(factory=ApplyResult)
+    initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
+
+    def describe_origin(self) -> str:
+        """Return the line of `up`'s output that distinguishes a new cluster from an existing one."""
+        path = self.directory.path
+        empty = "" if self.config.has_persistence else " (persistence is off)"
+        return {
+            "created": f"created in {path}",
+            "joined": f"joined; this host's files are in {path}",
+            "loaded": f"loaded from {path}{empty}",
+            "adopted": f"loaded from {path}; running nodes were adopted",
+        }[self.origin]
+
+
+def launch(
+    directory: ClusterDirectory, plan: Plan, *, rebuild_state: bool, is_replacement: bool
+) -> DirectoryClaim:
+    """Claim the directory for a supervisor that runs `plan`. Raises `SupervisorError`."""
+    directory.make_directory()
+    lock = FileLock(directory.supervisor_lock_path)
+    if not lock.acquire():
+        if is_replacement:
+            raise SupervisorError(
+                "another `up` or `down` started in this directory while the supervisor was being replaced"
+            )
+        raise ConflictError(HOST_CONFIG_NAME)
+    claim = DirectoryClaim(directory=directory, config=plan.config, lock=lock, plan=plan)
+    try:
+        if directory.load_config() != plan.seen.config:
+            raise ConflictError(HOST_CONFIG_NAME)
+        if is_replacement and not adoption.is_up(directory, plan.before):
+            raise SupervisorError(STOPPED_DURING_REEXEC_ERROR)
+        claim = _resume(claim, rebuild_state=rebuild_state) if plan.seen.config else _create(claim)
+        if plan.backups:
+            plan.backups.settings.store(directory.path)
+        if plan.follower:
+            store_settings(directory, plan.follower.settings)
+    except SupervisorError:
+        lock.release()
+        raise
+    print_notes(describe_placement_change(plan))
+    return claim
+
+
+def _create(claim: DirectoryClaim) -> DirectoryClaim:
+    """Write the files of a new cluster, or add this host to a cluster that runs on other hosts."""
+    directory, config, options, joiner = (
+        claim.directory,
+        claim.config,
+        claim.plan.options,
+        claim.plan.seen.joiner,
+    )
+    ensure_certificate(directory, config)
+    if joiner is None:
+        write_initial_state(directory, config, has_slots=options.has_slots, is_auto=options.placement.is_auto)
+        directory.create_cluster_files(config)
+        if options.has_slots:
+            options.hosts.start_probation(directory.path)
+    else:
+        cluster_map, config = joiner.join(config)
+        config = config.with_cluster_wide_settings(cluster_map.settings)
+        write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
+    store_last_start(directory, claim.plan.record)
+    return attrs.evolve(claim, config=config, origin="joined" if joiner else "created")
+
+
+def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
+    """Update the files of an existing cluster, some of whose nodes may still be running."""
+    directory, plan = claim.directory, claim.plan
+    before, config = plan.before, plan.config
+    if adoption.running_bus(directory) is None:
+        prepare_state(directory, config, rebuild=rebuild_state)
+    plan.options.hosts.direct_bus(directory.path)
+    ensure_certificate(directory, config)
+    migrate_compression(directory, before)
+    if missing := nodes_missing_from_config(directory, config):
+        before, config = before.with_nodes(missing), config.with_nodes(missing)
+        directory.write_config(before)
+        names = join_truncated([each.name for each in missing])
+        print_notes([f"cluster.json was out of date; added the nodes that joined since: {names}"])
+    config = without_weak_secrets(directory, before, config, takes_guests=plan.options.hosts.takes_guests)
+    if (plan.record.users, plan.record.pending) != (plan.seen.last_start.users, plan.seen.last_start.pending):
+        # The record precedes the config, so that a crash cannot leave a change on this host only.
+        store_last_start(directory, plan.record)
+    dropped = drop_node_overrides(directory, before, plan.options.settings_for)
+    # Adopted nodes have not read the ACL file's current contents.
+    stale = {*dropped} | ({"aclfile"} & {*plan.reloaded_files})
+    claim = attrs.evolve(claim, config=config)
+    if config != before or stale:
+        directory.write_config(config)
+        claim = _update_adopted_processes(claim, before, stale)
+    print_notes([*describe_plan(plan), *describe_dropped_overrides(dropped), *claim.applied.problems])
+    print_notes(multi_host_advice(directory, before, config))
+    if config.is_persistence_implicitly_off:
+        print_notes([f"persistence is off while the cluster runs: {save_points_hint(directory.path)}"])
+    return attrs.evolve(claim, origin="adopted" if adoption.running_nodes(directory, config) else "loaded")
+
+
+def _update_adopted_processes(
+    claim: DirectoryClaim, before: ClusterConfig, stale: Collection[str]
+) -> DirectoryClaim:
+    from pycluster.supervisor.changes.initial_persistence import start_initial_files
+
+    directory, config = claim.directory, claim.config
+    if ack_replicas_delta(before, config) < 0 and (bus := adoption.running_bus(directory)) is not None:
+        # Stop the bus so that its replacement loads the new settings. Nodes keep serving meanwhile.
+        stop_all([bus])
+    applied = apply_to_running_nodes(directory, before, config, dropped=stale)
+    # The nodes are not supervised yet, so the supervisor waits for these files later.
+    files = start_initial_files(directory, before, config, dropped=stale)
+    return attrs.evolve(claim, applied=applied, initial_files=files)

@@ -1,0 +1,143 @@
+"""Finds the options that the previous start command had and this one lacks. No I/O.
+
+An option is named by its flag without dashes, by `port N`, or by `port N OPTION`.
+"""
+
+import shlex
+from collections.abc import Collection
+
+from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT
+from pycluster.runtime.user_lines import USERS
+from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES, DATABASES_DEFAULT
+from pycluster.supervisor.changes.observation import Observation
+from pycluster.supervisor.changes.options.start_users import previously_defined_users
+from pycluster.supervisor.changes.options.up_options import LOG_FORMAT_DEFAULT, UpOptions
+from pycluster.supervisor.configuration.cluster_config import TLS_AUTH_CLIENTS, ClusterConfig
+from pycluster.supervisor.configuration.facts import CACHE_POLICY, received_facts
+from pycluster.supervisor.configuration.memory import CACHE_POLICY_DEFAULT, POLICY_SETTING
+from pycluster.supervisor.configuration.ports import Port
+from pycluster.supervisor.configuration.settings import snapshot_defaults, trial_engine
+from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
+from pycluster.supervisor.duties.backup_schedule import INTERVAL_DEFAULT, KEEP_COUNT_DEFAULT
+from pycluster.supervisor.hints import BIND_DEFAULT, format_command
+
+
+def option_names(options: UpOptions) -> tuple[str, ...]:
+    """Return the names of the options that a later command can remove."""
+    flags = {
+        "backup-dir": options.backups and options.backups.folder,
+        "backup-every": options.backups and options.backups.every,
+        "backup-keep": options.backups and options.backups.keep,
+        "follow": options.follow,
+        "announce-host": options.hosts.announce_host,
+        "bind": options.bind,
+        "bus-port": options.hosts.bus_port,
+        "cache": options.cache,
+        "console-port": options.console,
+        "log-format": options.log_format,
+        "metrics-port": options.metrics_port,
+        "placement": options.placement.mode,
+        "proxy-workers": options.proxy_workers,
+        "tls": options.makes_certificates or None,
+        "tls-name": options.tls_names,
+    }
+    names = [*options.settings, *(name for name, value in flags.items() if value is not None)]
+    for port in options.ports:
+        own = [*options.port_settings.get(port.number, ()), *(["timeout"] if port.timeout_ms else [])]
+        names += [f"port {port.number}", *(f"port {port.number} {name}" for name in own)]
+    return tuple(sorted(names))
+
+
+def is_start_command(options: UpOptions, seen: Observation) -> bool:
+    """Return whether `options` are meant to be complete, unlike a bare `up` or a single change.
+
+    On a running host, a start command has `--nodes` or `--port`, or repeats half of the previous one's flags.
+    """
+    names = option_names(options)
+    if options.nodes or options.has_auto_nodes or options.port:
+        return True
+    if not seen.is_running:
+        return bool(names)
+    flags = {name for name in seen.last_start.options if name.count(" ") < 2}
+    repeated = len(flags.intersection(names))
+    return repeated >= max(len(flags) / 2, 1 if options.is_detached else 2)
+
+
+def describe_kept_options(names: Collection[str], config: ClusterConfig, seen: Observation) -> list[str]:
+    """Return a message for each option of the previous start that is not in `names`, but still applies."""
+    lines = []
+    for name in sorted({*seen.last_start.options}.difference(names)):
+        match name.split(" "):
+            case ["port", number, *option]:
+                if (port := config.ports.get(int(number))) is None or (
+                    option and f"port {number}" not in names
+                ):
+                    continue
+                label, removal = (
+                    ",".join([f"{port.option} {port}", *option]),
+                    _port_removal(config, port, *option),
+                )
+                effect = " and delete its data" if port.has_own_shard and not option else ""
+            case _:
+                label, removal = f"--{name}", _removal(name, config, seen)
+                effect = " after `down`" if name == "bind" else ""
+        if removal:
+            command = format_command(removal, seen.path)
+            lines.append(f"{label} is kept from the previous start; to remove it{effect}, run `{command}`")
+    return lines
+
+
+def _port_removal(config: ClusterConfig, port: Port, option: str = "") -> str:
+    if not option:
+        return f"up {port.close_option}" if port in config.open_ports else ""
+    if option == "timeout" and port.timeout_ms != TIMEOUT_MS_DEFAULT:
+        return f"up {port.option} {port},timeout={TIMEOUT_MS_DEFAULT / 1_000:g}"
+    return f"up {port.option} {port},{option}=" if option in config.port_settings.get(port.number, ()) else ""
+
+
+def _removal(name: str, config: ClusterConfig, seen: Observation) -> str:
+    """Return the command that restores an option's default; empty if the option no longer has an effect."""
+    if name == USERS:
+        users = previously_defined_users(config)
+        return shlex.join(["acl", "delete", *users]) if users else ""
+    if name == "tls":
+        return "up --tls-cert-file ''" if config.makes_certificates else ""
+    if name in TLS_FILE_SETTINGS:
+        files = [f"--{each} ''" for each in TLS_FILE_SETTINGS if config.settings.get(each)]
+        return " ".join(["up", *files]) if files and not config.makes_certificates else ""
+    schedule = seen.schedule
+    flags: dict[str, tuple[object, object]] = {
+        "backup-dir": (schedule.folder, ""),
+        "backup-every": (schedule.folder, INTERVAL_DEFAULT),
+        "backup-keep": (schedule.folder and schedule.keep != KEEP_COUNT_DEFAULT, KEEP_COUNT_DEFAULT),
+        "follow": (seen.follower, ""),
+        "ack-replicas": (config.ack_replicas > 1, 1),
+        "announce-host": (config.announce_host, ""),
+        "bind": (config.bind != BIND_DEFAULT and not seen.has_other_hosts, BIND_DEFAULT),
+        "bus-port": (config.bus_port and not seen.has_other_hosts, 0),
+        "cache": (config.cache, 0),
+        "console-port": (config.console_port, 0),
+        "log-format": (config.log_format != LOG_FORMAT_DEFAULT, LOG_FORMAT_DEFAULT),
+        "metrics-port": (config.metrics_port, 0),
+        "placement": (seen.placement and seen.placement.is_auto, "manual"),
+        "proxy-workers": (config.proxy_workers, 0),
+        "tls-name": (config.tls_names, ""),
+    }
+    if name in config.settings and name not in flags:
+        value = _default_of(name, config)
+        flags[name] = (config.settings[name] != value, value)
+    applies, default = flags.get(name, (False, ""))
+    return shlex.join(["up", f"--{name}", str(default)]) if applies else ""
+
+
+def _default_of(name: str, config: ClusterConfig) -> str:
+    """Return the value that a setting would have if this cluster had been created without it."""
+    defaults = snapshot_defaults({})
+    if config.cache or received_facts(config).get(CACHE_POLICY):
+        defaults[POLICY_SETTING] = CACHE_POLICY_DEFAULT
+    if any(not each.plain_port for each in config.open_ports):
+        defaults[CLUSTER_DATABASES] = str(DATABASES_DEFAULT)
+    if config.makes_certificates:
+        defaults[TLS_AUTH_CLIENTS] = "optional"
+    with trial_engine(defaults, member=True) as engine:
+        return engine.config_get(name).get(name, "")

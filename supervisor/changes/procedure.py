@@ -1,0 +1,118 @@
+"""The steps of `up`, which are the same for creating, joining, resuming and reconfiguring a cluster.
+
+1. `observe` reads the current state.
+2. `planner` compares it with the options, and returns a `Plan`.
+3. `check` validates the plan, and the user confirms any loss of data. Nothing has changed up to here.
+4. `commit` sends the plan to the running supervisor, or `launch` stores it for a new supervisor.
+"""
+
+import time
+from contextlib import nullcontext
+
+import attrs
+
+from pycluster.supervisor.changes.change_messages import already_running_message, print_notes
+from pycluster.supervisor.changes.check import check_config, check_host, check_options
+from pycluster.supervisor.changes.launch import DirectoryClaim, launch
+from pycluster.supervisor.changes.observe import observe
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.plan import Plan
+from pycluster.supervisor.changes.planner import make_plan
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
+from pycluster.supervisor.confirmation import Impact, confirm_impact
+from pycluster.supervisor.diagnostics.versions import check_process_versions
+from pycluster.supervisor.directory.change_lock import change_lock
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.records import is_locked
+from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
+from pycluster.supervisor.errors import ConflictError, InputError
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.connections.supervisor_wait import wait_for_supervisor
+
+ATTEMPTS_MAX, ATTEMPT_INTERVAL_S = 5, 0.1
+"""Retry limits for a command that has lost a conflict, and plans again."""
+
+
+def apply_options(
+    directory: ClusterDirectory,
+    options: UpOptions,
+    *,
+    allow_running: bool,
+    rebuild_state: bool = False,
+    is_replacement: bool = False,
+    assume_yes: bool = True,
+) -> tuple[Plan, DirectoryClaim | None]:
+    """Run all steps, and print the changes. Blocks while another `up` is changing this host.
+
+    Returns the plan, and a claim if this process must now run the supervisor. `is_replacement` means that it
+    replaces a supervisor and inherits its bus and nodes.
+
+    Raises:
+        InputError: the options are invalid, or a supervisor is running and `allow_running` is not set.
+        ConflictError: other commands keep changing the same options.
+        SupervisorError: the directory is unusable, or the plan cannot be applied.
+    """
+
+    def attempt() -> tuple[Plan, DirectoryClaim | None]:
+        is_running = not is_replacement and has_supervisor(directory)
+        if is_running and not allow_running:
+            raise InputError(already_running_message(directory))
+        plan, impact = check_plan(directory, plan_options(directory, options, is_running=is_running))
+        confirm_impact(impact, assume_yes=assume_yes)
+        if not is_running:
+            return plan, launch(directory, plan, rebuild_state=rebuild_state, is_replacement=is_replacement)
+        from pycluster.supervisor.changes.commit import commit
+
+        commit(directory, plan)
+        return plan, None
+
+    directory.check_socket_paths()
+    if is_replacement:
+        # The holder of the change lock may be waiting for this supervisor, so locking could deadlock.
+        return attempt()
+    wait_for_new_supervisor(directory)
+    with change_lock(directory, _print_wait_note) if directory.load_config() else nullcontext():
+        for _ in range(ATTEMPTS_MAX - 1):
+            try:
+                return attempt()
+            except ConflictError as conflict:
+                print_notes([f"{conflict.reason}; planning again"])
+                time.sleep(ATTEMPT_INTERVAL_S)
+        return attempt()
+
+
+def has_supervisor(directory: ClusterDirectory) -> bool:
+    """Return whether a supervisor is running, and wait until it responds. Raises `SupervisorError`."""
+    # Another process may have mistaken the lock file for a leftover, and deleted it.
+    if not (is_locked(directory.supervisor_lock_path) or control.is_listening(directory.control_socket)):
+        return False
+    if config := directory.load_config():
+        check_process_versions(directory, config)
+    wait_for_supervisor(directory)
+    if not directory.config_file.exists():
+        raise InputError(already_running_message(directory))
+    return True
+
+
+def plan_options(directory: ClusterDirectory, options: UpOptions, *, is_running: bool) -> Plan:
+    """Observe and plan. Raises `InputError` if the options do not describe a valid config."""
+    check_options(options)
+    plan = make_plan(options, observe(directory, options, is_running=is_running))
+    check_config(plan)
+    return plan
+
+
+def check_plan(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impact]:
+    """Check a plan on all reachable hosts. Returns the accepted plan and its impact, with all its notes."""
+    warnings, impact = check_host(directory, plan), Impact()
+    affects_data = plan.result != plan.before or COMPRESSION_SETTING in plan.options.settings
+    if plan.seen.joiner or (plan.seen.config and affects_data):
+        # Imported lazily to keep a start without changes fast.
+        from pycluster.supervisor.changes.checks.plan_impact import check_all_hosts
+
+        plan, impact = check_all_hosts(directory, plan)
+    return plan, attrs.evolve(impact, notes=[*plan.notes, *plan.kept, *warnings, *impact.notes])
+
+
+def _print_wait_note() -> None:
+    print_notes(["another `up` is changing this cluster; waiting for it to finish"])

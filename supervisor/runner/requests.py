@@ -1,0 +1,141 @@
+"""Handles the control requests that change a host's processes, settings and membership."""
+
+import logging
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
+
+import attrs
+import trio
+
+from pycluster.cluster.wire import to_plain
+from pycluster.supervisor.changes.checks.settings_validation import check_change
+from pycluster.supervisor.changes.description.replicas import predict_replica_losses
+from pycluster.supervisor.changes.joining import write_joined_state
+from pycluster.supervisor.configuration.facts import facts_among
+from pycluster.supervisor.directory.bus_state import recover_state
+from pycluster.supervisor.errors import InputError, StartError
+from pycluster.supervisor.runner.cluster_meet import meet
+from pycluster.supervisor.runner.join_password import current_join_password
+from pycluster.supervisor.runner.services import Services
+from pycluster.supervisor.runner.settings_sync import APPLY_TIMEOUT_S
+from pycluster.supervisor.runner.shard_recreation import recreate_shards
+
+log = logging.getLogger(__name__)
+
+
+async def handle_request(services: Services, request: dict[str, Any]) -> dict[str, Any]:
+    """Return the reply to a request. Raises `SupervisorError`."""
+    match request.get("t"):
+        case "Restart":
+            if not request.get("force"):
+                await services.committer.wait_for_compression()
+            problem = await services.restarter.restart(
+                str(request.get("node")),
+                is_forced=bool(request.get("force")),
+                needs_quorum=bool(request.get("needs_quorum")),
+            )
+            return {"t": "Done", "problem": problem}
+        case "RestartBus":
+            async with services.change_lock:
+                if problems := await services.tree.restart_bus_with_timeout():
+                    raise StartError(problems[0])
+            return {"t": "Done"}
+        case "RestartProxy":
+            async with services.change_lock:
+                if problems := await services.tree.proxy.restart():
+                    raise StartError(problems[0])
+            return {"t": "Done"}
+        case "ReloadFollower":
+            result = await services.tree.follower.reload(restarts=bool(request.get("restarts")))
+            return {"t": "Done", **attrs.asdict(result)}
+        case "ApplyPlan":
+            return {"t": "Done", "outcome": attrs.asdict(await services.plans.handle(request))}
+        case "Configure" | "ScheduleBackups" | "ChangeFollower" | "ChangeDescription":
+            raise InputError(
+                "the running supervisor is a newer version than this command; run `pycluster restart "
+                "--rolling`, and repeat the command"
+            )
+        case "TrySettings":
+            return {"t": "Done", "losses": await trio.to_thread.run_sync(_check_entries, services, request)}
+        case "AwaitSettings" if request.get("wants_report"):
+            report = await services.settings_sync.report(request["since"], services.committer.problem)
+            return {
+                "t": "Done",
+                "report": to_plain(report),
+                "is_refused": bool(services.settings_sync.failure),
+            }
+        case "AwaitSettings":
+            return await _await_settings(services, request["since"])
+        case "SetPortSettings" | "SetUser" | "DeleteUsers":
+            return {"t": "Done", **await services.port_changes.commit(request)}
+        case "ConfirmPortChange":
+            await services.port_changes.confirm(request)
+            return {"t": "Done"}
+        case "AddNodes":
+            async with services.change_lock:
+                return await services.membership.handle_add(request)
+        case "RemoveNode":
+            async with services.change_lock:
+                return await services.membership.handle_remove(request)
+        case "Meet":
+            return await _meet(services, str(request["host"]), int(request["bus_port"]))
+        case "GuestPassword":
+            address = str(request["address"])
+            password = await trio.to_thread.run_sync(current_join_password, services.tree.config, address)
+            return {"t": "Done", "password": password}
+        case "Recover":
+            return await _recover(services, [str(each) for each in request["lost"]])
+        case "RecreateShards":
+            async with services.change_lock:
+                await recreate_shards(services.tree, services.membership, str(request["restore_command"]))
+            return {"t": "Done"}
+        case other:
+            raise InputError(f"unknown request {other!r}")
+
+
+async def _await_settings(services: Services, since: int) -> dict[str, Any]:
+    """Reply once this host has applied the settings and the description after version `since`."""
+    deadline_s = trio.current_time() + APPLY_TIMEOUT_S
+    problem, is_refused = await services.settings_sync.wait_applied(since)
+    if not problem:
+        problem = "it will apply the change as soon as it can"
+        with trio.move_on_at(deadline_s):
+            problem = await services.committer.wait_applied(since)
+            is_refused = bool(problem)
+    return {"t": "Done", "problem": problem, "is_refused": is_refused}
+
+
+async def _meet(services: Services, host: str, bus_port: int) -> dict[str, Any]:
+    """Join this host's nodes to the cluster whose bus is at this address."""
+    async with services.change_lock:
+        accepted = await trio.to_thread.run_sync(
+            meet, services.directory, services.tree.config, host, bus_port
+        )
+        if accepted is not None:
+            after = accepted.config
+            log.info("joining cluster %.8s at %s:%d", after.cluster_id, host, bus_port)
+            prepare = partial(
+                write_joined_state, services.directory, after, accepted.cluster_map, accepted.host_id
+            )
+            await services.secrets.switch_to(after, prepare)
+    return {"t": "Done"}
+
+
+async def _recover(services: Services, lost: Sequence[str]) -> dict[str, Any]:
+    """Drop the `lost` hosts, so that this host has a quorum by itself."""
+    async with services.change_lock:
+        log.warning("forcing a quorum on this host alone, without %s", ", ".join(lost))
+        if problems := await services.tree.restart_bus_with_timeout(
+            partial(recover_state, services.directory, lost)
+        ):
+            raise StartError(problems[0])
+    return {"t": "Done"}
+
+
+def _check_entries(services: Services, request: Mapping[str, Any]) -> list[str]:
+    """Validate a cluster-wide change, and return its losses. A plan's settings and facts arrive in turn."""
+    config, given, unset = services.tree.config, request["given"], request["taken_back"]
+    if facts_among(given):
+        return predict_replica_losses(services.directory, config, given, unset)
+    return check_change(services.directory, config, given, unset, is_forced=bool(request.get("is_forced")))
