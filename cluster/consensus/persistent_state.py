@@ -9,6 +9,7 @@ from attrs.validators import instance_of
 
 from pycluster.cluster.consensus.acceptor import AcceptorState
 from pycluster.cluster.map.changes import apply_changes
+from pycluster.cluster.map.closed_ports import closed_node_ids
 from pycluster.cluster.map.cluster_map import (
     ClusterMap,
     HostId,
@@ -136,12 +137,12 @@ def add_member_changes(
     """Return one `AddMember` change for each planned node that is not a member yet.
 
     A replica joins the shard of its primary. A primary, or a replica whose primary is unknown, gets a new
-    shard.
+    shard. The nodes of a closed port and their replicas are skipped.
     """
     shard_ids = {member.node_id: member.shard_id for member in cluster_map.members}
-    changes = []
+    changes, closed = [], closed_node_ids(cluster_map)
     for planned in sorted(plan, key=lambda planned: planned.replica_of is not None):
-        if planned.node_id not in shard_ids:
+        if planned.node_id not in shard_ids and closed.isdisjoint((planned.node_id, planned.replica_of)):
             shard_ids[planned.node_id] = shard_ids.get(planned.replica_of or "") or new_id()
             member = member_record(planned, host_id, shard_ids[planned.node_id])
             changes.append(AddMember(member=member, plain_port=planned.plain_port))

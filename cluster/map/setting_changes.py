@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import attrs
 
 from pycluster.cluster.map.changes import ChangeRejectedError
+from pycluster.cluster.map.closed_ports import close_ports
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.map.memory_limits import without_replaced_limits
@@ -19,7 +20,7 @@ match the exact text. Commands replace it with their own message.
 
 @attrs.frozen(kw_only=True)
 class ChangeSettings:
-    """Set or unset cluster-wide settings.
+    """Set or unset cluster-wide settings, and remove the shards of the ports that they close.
 
     Attributes:
         since: The settings version that the change was computed and validated against.
@@ -39,9 +40,10 @@ class ChangeSettings:
         entries = {each.name: each for each in draft.settings.entries}
         if missing := [name for name in self.taken_back if name not in entries]:
             raise ChangeRejectedError(f"{missing[0]} is not set as a cluster-wide setting")
+        draft, tombstones = close_ports(draft, self.given)
         entries |= {
             name: ClusterSetting(name=name, value=value, version=draft.version)
-            for name, value in self.given.items()
+            for name, value in {**self.given, **tombstones}.items()
         }
         remaining = tuple(entries[name] for name in sorted(entries) if name not in self.taken_back)
         draft = without_replaced_limits(draft, self.given)

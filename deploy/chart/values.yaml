@@ -76,7 +76,6 @@ redisPort:
   timeout: 5
 
 # The Service RELEASE-cache: all shards as one server, for caches and sessions. It requires cluster.enabled.
-# For an existing release, also add `cluster-databases 16` to extraConfig if clients select a database.
 cachePort:
   enabled: false
   port: 6380

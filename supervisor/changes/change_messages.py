@@ -8,7 +8,6 @@ import click
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime.setting_scopes import SECRET_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
-from pycluster.supervisor.changes.checks.databases import cluster_databases_count
 from pycluster.supervisor.changes.checks.eviction_policies import describe_policies
 from pycluster.supervisor.changes.checks.ports import console_url
 from pycluster.supervisor.changes.plan import Plan
@@ -158,10 +157,7 @@ def multi_host_advice(directory: ClusterDirectory, before: ClusterConfig, after:
     """Return warnings if this change can make this host's failover settings or memory budget differ from
     those of the other hosts.
     """
-    old, new = (
-        (spec_fields_from_settings(each.settings), cluster_databases_count(each.settings))
-        for each in (before, after)
-    )
+    old, new = (spec_fields_from_settings(each.settings) for each in (before, after))
     advice = []
     if after.cache not in ("", before.cache):
         advice.append(

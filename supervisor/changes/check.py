@@ -23,6 +23,7 @@ from pycluster.supervisor.changes.checks.settings_validation import (
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.port_facts import closed_shards
 from pycluster.supervisor.configuration.settings import check_combination, check_settings
 from pycluster.supervisor.configuration.tls_settings import check_tls
 from pycluster.supervisor.configuration.users import check_password, check_user_source
@@ -33,7 +34,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import down_warning, format_command
-from pycluster.supervisor.wording import join_truncated, join_with_and
+from pycluster.supervisor.wording import join_truncated
 
 
 def check_options(options: UpOptions) -> None:
@@ -123,7 +124,7 @@ def _check_existing_host(directory: ClusterDirectory, plan: Plan) -> None:
             f"{down_warning(before)}"
         )
     if plan.seen.has_other_hosts:
-        _check_multi_host_rules(before, config)
+        _check_multi_host_rules(plan)
     if config.bus_port != before.bus_port:
         check_bus_port(config)
     check_added_ports(before, config)
@@ -151,19 +152,22 @@ def _check_resume(directory: ClusterDirectory, plan: Plan) -> None:
     check_ports(directory, config)
 
 
-def _check_multi_host_rules(before: ClusterConfig, config: ClusterConfig) -> None:
+def _check_multi_host_rules(plan: Plan) -> None:
+    before, config, seen = plan.before, plan.config, plan.seen
     if config.makes_certificates and not before.settings.get("tls-cert-file"):
         _check_staged_tls_rollout(config)
     if not config.bus_port:
         raise InputError(
             "this host needs a bus port, because the cluster has other hosts; set one with --bus-port"
         )
-    leaving = {plan.plain_port for plan in config.nodes if plan.is_leaving and plan not in before.nodes}
-    if leaving := leaving | ({*before.plain_ports} - {*config.plain_ports}):
+    if plan.closed_shards and seen.older_processes:
         raise InputError(
-            f"cannot close port {join_with_and(sorted(map(str, leaving)))}: other hosts hold replicas of its "
-            "data and still serve it; to free its memory, send it FLUSHALL and lower its maxmemory"
+            f"cannot close port {plan.closed_shards[0]} while release 0.6.0 runs in "
+            f"{join_truncated(seen.older_processes)}; finish the upgrade first"
         )
+    for port in {*plan.options.opened_shard_ports} & {*before.plain_ports} & {*closed_shards(seen.facts)}:
+        if seen.is_running and not seen.facts.get(f"port {port}"):
+            raise InputError(f"port {port} is still being closed on this host; try again in a moment")
 
 
 def _check_staged_tls_rollout(config: ClusterConfig) -> None:

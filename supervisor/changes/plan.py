@@ -10,8 +10,9 @@ from pycluster.supervisor.changes.options.duty_options import DutyChange
 from pycluster.supervisor.changes.options.placement_options import PlacementOptions
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.facts import Facts
+from pycluster.supervisor.configuration.facts import Facts, facts_among
 from pycluster.supervisor.configuration.last_start import LastStart
+from pycluster.supervisor.configuration.port_facts import closed_shards
 from pycluster.supervisor.configuration.swaps import Swaps, to_change, without_facts
 from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.duties.backup_schedule import Schedule
@@ -66,6 +67,11 @@ class Plan:
     def result(self) -> ClusterConfig:
         """This host's config after the commit."""
         return self.config.with_cluster_wide_change(self.change.given, self.change.taken_back)
+
+    @property
+    def closed_shards(self) -> list[int]:
+        """The ports whose data the commit deletes."""
+        return closed_shards(facts_among(self.change.given))
 
     @property
     def reloaded_files(self) -> list[str]:

@@ -114,8 +114,8 @@ def _with_implied_options(
 ) -> tuple[UpOptions, list[str]]:
     """Add the databases of a new cache port, and the overrides that keep ports from starting to evict."""
     adds_cache_port = options.port_numbers("cache") - {*before.port_numbers("cache")}
-    # All hosts must have the same number of databases, so one host cannot change it implicitly.
-    if adds_cache_port and CLUSTER_DATABASES not in before.settings and not seen.has_other_hosts:
+    has_databases = CLUSTER_DATABASES in with_port_facts(before, seen.facts).settings
+    if adds_cache_port and not (has_databases or seen.older_processes):
         options = attrs.evolve(
             options, settings={CLUSTER_DATABASES: str(DATABASES_DEFAULT), **options.settings}
         )
@@ -124,7 +124,10 @@ def _with_implied_options(
     needing += replica_ports_needing_noeviction(after, seen.remote_policies)
     ports = [port for port in needing if POLICY_SETTING not in options.port_settings.get(port, {})]
     options = attrs.evolve(options, port_settings=with_noeviction(options.port_settings, ports))
-    return options, describe_noeviction_overrides(ports)
+    notes = describe_noeviction_overrides(ports)
+    if seen.older_processes and CLUSTER_DATABASES in options.settings:
+        notes.append(f"warning: repeat --{CLUSTER_DATABASES} on each host that still runs release 0.6.0")
+    return options, notes
 
 
 def _with_swaps(plan: Plan) -> Plan:

@@ -7,16 +7,19 @@ value means that a port or an option has been removed.
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from pycluster.supervisor.configuration.port_entries import FACT_PREFIX, REDIS_PORT_MARK, PortEntry
+from pycluster.cluster.map.fact_names import FACT_PREFIX, TOMBSTONE_PREFIX
+from pycluster.supervisor.configuration.port_entries import REDIS_PORT_MARK, PortEntry
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_settings import ClusterSettings
-    from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+    from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 
 Facts = Mapping[str, str]
 
 CACHE_POLICY = "cache policy"
 """The eviction policy that `--cache` implies for the sharded nodes, also on hosts without that option."""
+DATABASES_COUNT = "number of databases"
+"""The value of `cluster-databases`."""
 
 
 def committed_facts(settings: "ClusterSettings") -> dict[str, str]:
@@ -27,6 +30,12 @@ def committed_facts(settings: "ClusterSettings") -> dict[str, str]:
 def received_facts(config: "ClusterConfig") -> dict[str, str]:
     """Return the facts that a host has received."""
     return facts_among({name: each.value for name, each in config.common.items()})
+
+
+def closed_nodes(config: "ClusterConfig") -> "list[NodePlan]":
+    """Return this host's nodes whose port the cluster has closed, including replicas that never joined."""
+    closed = {each.value for name, each in config.common.items() if name.startswith(TOMBSTONE_PREFIX)}
+    return [plan for plan in config.nodes if plan.plain_port and closed & {plan.node_id, plan.replica_of}]
 
 
 def is_redis_shard(config: "ClusterConfig", port: int) -> bool:

@@ -7,11 +7,6 @@ from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 _PREFIX = "port "
-FACT_PREFIX = "port -1 "
-"""The prefix of the entries of the cluster's description. Release 0.5.0 refuses to commit such an entry. It
-ignores a committed entry, as the setting of a nonexistent port. Upgrades and rollbacks rely on both
-behaviours.
-"""
 REDIS_PORT_MARK = "is-redis-port"
 """The pseudo-setting with which release 0.5.0 marked the shards of Redis ports."""
 

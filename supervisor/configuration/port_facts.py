@@ -6,6 +6,7 @@
 | `port N timeout` | The proxy's timeout in milliseconds |
 | `port N setting NAME` | A per-port setting |
 | `port N replica` | `yes` if each host starts a replica when it opens the port |
+| `port N closures` | How often the port has been closed with its shard: see `cluster.map.closed_ports` |
 
 A TARGET of 0 stands for all shards with slots. A port's `maxmemory` is a fact only once a command on a
 running host has set it, because start commands may derive it from each host's memory.
@@ -15,15 +16,24 @@ from collections.abc import Collection
 
 import attrs
 
+from pycluster.cluster.map.fact_names import CLOSURES_FACT
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.facts import CACHE_POLICY, Facts, is_redis_shard, received_facts
+from pycluster.supervisor.configuration.facts import (
+    CACHE_POLICY,
+    DATABASES_COUNT,
+    Facts,
+    differences,
+    is_redis_shard,
+    received_facts,
+)
 from pycluster.supervisor.configuration.memory import CACHE_POLICY_DEFAULT, NOEVICTION, POLICY_SETTING
 from pycluster.supervisor.configuration.ports import Port
 
 
 def describe_ports(config: ClusterConfig) -> dict[str, str]:
-    """Return the facts of a host's ports and of its `--cache` policy."""
+    """Return the facts of a host's ports, its databases and its `--cache` policy."""
     facts = {CACHE_POLICY: CACHE_POLICY_DEFAULT} if config.cache else {}
+    facts[DATABASES_COUNT] = config.settings.get("cluster-databases", "1")
     for each in config.open_ports:
         facts |= facts_of_port(each)
     for port in {*config.plain_ports} - config.closing_ports:
@@ -83,7 +93,20 @@ def shard_port(facts: Facts, port: int) -> int:
 def conflicting_ports(config: ClusterConfig, facts: Facts) -> list[int]:
     """Return the ports that have their own shard on this host, but a different target in `facts`."""
     described = (port for port in config.plain_ports if facts.get(f"port {port}"))
-    return [port for port in described if shard_port(facts, port) != port]
+    return [port for port in described if _keeps_shard(config, facts, port)]
+
+
+def closure_facts(cluster: Facts, ports: Collection[int]) -> dict[str, str]:
+    """Return the facts that close these ports on all hosts and delete their shards."""
+    counters = (CLOSURES_FACT.format(port=port) for port in ports)
+    removed = differences(cluster, without_ports(cluster, ports))
+    facts = {name: "" for name in removed if name != CLOSURES_FACT.format(port=port_of(name))}
+    return facts | {name: str(int(cluster.get(name) or 0) + 1) for name in counters}
+
+
+def closed_shards(changes: Facts) -> list[int]:
+    """Return the ports whose shards these changed facts delete."""
+    return sorted(port for port in {*map(port_of, changes)} if changes.get(CLOSURES_FACT.format(port=port)))
 
 
 def without_ports(facts: Facts, ports: Collection[int]) -> dict[str, str]:
@@ -96,14 +119,18 @@ def without_ports(facts: Facts, ports: Collection[int]) -> dict[str, str]:
 
 
 def with_port_facts(config: ClusterConfig, facts: Facts) -> ClusterConfig:
-    """Return `config` with the ports that `facts` describe. It has no nodes for a new shard yet.
+    """Return `config` with the ports and databases of `facts`. It has no nodes for a new shard yet.
 
-    A port that identifies a shard keeps that shard, so the result never deletes data.
+    A port that has nodes on this host keeps its shard, so the result never deletes data.
     """
+    if (count := facts.get(DATABASES_COUNT)) and count != describe_ports(config)[DATABASES_COUNT]:
+        config = config.with_settings({"cluster-databases": count})
     for port in sorted({*map(port_of, facts)} - {0}):
         definition = f"port {port}"
         if port in config.plain_ports and definition in facts and shard_port(facts, port) != port:
-            continue
+            if _keeps_shard(config, facts, port):
+                continue
+            config = config.without_shards([port])
         if described := port_from_facts(facts, port):
             config = config.with_ports([*config.ports.values(), described])
         elif facts.get(definition) == "":
@@ -118,3 +145,9 @@ def with_port_facts(config: ClusterConfig, facts: Facts) -> ClusterConfig:
         if settings and port in config.plain_ports:
             config = config.with_port_settings({port: settings})
     return config
+
+
+def _keeps_shard(config: ClusterConfig, facts: Facts, port: int) -> bool:
+    """Return whether this host must keep a port's shard although `facts` give the port none."""
+    is_closed = port in config.relayed_ports and port in closed_shards(facts)
+    return shard_port(facts, port) != port and not is_closed

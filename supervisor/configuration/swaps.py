@@ -7,9 +7,10 @@ was set and revoked again in the meantime.
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.port_entries import FACT_PREFIX, entries_for_settings
+from pycluster.supervisor.configuration.port_entries import entries_for_settings
 from pycluster.supervisor.errors import ConflictError
 
 

@@ -7,6 +7,7 @@ from math import inf
 
 import trio
 
+from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.supervisor.changes.cluster_wide_change import (
     commit_swaps,
     unapplied_problems,
@@ -23,7 +24,6 @@ from pycluster.supervisor.configuration.facts import (
     has_description,
     received_facts,
 )
-from pycluster.supervisor.configuration.port_entries import FACT_PREFIX
 from pycluster.supervisor.configuration.swaps import Swaps, conflicts, swaps_for, to_change, without_facts
 from pycluster.supervisor.directory.bus_state import load_cluster_map, load_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory

@@ -5,13 +5,15 @@ import logging
 import attrs
 import trio
 
+from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.supervisor.changes.change_messages import describe_config_changes
+from pycluster.supervisor.changes.checks.databases import check_databases, cluster_databases_count
 from pycluster.supervisor.changes.cluster_wide_change import wait_for_hosts
 from pycluster.supervisor.changes.description.duties import describe_duties, follower_with, schedule_with
 from pycluster.supervisor.changes.description.reconciliation import port_obstacles
 from pycluster.supervisor.changes.description.replicas import plan_replica, ports_needing_replicas
-from pycluster.supervisor.configuration.facts import Facts
-from pycluster.supervisor.configuration.port_entries import FACT_PREFIX
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.facts import DATABASES_COUNT, Facts, closed_nodes
 from pycluster.supervisor.configuration.port_facts import (
     conflicting_ports,
     describe_ports,
@@ -19,11 +21,11 @@ from pycluster.supervisor.configuration.port_facts import (
     without_ports,
 )
 from pycluster.supervisor.directory.adoption import bus_startup_settings
-from pycluster.supervisor.directory.bus_state import load_persistent_state
+from pycluster.supervisor.directory.bus_state import load_persistent_state, own_host_id
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
-from pycluster.supervisor.errors import SupervisorError, file_error
+from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.runner.membership import Membership
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.reconfiguration import TURN_TIMEOUT_S, Reconfiguration
@@ -56,6 +58,7 @@ class DescribedHost:
         config, (schedule, follower) = self._tree.config, self._duties()
         return (
             with_port_facts(config, facts) == config
+            and not closed_nodes(config)
             and not conflicting_ports(config, facts)
             and (not schedule.folder or schedule_with(schedule, facts) == schedule)
             and (follower is None or follower_with(follower, facts) == follower)
@@ -70,6 +73,7 @@ class DescribedHost:
                 self._backups.set_schedule(wanted_schedule)
             except OSError as exc:
                 raise file_error("cannot store the backup schedule", exc) from exc
+        await self._remove_closed_nodes()
         problems = await self._apply_ports(facts)
         if follower is not None and (wanted := follower_with(follower, facts)) != follower:
             log.info("cluster-wide change: the followed tables of %s", follower.name)
@@ -97,12 +101,13 @@ class DescribedHost:
         state = await trio.to_thread.run_sync(load_persistent_state, directory)
         obstacles = port_obstacles(config, facts, state.committed_map)
         facts = without_ports(facts, obstacles)
-        if bus_startup_settings(with_port_facts(config, facts)) != bus_startup_settings(config):
-            # Hosts apply the change one at a time, so that the quorum and each shard's replicas stay
-            # available.
-            versions = (each.version for name, each in config.common.items() if name.startswith(FACT_PREFIX))
-            since = max(versions, default=1) - 1
-            await wait_for_hosts(directory, since, timeout_s=TURN_TIMEOUT_S, before_host=state.host_id)
+        problems = [*obstacles.values()]
+        await self._wait_for_turn(with_port_facts(config, facts))
+        try:
+            await trio.to_thread.run_sync(check_databases, directory, config, with_port_facts(config, facts))
+        except InputError as exc:
+            problems.append(str(exc))
+            facts = {**facts, DATABASES_COUNT: ""}
         async with self._change_lock:
             before = self._tree.config
             if (after := with_port_facts(before, facts)) != before:
@@ -113,7 +118,29 @@ class DescribedHost:
                 if not state.committed_map.placement.is_auto:
                     for port in ports_needing_replicas(before, after, facts):
                         await self._add_replica(port)
-        return [*obstacles.values()]
+        return problems
+
+    async def _remove_closed_nodes(self) -> None:
+        if ports := {plan.plain_port for plan in closed_nodes(self._tree.config)}:
+            await self._wait_for_turn(self._tree.config.without_shards(ports))
+            async with self._change_lock:
+                if closed := closed_nodes(self._tree.config):
+                    log.info("cluster-wide change: closing port %s", ", ".join(map(str, sorted(ports))))
+                    await self._membership.remove(closed)
+
+    async def _wait_for_turn(self, after: ClusterConfig) -> None:
+        """Wait for the preceding hosts if `after` restarts processes, to keep the quorum and the replicas."""
+        directory, config = self._tree.directory, self._tree.config
+        old, new = (
+            (bus_startup_settings(each), cluster_databases_count(each.settings)) for each in (config, after)
+        )
+        if old != new:
+            versions = (each.version for name, each in config.common.items() if name.startswith(FACT_PREFIX))
+            since, host_id = (
+                max(versions, default=1) - 1,
+                await trio.to_thread.run_sync(own_host_id, directory),
+            )
+            await wait_for_hosts(directory, since, timeout_s=TURN_TIMEOUT_S, before_host=host_id)
 
     async def _add_replica(self, port: int) -> None:
         """Start a replica of a port. Without one, this host still serves the port."""

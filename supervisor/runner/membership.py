@@ -28,11 +28,12 @@ from pycluster.supervisor.changes.checks.settings_validation import check_maxmem
 from pycluster.supervisor.changes.new_nodes import AddNodesOptions
 from pycluster.supervisor.changes.node_removal import node_names, plan_removal
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.facts import closed_nodes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map, to_planned_nodes
 from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
-from pycluster.supervisor.errors import StartError, SupervisorError
+from pycluster.supervisor.errors import StartError, SupervisorError, file_error
 from pycluster.supervisor.monitoring.connections.bus_watchdog import (
     BusUnresponsiveError,
     query_bus,
@@ -49,6 +50,7 @@ log = logging.getLogger(__name__)
 DECISION_TIMEOUT_S = 30.0
 """Timeout for the bus, which replies sooner than this unless a shard has to save its data."""
 REDIRECT_GRACE_S = 1.0
+MAP_POLL_INTERVAL_S = 0.5
 START_TIMEOUT_S = 30.0
 """Timeout for new nodes to start serving."""
 
@@ -180,9 +182,29 @@ class Membership:
             RefusedError: the cluster needs the nodes. Nothing was changed.
             SupervisorError: the bus does not respond. The next supervisor resumes the removal.
         """
-        leaving = [attrs.evolve(plan, is_leaving=True) for plan in plans]
+        leaving = _as_leaving(plans)
         self._directory.write_config(self._tree.config.with_nodes(leaving))
         await self._complete_removal(leaving, drops_data=drops_data)
+
+    async def stop_closed_nodes(self) -> None:
+        """Stop the nodes of closed ports until cancelled, because a start would wait for them in vain."""
+        await self._tree.bus.serving.wait()
+        while self._tree.config.bus_port and self._tree.config.plain_ports:
+            try:
+                closed = await self._closed_nodes()
+            except SupervisorError as exc:
+                log.warning("cannot check for closed ports: %s", exc)
+                return
+            if closed:
+                # `complete_removals` deletes them.
+                self._tree.apply_config(self._tree.config.with_nodes(_as_leaving(closed)))
+                await self._tree.remove([plan.node_id for plan in closed])
+            await trio.sleep(MAP_POLL_INTERVAL_S)
+
+    async def _closed_nodes(self) -> list[NodePlan]:
+        """Return the nodes of closed ports. The config may not have the map's newest settings yet."""
+        cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+        return closed_nodes(self._tree.config.with_cluster_wide_settings(cluster_map.settings))
 
     async def complete_joins(self) -> None:
         """Finish adding the nodes that a previous supervisor configured. The bus may predate this process.
@@ -201,7 +223,8 @@ class Membership:
             log.info("cannot get the member list from the bus: %s", exc)
             return
         members = {each.record.node_id for each in status.nodes}
-        if missing := [plan for plan in config.active_nodes if plan.node_id not in members]:
+        known = members | {plan.node_id for plan in await self._closed_nodes()}
+        if missing := [plan for plan in config.active_nodes if plan.node_id not in known]:
             log.info("resuming the addition of %s", join_truncated(node_names(missing)))
             await self._request_change(AddNodesRequest(nodes=tuple(to_planned_nodes(config, missing))))
             await self._rebalance_memory(config.without_nodes([plan.node_id for plan in missing]))
@@ -220,8 +243,10 @@ class Membership:
         node_ids = [plan.node_id for plan in leaving]
         caches = self._tree.config.port_numbers("memcached")
         drops_data = drops_data or any(plan.plain_port in caches for plan in leaving)
+        closed = {plan.node_id: plan.plain_port for plan in await self._closed_nodes()}
         try:
-            await self._request_change(RemoveNodesRequest(nodes=tuple(node_ids), drops_data=drops_data))
+            if members := tuple(each for each in node_ids if each not in closed):
+                await self._request_change(RemoveNodesRequest(nodes=members, drops_data=drops_data))
         except RefusedError:
             restored = [attrs.evolve(plan, is_leaving=False) for plan in leaving]
             config = self._tree.config.with_nodes(restored)
@@ -232,6 +257,7 @@ class Membership:
         # Keep redirecting clients with stale slot maps for a moment; some clients stall for longer if nothing
         # answers.
         await trio.sleep(REDIRECT_GRACE_S)
+        self._tree.apply_config(self._tree.config.with_nodes(leaving))
         await self._tree.remove(node_ids)
         await trio.to_thread.run_sync(self._delete_nodes, leaving)
         # A previous supervisor may have marked these nodes as leaving, but the other nodes' shares still
@@ -240,7 +266,9 @@ class Membership:
         config = before.without_nodes(node_ids)
         if ports := {plan.plain_port for plan in leaving if plan.plain_port}:
             cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
-            config = config.without_shards(ports - {shard.plain_port for shard in cluster_map.shards})
+            # A port that has been reopened meanwhile is added again, with its new options.
+            kept = {shard.plain_port for shard in cluster_map.shards} - {*closed.values()}
+            config = config.without_shards(ports.intersection(config.relayed_ports) - kept)
         self._directory.write_config(config)
         self._tree.apply_config(config)
         if before.ports != config.ports:
@@ -261,7 +289,8 @@ class Membership:
                 # A previous supervisor already deleted them.
                 pass
             except OSError as exc:
-                log.warning("cannot delete the files of %s: %s", plan.name, exc)
+                # The node stays in the config, so that no later node with its port loads these files.
+                raise file_error(f"cannot delete the files of {plan.name}", exc) from exc
             remove_stale_sockets(self._directory.path, [plan.port])
 
     async def _request_change(self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica) -> None:
@@ -295,6 +324,10 @@ class Membership:
         # The watchdog ends this wait if the bus hangs.
         save_s = PERSIST_TIMEOUT_S if isinstance(request, RemoveNodesRequest) else 0
         return await query_bus(socket, request, MembershipReply, timeout_s=DECISION_TIMEOUT_S + save_s)
+
+
+def _as_leaving(plans: Sequence[NodePlan]) -> list[NodePlan]:
+    return [attrs.evolve(plan, is_leaving=True) for plan in plans]
 
 
 def reassign_replica(config: ClusterConfig, replica: MemberRecord, primary: MemberRecord) -> None:

@@ -13,6 +13,7 @@ from pycluster.supervisor.changes.live_settings import drop_node_overrides
 from pycluster.supervisor.changes.plan import PlanOutcome
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import facts_among
+from pycluster.supervisor.configuration.port_facts import closed_shards
 from pycluster.supervisor.configuration.swaps import Swap, Swaps, outstanding, to_change, without_facts
 from pycluster.supervisor.directory import config_file
 from pycluster.supervisor.directory.bus_state import load_cluster_map
@@ -98,7 +99,9 @@ class PlanHandler:
         try:
             since = await self._committer.commit(swaps)
         except SupervisorError as exc:
-            if isinstance(exc, ConflictError | InputError) or without_facts(writes):
+            # A pending close would delete data that is written after its confirmation.
+            deletes_data = closed_shards(facts_among(to_change(before, swaps).given))
+            if isinstance(exc, ConflictError | InputError) or without_facts(writes) or deletes_data:
                 raise
             warnings = [
                 f"warning: only this host has the change, and keeps trying to commit it: {exc.reason}"

@@ -103,14 +103,14 @@ class ProcessTree:
         while not all(
             each.serving.is_set() and not (each.identity and each.identity.pid in without_pids)
             for each in self.nodes
-            if not plans or (each.plan and each.plan.node_id in node_ids)
+            if not each.removed.is_set() and (not plans or (each.plan and each.plan.node_id in node_ids))
         ):
             await self._children.wait_changed()
 
     @property
     def is_serving(self) -> bool:
         """True if every node is currently serving."""
-        return all(each.serving.is_set() for each in self.nodes)
+        return all(each.serving.is_set() or each.removed.is_set() for each in self.nodes)
 
     @property
     def is_loading(self) -> bool:

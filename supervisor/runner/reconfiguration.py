@@ -101,6 +101,8 @@ class Reconfiguration:
                     raise
                 log.info("another host has opened the same port, and this host will serve it too: %s", exc)
         if leaving:
+            if any(current.node_listener_ports(plan.plain_port) for plan in leaving):
+                await self._wait_for_turn(turn_since)
             await self._membership.remove(leaving, drops_data=True)
 
     async def _wait_for_turn(self, since: int | None) -> None:

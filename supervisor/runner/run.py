@@ -106,7 +106,10 @@ class SupervisorRun:
             tasks.start_soon(self._sync_settings)
             if self._keep_on_failure:
                 tasks.start_soon(self._resume_change, self._host.membership.complete_joins)
-            failure = await self._wait_for_startup()
+            async with trio.open_nursery() as startup:
+                startup.start_soon(self._host.membership.stop_closed_nodes)
+                failure = await self._wait_for_startup()
+                startup.cancel_scope.cancel()
             if failure is None:
                 tasks.start_soon(self._resume_change, self._host.membership.complete_removals)
                 tasks.start_soon(self._host.restarter.restart_each, self._claimed.applied.to_restart)

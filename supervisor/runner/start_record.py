@@ -5,10 +5,10 @@ from collections.abc import Collection, Iterable
 
 import attrs
 
+from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.runtime.user_lines import DEFAULT_USER, USERS
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.last_start import LastStart
-from pycluster.supervisor.configuration.port_entries import FACT_PREFIX
 from pycluster.supervisor.configuration.swaps import conflicts
 from pycluster.supervisor.configuration.user_history import USER_OPTIONS, effective_users, is_satisfied
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map

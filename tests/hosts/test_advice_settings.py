@@ -10,6 +10,7 @@ from hosts.machines import PORT, Host
 from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
 from support.advice import advised_commands, follow_advice, wait_until_resolved
 from support.programs import require_program
+from support.waiting import wait_until
 
 
 def _execute(runbook: Runbook, host: Host, port: int, command: str) -> None:
@@ -147,9 +148,8 @@ def test_hosts_agree_on_the_number_of_databases_again(runbook: Runbook) -> None:
     first, second = hosts = runbook.create(2, "--nodes 1 --replicas 0 --cache 32mb")
     second.cli.succeed("down")
     second.cli.succeed("up", "--detach", "--cluster-databases", "32")
-    [command] = advised_commands(first.cli, "cluster-databases is")
-    for host in hosts:
-        runbook.run(host, command)
+    wait_until(lambda: first.cli.config.settings["cluster-databases"] == "32", "the other host's databases")
+    wait_until_resolved(first.cli, "cluster-databases is")
     runbook.check(*hosts)
 
 

@@ -62,7 +62,7 @@ def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts:
     assert (timeouts(first), schedule_of(first)) == (wanted, (7_200, 5))
 
     # A refused command changes nothing, and a restart does not undo the move of the backups.
-    refused = third.cli.run("up", "--redis-port", "6379=0", "--backup-keep", "1")
+    refused = third.cli.run("up", "--plain-port", "6379=0", "--backup-keep", "1")
     assert (refused.returncode, schedule_of(first)) == (2, (7_200, 5))
     up(third, "--redis-port", "6379,maxmemory=60mb", "--backup-dir", str(third.folder / "moved"))
     assert [host.cli.config.port_settings for host in hosts] == [{6379: {"maxmemory": "60mb"}}] * 3
@@ -135,3 +135,5 @@ def test_automatic_placement_gives_a_new_port_its_replica_on_another_host(hosts:
     up(first, "--redis-port", "6379")
     wait_for_replicas(first, 1)
     assert [len(host.cli.config.nodes_of_port("6379")) for host in (first, second)] == [1, 1]
+    up(second, "--redis-port", "6379=0")
+    assert [(host.cli.config.ports, len(host.cli.config.nodes)) for host in (first, second)] == [({}, 2)] * 2

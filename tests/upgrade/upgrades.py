@@ -208,6 +208,7 @@ def test_hosts_share_one_description_through_an_upgrade_and_a_rollback(
     switch(second, installed[1], CHECKOUT)
     second.cli.succeed("up", "--cache-port", "6381")
     wait_until(lambda: 6381 in first.cli.config.port_numbers("cache"), "the older host to open the port")
+    assert "finish the upgrade first" in second.cli.run("up", "--redis-port", "6379=0", "--yes").stderr
 
     switch(first, installed[0], CHECKOUT)
     wanted = ((6379,), [6380, 6381], "noeviction", 3_600, 2)

@@ -74,9 +74,14 @@ def change_ports(stage: Stage) -> None:
     """Open and close ports with commands on the first host. Every host restarts its bus and some nodes."""
     deployment = stage.deployment
     spare, (_host, plain) = deployment.spare_port, deployment.address(Port.PLAIN)
-    for option, value in (("--cache-port", f"{spare}"), ("--memcached-port", f"{spare}={plain}/1")):
+    values = {
+        "--cache-port": f"{spare}",
+        "--memcached-port": f"{spare}={plain}/1",
+        "--redis-port": f"{spare},maxmemory=16mb",
+    }
+    for option, value in values.items():
         for definition, is_open in ((value, True), (f"{spare}=0", False)):
-            stage.run("up", option, definition)
+            stage.run("up", "--yes", option, definition)
             for directory in deployment.directories:
                 if (spare in open_cluster(directory.path)[1].ports) != is_open:
                     raise NotCarriedOutError(f"{directory.path} has not applied {option} {definition}")

@@ -14,6 +14,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig, Nod
 from pycluster.supervisor.configuration.memory import NOEVICTION
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes, port_overrides
 from pycluster.supervisor.monitoring.connections.probe import CONCURRENT_PROBES_MAX, Target, execute
@@ -79,6 +80,9 @@ def predict_impact(
     limits = {port: (maxmemory_bytes(before, port), maxmemory_bytes(after, port)) for port in ports}
     changed = {port for port, (old, new) in limits.items() if new not in (0, old)}
     closed = {plan.plain_port for plan in plans if plan.plain_port} - ports
+    if closed and has_other_hosts(directory):
+        # This host's replicas may lag, so `predict_deletions` reports these ports.
+        closed = set()
     nodes = [
         _local_node(directory, before, plan) for plan in plans if plan.plain_port in changed | closed
     ] + ([] if all_hosts is None else _remote_nodes(after, all_hosts))
@@ -118,6 +122,17 @@ def predict_impact(
         if is_lower and (evictions or after.cache):
             notes.append(f"{label}: maxmemory will be {describe_limit(limit)}, was {describe_limit(old)}")
     return Impact(notes=notes, losses=losses)
+
+
+def predict_deletions(
+    directory: ClusterDirectory, config: ClusterConfig, ports: Sequence[int], cluster_map: ClusterMap
+) -> list[str]:
+    """Describe the data that closing `ports` deletes on all hosts. Blocks while it queries the primaries."""
+    losses = []
+    for shard in (each for each in cluster_map.shards if each.plain_port in ports):
+        node = _remote_node(config, cluster_map.members_by_id[shard.primary_id], shard.plain_port)
+        losses += _describe_deletion(f"port {shard.plain_port}", [_measure_memory(directory, config, node)])
+    return losses
 
 
 def predict_new_replicas(

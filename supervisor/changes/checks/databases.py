@@ -69,7 +69,7 @@ def cache_database_warnings(path: Path, config: ClusterConfig) -> list[str]:
     command = format_command(f"up --{CLUSTER_DATABASES} {DATABASES_DEFAULT}", path)
     return [
         f"warning: cache port {ports[0]} has only database 0, so clients that select another "
-        f"database fail. To add databases, run `{command}` on every host before clients use them"
+        f"database fail. To add databases, run `{command}` before clients use them"
     ]
 
 

@@ -3,7 +3,12 @@
 import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap
-from pycluster.supervisor.changes.checks.data_loss import predict_impact, predict_new_replicas
+from pycluster.supervisor.changes.checks.data_loss import (
+    predict_deletions,
+    predict_impact,
+    predict_new_replicas,
+)
+from pycluster.supervisor.changes.checks.databases import cluster_databases_count
 from pycluster.supervisor.changes.checks.settings_validation import check_nodes
 from pycluster.supervisor.changes.cluster_wide_change import validate_cluster_settings
 from pycluster.supervisor.changes.compression_migration import has_compression_marker
@@ -40,6 +45,8 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
         except RefusedChangeError as refusal:
             plan = _with_local_settings(directory, plan, refusal)
         losses = _check_facts(directory, plan, cluster_map)
+        if plan.seen.has_other_hosts:
+            losses += predict_deletions(directory, plan.before, plan.closed_shards, cluster_map)
     all_hosts = cluster_map if "maxmemory" in plan.change.given else None
     impact = predict_impact(directory, plan.before, plan.result, all_hosts=all_hosts, warns_of_oom=True)
     impact = attrs.evolve(impact, losses=[*impact.losses, *losses])
@@ -85,6 +92,8 @@ def _check_facts(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMa
     except InvalidChangeError:
         raise
     except RefusedChangeError as exc:
+        if cluster_databases_count(plan.config.settings) < cluster_databases_count(plan.before.settings):
+            raise
         unknown = f"cannot check whether the other hosts evict keys to make room for the port: {exc.reason}"
         return [unknown] if needs_room else []
 

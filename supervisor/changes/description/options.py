@@ -4,10 +4,18 @@ from collections.abc import Collection
 
 import attrs
 
+from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES
+from pycluster.supervisor.changes.options.port_requests import closed_ports
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.facts import CACHE_POLICY, Facts, differences
-from pycluster.supervisor.configuration.port_facts import describe_ports, port_of, setting_fact
+from pycluster.supervisor.configuration.facts import CACHE_POLICY, DATABASES_COUNT, Facts, differences
+from pycluster.supervisor.configuration.port_facts import (
+    closure_facts,
+    describe_ports,
+    port_from_facts,
+    port_of,
+    setting_fact,
+)
 
 
 def stated_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:
@@ -30,6 +38,8 @@ def stated_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfig
             if name != "maxmemory" or setting_fact(port, name) in new
         ),
     ]
+    if CLUSTER_DATABASES in options.settings:
+        names.append(DATABASES_COUNT)
     return {name: new.get(name, "") for name in names}
 
 
@@ -38,6 +48,8 @@ def changed_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfi
     new = describe_ports(after)
     stated = stated_facts(options, before, after)
     facts = {name: value for name, value in stated.items() if cluster.get(name, value) != value}
+    if DATABASES_COUNT in stated and DATABASES_COUNT not in cluster:
+        facts[DATABASES_COUNT] = stated[DATABASES_COUNT]
     facts |= differences(describe_ports(before), new)
     if (
         CACHE_POLICY in new
@@ -52,7 +64,10 @@ def changed_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfi
             facts[setting_fact(port, "maxmemory")] = limit
         if port not in before.plain_ports:
             facts[f"port {port} replica"] = "yes"
-    return facts
+    # A host can also close a port on which it has failed to listen.
+    described = filter(None, (port_from_facts(cluster, port) for port in {*map(port_of, cluster)}))
+    closed = closed_ports(before.with_ports([*described, *before.ports.values()]), options.ports)
+    return closure_facts(cluster, [each.number for each in closed if each.has_own_shard]) | facts
 
 
 def without_port_options(options: UpOptions, ports: Collection[int]) -> UpOptions:

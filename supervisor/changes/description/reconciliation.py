@@ -9,7 +9,7 @@ from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.supervisor.changes.checks.ports import bind_errno
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
-from pycluster.supervisor.configuration.facts import CACHE_POLICY, Facts, differences
+from pycluster.supervisor.configuration.facts import CACHE_POLICY, DATABASES_COUNT, Facts, differences
 from pycluster.supervisor.configuration.port_entries import PortEntry, entries_for_settings
 from pycluster.supervisor.configuration.port_facts import conflicting_ports, port_of, shard_port
 from pycluster.supervisor.directory.duties import duties_in
@@ -26,8 +26,12 @@ def facts_to_commit(own: Facts, cluster: Facts, cluster_map: ClusterMap, host_id
         current = {name: value for name, value in cluster.items() if not name.startswith("host ")}
         facts = {**differences(current, own), **own}
     else:
-        # A joining or upgraded host with `--cache` must not make the other hosts evict.
-        facts = {name: value for name, value in own.items() if name not in (*cluster, CACHE_POLICY)}
+        # A joining or upgraded host must not make the other hosts evict, or change their databases.
+        facts = {
+            name: value
+            for name, value in own.items()
+            if name not in (*cluster, CACHE_POLICY, DATABASES_COUNT)
+        }
         # Find the closed ports that a host with an earlier release has reopened.
         reopened = {
             shard.plain_port

@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.supervisor.changes.checks.data_loss import predict_impact
+from pycluster.supervisor.changes.checks.databases import check_databases
 from pycluster.supervisor.changes.checks.eviction_policies import (
     query_policies,
     replica_ports_needing_noeviction,
@@ -40,12 +41,13 @@ def predict_replica_losses(
     """Describe the evictions that the ports' new limits and replicas would cause on this host. Blocks.
 
     Raises:
-        InputError: a new port is in use, or a new limit leaves a node too little memory.
+        InputError: a new port is in use, a database to remove has keys, or a new limit is too low.
     """
     facts = facts_among(given)
     settings = {name: value for name, value in given.items() if not is_port_entry(name)}
     after = with_port_facts(config, facts).with_cluster_wide_change(settings, unset)
     check_added_ports(config, after)
+    check_databases(directory, config, after)
     if lowered := [plan for plan in after.active_nodes if lowers_maxmemory(config, after, plan)]:
         try:
             check_maxmemory_share(after)

@@ -9,13 +9,14 @@ from typing import TypeVar
 
 import attrs
 
+from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES
 from pycluster.supervisor.changes.description.duties import BACKUP_COUNT, BACKUP_INTERVAL, describe_duties
 from pycluster.supervisor.changes.description.options import stated_facts, without_port_options
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.changes.options.duty_options import DutyChange
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.facts import Facts
+from pycluster.supervisor.configuration.facts import DATABASES_COUNT, Facts
 from pycluster.supervisor.configuration.port_facts import describe_ports, port_of, setting_fact
 from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER, Duty
 
@@ -41,6 +42,8 @@ class StartReview:
 
     def filter_ports(self, options: UpOptions, before: ClusterConfig) -> UpOptions:
         """Return `options` without the ports that are outdated or need a new shard. Raises `InputError`."""
+        if self._seen.has_other_hosts:
+            options = self._filter_databases(self._filter_deletions(options, before), before)
         after = options.applied_to(before, self._seen)
         stated = stated_facts(options, before, after)
         # Only a running host can create a shard. If another host has created it, this host catches up.
@@ -66,6 +69,27 @@ class StartReview:
             if port not in deferred
         }
         return attrs.evolve(without_port_options(options, ignored | deferred), port_settings=settings)
+
+    def _filter_deletions(self, options: UpOptions, before: ClusterConfig) -> UpOptions:
+        """Remove the requests that would delete a shard, because its port may have been reopened."""
+        closed = {(each.kind, each.number) for each in options.ports if each.is_closed}
+        shards = (before.ports[number] for number in before.plain_ports)
+        ignored = [each.number for each in shards if closed & {(each.kind, each.number), (each.kind, 0)}]
+        self.warnings += [
+            f"warning: not closing port {port}, because that deletes its data; repeat the command while "
+            "this host is running"
+            for port in ignored
+        ]
+        return without_port_options(options, ignored)
+
+    def _filter_databases(self, options: UpOptions, before: ClusterConfig) -> UpOptions:
+        settings = {**options.settings}
+        if count := settings.pop(CLUSTER_DATABASES, None):
+            _changed, outdated = self._compare({DATABASES_COUNT: count}, describe_ports(before))
+            if outdated:
+                self._warn([f"--{CLUSTER_DATABASES}"])
+                return attrs.evolve(options, settings=settings)
+        return options
 
     def filter_duty(
         self, kind: str, change: DutyChange[T] | None, with_facts: Callable[[T, Facts], T]

@@ -8,6 +8,7 @@ from unit.supervisor.planning import TWO_HOSTS, observation, running_host
 from unit.supervisor.port_options import port_options
 
 from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.supervisor.changes.change_messages import describe_plan
 from pycluster.supervisor.changes.description.duties import BACKUP_COUNT, schedule_with
 from pycluster.supervisor.changes.options.duty_options import BackupOptions
@@ -17,7 +18,6 @@ from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import received_facts
-from pycluster.supervisor.configuration.port_entries import FACT_PREFIX
 from pycluster.supervisor.configuration.port_facts import describe_ports, with_port_facts
 from pycluster.supervisor.configuration.swaps import conflicts, to_change
 from pycluster.supervisor.configuration.user_history import effective_users
