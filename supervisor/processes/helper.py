@@ -17,12 +17,15 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.monitoring.connections.hang_detection import watch_process
 from pycluster.supervisor.processes.backoff import Backoff
 from pycluster.supervisor.processes.forker import Forker
-from pycluster.supervisor.processes.helper_watchdog import watch_helper
 from pycluster.supervisor.processes.process import describe_exit_status, stop_all
 
 log = logging.getLogger(__name__)
+
+UNRESPONSIVE_MS_MIN = 10_000
+"""A running process is not killed sooner than this, because a kill disconnects its clients."""
 
 
 class HelperManager(ABC):
@@ -118,8 +121,14 @@ class HelperManager(ABC):
     async def _run_watchdog(self, identity: ProcessIdentity) -> None:
         settings = {} if self._config is None else self._config.settings
         timeout_ms = spec_fields_from_settings(settings)["node_timeout_ms"]
-        await watch_helper(
-            self._name, identity, partial(self._is_responsive, identity), timeout_ms=timeout_ms
+        # A suspended helper is resumed first, because it may hold the replies to commands that have run.
+        await watch_process(
+            self._name,
+            identity,
+            partial(self._is_responsive, identity),
+            suspended_ms_max=timeout_ms,
+            unresponsive_ms_max=max(timeout_ms, UNRESPONSIVE_MS_MIN),
+            resumes=True,
         )
 
     async def _terminate(self, identity: ProcessIdentity) -> None:

@@ -1,8 +1,6 @@
 """The watchdog that kills a hung bus. The bus itself monitors the nodes."""
 
-import logging
 import os
-import signal
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
@@ -15,20 +13,12 @@ from pycluster.cluster.messages.host_requests import HostRequest
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest, MessageError, decode, encode
 from pycluster.cluster.messages.settings import SettingsRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
-from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.runtime.polling import next_tick_s
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.monitoring.connections.hang_detection import (
-    CHECK_INTERVAL_MS,
-    HangDetector,
-    HealthChecker,
-)
-
-log = logging.getLogger(__name__)
+from pycluster.supervisor.monitoring.connections.hang_detection import CHECK_INTERVAL_MS, watch_process
 
 A = TypeVar("A")
 
@@ -48,11 +38,6 @@ class BusUnresponsiveError(Exception):
 
 async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
     """Monitor this bus process. If it hangs, kill it and return."""
-    detector = HangDetector(
-        suspended_ms_max=SUSPENDED_MS_MAX,
-        unresponsive_ms_max=UNRESPONSIVE_MS_MAX,
-        now_ms=clock.monotonic_ms(),
-    )
     has_answered = False
 
     async def probe() -> bool:
@@ -66,21 +51,15 @@ async def watch_bus(identity: ProcessIdentity, socket: Path) -> None:
         has_answered = True
         return True
 
-    checker = HealthChecker(identity, probe)
-    while True:
-        next_check_s = next_tick_s(trio.current_time(), CHECK_INTERVAL_MS / 1_000)
-        health = await checker.check(must_probe=not os.access(socket, os.F_OK))
-        problem = detector.check(
-            is_responsive=health.is_responsive,
-            is_stopped=health.is_stopped,
-            now_ms=clock.monotonic_ms(),
-            starved_ms=health.starved_ms,
-        )
-        if problem:
-            log.warning("the bus %s; killing pid %d", problem, identity.pid)
-            identity.send_signal(signal.SIGKILL)
-            return
-        await trio.sleep_until(next_check_s)
+    await watch_process(
+        "bus",
+        identity,
+        probe,
+        suspended_ms_max=SUSPENDED_MS_MAX,
+        unresponsive_ms_max=UNRESPONSIVE_MS_MAX,
+        resumes=False,
+        must_probe=lambda: not os.access(socket, os.F_OK),
+    )
 
 
 async def ping_bus(socket: Path) -> None:

@@ -1,11 +1,18 @@
-"""Decides whether a supervised process is hung, without blaming it for a loaded machine."""
+"""The watchdog that kills a hung supervised process, without blaming it for a loaded machine."""
 
+import logging
+import signal
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import attrs
+import trio
 
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.polling import next_tick_s
+
+log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_MS = 500
 """Interval between health checks of a process, and the timeout of each check."""
@@ -13,6 +20,47 @@ STARTING_MS_MAX = 30_000
 """How long a process may take to send its first reply."""
 IDLE_PROBE_INTERVAL_MS = 10_000
 """Interval between the probes of a process that is idle at every health check."""
+
+
+async def watch_process(
+    name: str,
+    identity: ProcessIdentity,
+    probe: Callable[[], Awaitable[bool]],
+    *,
+    suspended_ms_max: int,
+    unresponsive_ms_max: int,
+    resumes: bool,
+    must_probe: Callable[[], bool] = lambda: False,
+) -> None:
+    """Monitor a process. If it hangs, kill it and return. With `resumes`, try SIGCONT first if it is stopped.
+
+    `probe` returns whether the process is responsive, and `must_probe` whether to probe even an idle process.
+    """
+    checker = HealthChecker(identity, probe)
+    new_detector = partial(
+        HangDetector, suspended_ms_max=suspended_ms_max, unresponsive_ms_max=unresponsive_ms_max
+    )
+    detector, is_resuming = new_detector(now_ms=clock.monotonic_ms()), False
+    while True:
+        next_check_s = next_tick_s(trio.current_time(), CHECK_INTERVAL_MS / 1_000)
+        health = await checker.check(must_probe=must_probe())
+        is_resuming &= health.is_stopped
+        problem = detector.check(
+            is_responsive=health.is_responsive,
+            is_stopped=health.is_stopped,
+            now_ms=clock.monotonic_ms(),
+            starved_ms=health.starved_ms,
+        )
+        if problem and resumes and health.is_stopped and not is_resuming:
+            log.warning("the %s is suspended; resuming pid %d", name, identity.pid)
+            identity.send_signal(signal.SIGCONT)
+            # A debugger can keep the process stopped.
+            detector, is_resuming = new_detector(now_ms=clock.monotonic_ms()), identity.is_suspended()
+        elif problem:
+            log.warning("the %s %s; killing pid %d", name, problem, identity.pid)
+            identity.send_signal(signal.SIGKILL)
+            return
+        await trio.sleep_until(next_check_s)
 
 
 @attrs.frozen(kw_only=True)

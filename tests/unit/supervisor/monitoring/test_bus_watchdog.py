@@ -34,7 +34,6 @@ from pycluster.supervisor.monitoring.connections.hang_detection import (
     HealthChecker,
     StarvationMeter,
 )
-from pycluster.supervisor.processes import helper_watchdog
 
 
 def _bus_detector() -> HangDetector:
@@ -165,7 +164,7 @@ async def test_process_is_probed_again_only_when_it_stops_waiting_for_events(
 async def test_bus_survives_its_directory_being_moved(
     sleeping: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
+    monkeypatch.setattr(hang_detection, "CHECK_INTERVAL_MS", 5)
     monkeypatch.setattr(bus_watchdog, "UNRESPONSIVE_MS_MAX", 10)
     identity = ProcessIdentity.from_pid(sleeping.pid)
     assert identity is not None
@@ -188,7 +187,7 @@ async def test_bus_survives_its_directory_being_moved(
 async def test_bus_is_killed_if_only_its_socket_was_deleted(
     sleeping: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
+    monkeypatch.setattr(hang_detection, "CHECK_INTERVAL_MS", 5)
     monkeypatch.setattr(bus_watchdog, "UNRESPONSIVE_MS_MAX", 10)
     (tmp_path / BUS_PID_NAME).touch()
     identity = ProcessIdentity.from_pid(sleeping.pid)
@@ -208,7 +207,7 @@ async def test_bus_is_killed_if_only_its_socket_was_deleted(
 async def test_a_stopped_bus_is_killed(
     stopped: subprocess.Popen[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(bus_watchdog, "CHECK_INTERVAL_MS", 5)
+    monkeypatch.setattr(hang_detection, "CHECK_INTERVAL_MS", 5)
     monkeypatch.setattr(bus_watchdog, "SUSPENDED_MS_MAX", 10)
     identity = ProcessIdentity.from_pid(stopped.pid)
     assert identity is not None
@@ -220,8 +219,7 @@ async def test_a_stopped_bus_is_killed(
 async def test_unresponsive_helper_is_killed(
     sleeping: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(helper_watchdog, "CHECK_INTERVAL_MS", 5)
-    monkeypatch.setattr(helper_watchdog, "UNRESPONSIVE_MS_MIN", 10)
+    monkeypatch.setattr(hang_detection, "CHECK_INTERVAL_MS", 5)
     monkeypatch.setattr(hang_detection, "STARTING_MS_MAX", 10)
     identity = ProcessIdentity.from_pid(sleeping.pid)
     assert identity is not None
@@ -230,7 +228,9 @@ async def test_unresponsive_helper_is_killed(
         return False
 
     with trio.fail_after(WAIT_TIMEOUT_S):
-        await helper_watchdog.watch_helper("proxy", identity, probe, timeout_ms=10)
+        await hang_detection.watch_process(
+            "proxy", identity, probe, suspended_ms_max=10, unresponsive_ms_max=10, resumes=True
+        )
     assert sleeping.wait() == -signal.SIGKILL
 
 
