@@ -14,9 +14,11 @@ import socket
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from pycluster.runtime.frames import FrameDecoder, FrameError, FrameStream, encode_frame
+import trio
+
+from pycluster.runtime.frames import RECEIVE_BYTES, FrameDecoder, FrameError, FrameStream, encode_frame
 from pycluster.runtime.polling import next_tick_s
 from pycluster.runtime.sockets.private_socket import listen_privately
 from pycluster.supervisor.errors import (
@@ -29,13 +31,9 @@ from pycluster.supervisor.errors import (
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.report.report import ClusterReport
 
-if TYPE_CHECKING:
-    import trio
-
 log = logging.getLogger(__name__)
 
 PROTOCOL_VERSION = 2
-RECEIVE_BYTES = 64 * 1024
 # How long the supervisor waits for a connected client to send its request.
 REQUEST_TIMEOUT_S = 5
 # The heartbeat interval during a request, and the timeout after which the supervisor is considered hung.
@@ -60,8 +58,6 @@ class ControlServer:
             handler: Maps a request to its reply. A `SupervisorError` becomes a `Refused` reply.
             marker_file: A file next to the socket that exists for as long as the directory does.
         """
-        import trio
-
         self._path = path
         self._marker_file = marker_file
         self._handler = handler
@@ -73,14 +69,10 @@ class ControlServer:
         """Create the socket, accessible only to this user. The caller must hold the directory lock. Raises
         `OSError`.
         """
-        import trio
-
         return trio.SocketListener(trio.socket.from_stdlib_socket(listen_privately(self._path)))
 
     async def serve(self, listener: "trio.SocketListener") -> None:
         """Serve requests until cancelled, recreating the socket if it is deleted."""
-        import trio
-
         async with trio.open_nursery() as handlers:
             while True:
                 async with trio.open_nursery() as tasks:
@@ -98,8 +90,6 @@ class ControlServer:
         """Wait until the socket is deleted while its directory remains. If the whole directory was moved, the
         socket still exists at the new location.
         """
-        import trio
-
         while True:
             await trio.sleep_until(next_tick_s(trio.current_time(), SOCKET_CHECK_INTERVAL_S))
             if not self._is_stopping and not self._path.exists() and self._marker_file.exists():
@@ -107,16 +97,12 @@ class ControlServer:
 
     async def drain(self) -> None:
         """Wait up to `DRAIN_TIMEOUT_S` for the requests in progress to complete."""
-        import trio
-
         self._is_stopping = True
         with trio.move_on_after(DRAIN_TIMEOUT_S):
             while self._active_requests:
                 await self._request_done.wait()
 
     async def _handle_connection(self, connection: "trio.SocketStream") -> None:
-        import trio
-
         stream = FrameStream(connection)
         self._active_requests += 1
         try:
@@ -140,7 +126,6 @@ class ControlServer:
 
     async def _reply_with_heartbeats(self, request: dict[str, Any], stream: FrameStream) -> dict[str, Any]:
         """Compute the reply, sending a heartbeat every second in the meantime."""
-        import trio
 
         async def send_heartbeats() -> None:
             # The request is completed even if the client has disconnected.

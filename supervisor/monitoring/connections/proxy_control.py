@@ -6,6 +6,8 @@ import socket
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import trio
+
 from pycluster.node.proxy.spec import CONTROL_SOCKET_NAME, ProxyConfig
 from pycluster.runtime.frames import RECEIVE_BYTES, FrameDecoder, FrameError, encode_frame
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -46,9 +48,6 @@ def query_proxy_stats(directory: ClusterDirectory) -> dict[int, dict[str, Any]]:
 
 async def is_proxy_hung(directory: ClusterDirectory, timeout_s: float) -> bool:
     """Return whether the proxy reports a stalled thread, or listens but does not reply within `timeout_s`."""
-    # Imported lazily: the CLI imports this module and does not need trio.
-    import trio
-
     with trio.move_on_after(timeout_s):
         try:
             async with await trio.open_unix_socket(directory.path / CONTROL_SOCKET_NAME) as stream:
