@@ -5,11 +5,11 @@ from typing import TypeVar
 
 from pycluster.supervisor.monitoring.connections.exchange import (
     Exchange,
+    log_in_blocking,
     pack_command,
     request_replies,
     run_exchange_blocking,
 )
-from pycluster.supervisor.monitoring.connections.node_login import log_in_blocking
 from pycluster.supervisor.monitoring.connections.probe import Target
 
 T = TypeVar("T")

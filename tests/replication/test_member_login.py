@@ -5,7 +5,7 @@ import socket
 import pytest
 from replication.served_engine import HOST, SECRET, ServedEngine
 
-from pycluster.supervisor.monitoring.connections.node_login import log_in_blocking
+from pycluster.supervisor.monitoring.connections.exchange import log_in_blocking
 
 
 class RecordingSocket(socket.socket):

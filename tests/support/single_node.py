@@ -14,7 +14,7 @@ from support.command_line import COMMAND_TIMEOUT_S
 from support.forked_commands import ForkedCommand
 from support.waiting import wait_until
 
-from pycluster.supervisor.monitoring.connections.node_login import log_in_blocking
+from pycluster.supervisor.monitoring.connections.exchange import log_in_blocking
 
 
 @contextmanager

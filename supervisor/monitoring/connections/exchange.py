@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
 import attrs
 import hiredis
 
+from pycluster.runtime.member_login import WRONG_SECRET_MESSAGE, Args, new_login
 from pycluster.runtime.parsing.info import PARSE_ERRORS
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ Replies: TypeAlias = Mapping[Command, object]
 RECEIVE_BYTES = 64 * 1024
 REPLIES_BYTES_MAX = 16 * 1024 * 1024
 """Larger than any statistics or CLUSTER NODES reply, even with a thousand nodes and fragmented slots."""
+LOGIN_REPLY_BYTES_MAX = 4_096
 
 
 class ProbeError(Exception):
@@ -85,6 +87,31 @@ def request_replies(
         except hiredis.ProtocolError as exc:
             raise ConnectionError(f"the server's reply is not valid RESP: {exc}") from exc
     return replies
+
+
+def log_in(secret: str) -> Exchange[None]:
+    """Authenticate mutually with the cluster secret, unless it is empty. Raises `OSError` on failure.
+
+    The login is independent of the node's ACL users.
+    """
+    if not secret:
+        return
+    login = new_login(secret)
+    reply: object = None
+    args: Args | None = login.challenge_command
+    while args is not None:
+        [reply] = yield from request_replies(pack_command(args), 1, bytes_max=LOGIN_REPLY_BYTES_MAX)
+        args = login.feed(reply if isinstance(reply, str) else "")
+    if not login.is_authenticated:
+        # A node with a different secret replies WRONGPASS. Other errors, such as too many clients, are passed
+        # on.
+        is_busy = isinstance(reply, hiredis.ReplyError) and not str(reply).startswith("WRONGPASS")
+        raise PermissionError(str(reply) if is_busy else WRONG_SECRET_MESSAGE)
+
+
+def log_in_blocking(connection: socket.socket, secret: str) -> None:
+    """Run `log_in` on a blocking socket."""
+    run_exchange_blocking(connection, log_in(secret))
 
 
 async def run_exchange(stream: "trio.abc.Stream", exchange: Exchange[T]) -> T:

@@ -6,8 +6,7 @@ from typing import TypeVar
 import attrs
 import trio
 
-from pycluster.supervisor.monitoring.connections.exchange import ProbeError, Query, run_exchange
-from pycluster.supervisor.monitoring.connections.node_login import log_in
+from pycluster.supervisor.monitoring.connections.exchange import ProbeError, Query, log_in, run_exchange
 from pycluster.supervisor.monitoring.connections.probe import Target
 
 T = TypeVar("T")

@@ -12,11 +12,11 @@ from pycluster.supervisor.monitoring.connections.exchange import (
     Exchange,
     ProbeError,
     Query,
+    log_in_blocking,
     pack_command,
     request_replies,
     run_exchange_blocking,
 )
-from pycluster.supervisor.monitoring.connections.node_login import log_in_blocking
 
 if TYPE_CHECKING:
     import trio
