@@ -123,12 +123,11 @@ def _to_json(findings: Sequence[Finding]) -> list[dict[str, str]]:
 
 def _diagnose(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
     """Run the checks and return the findings that persist in a second run."""
-    format_cmd = partial(format_command, path=directory.path)
-    findings = run_checks(directory, config, format_cmd)
+    findings = run_checks(directory, config)
     if all(each.kind == STOPPED_KIND for each in findings):
         return findings
     time.sleep(RECHECK_DELAY_S)
-    return persistent_findings(findings, run_checks(directory, config, format_cmd))
+    return persistent_findings(findings, run_checks(directory, config))
 
 
 def persistent_findings(before: Sequence[Finding], after: Sequence[Finding]) -> list[Finding]:

@@ -91,7 +91,7 @@ def status(*, path: Path, as_json: bool) -> None:
     host = HostState(directory, config)
     is_running = adoption.is_up(directory, config) or adoption.processes_in_other_namespace(directory, config)
     findings = (
-        diagnose(host, host.format_cmd)
+        diagnose(host)
         if is_running
         else [
             *check_disk_and_certificate(directory, config, host.format_cmd),

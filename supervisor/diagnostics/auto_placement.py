@@ -139,12 +139,12 @@ def report_of(state: PlacementState, failed: Set[str] = frozenset()) -> Placemen
     )
 
 
-def check_auto_placement(host: HostState, format_cmd: CommandFormatter) -> Iterator[Finding]:
+def check_auto_placement(host: HostState) -> Iterator[Finding]:
     """Find a stuck plan, any remaining weaknesses, and shards with far more replicas than requested."""
     if (report := placement_report(host)) is not None:
         yield from report.findings()
     elif host.saved is not None:
-        yield from check_replica_counts(host.saved.committed_map, host.config.replicas, format_cmd)
+        yield from check_replica_counts(host.saved.committed_map, host.config.replicas, host.format_cmd)
 
 
 def check_replica_counts(

@@ -24,7 +24,6 @@ from pycluster.supervisor.diagnostics.checks.process_checks import (
     check_supervisor,
 )
 from pycluster.supervisor.diagnostics.checks.proxy_checks import check_proxy_ports
-from pycluster.supervisor.diagnostics.checks.remedies import CommandFormatter
 from pycluster.supervisor.diagnostics.checks.replication_checks import check_replication
 from pycluster.supervisor.diagnostics.checks.resource_checks import (
     check_disk_and_certificate,
@@ -50,13 +49,13 @@ _OUTAGES = ("quorum", "waits", "import")
 """The symptoms that remain in the list, with the remedy of their cause."""
 
 
-def diagnose(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
+def diagnose(host: HostState) -> list[Finding]:
     """Return the findings about a running cluster. `doctor` adds slower checks of consistency. Blocks."""
-    if conclusive := check_membership(host, format_cmd):
+    if conclusive := check_membership(host):
         return [conclusive]
     if (view := host.view) is None:
-        return [*check_files(read_cluster_files(host), format_cmd)]
-    return rank(check_cluster(host, query_cluster(host, view, format_cmd, HEALTH_QUERY)))
+        return [*check_files(read_cluster_files(host), host.format_cmd)]
+    return rank(check_cluster(host, query_cluster(host, view, HEALTH_QUERY)))
 
 
 def own_findings(host: HostState, report: ClusterReport) -> list[Finding]:
@@ -64,24 +63,22 @@ def own_findings(host: HostState, report: ClusterReport) -> list[Finding]:
     if host.view is None:
         raise SupervisorError("its bus.state cannot be read")
     local = [node for plan in host.config.nodes if (node := host.view.get(plan.node_id))]
-    cluster = _query(host, host.view, local, host.format_cmd, HEALTH_QUERY)
+    cluster = _query(host, host.view, local, HEALTH_QUERY)
     findings = (each for each in _check_own_host(host, cluster, None) if not each.is_note)
     return [*check_exits(cluster, report), *findings]
 
 
-def query_cluster(
-    host: HostState, view: ClusterView, format_cmd: CommandFormatter, query: Query[NodeInfo]
-) -> CheckContext:
+def query_cluster(host: HostState, view: ClusterView, query: Query[NodeInfo]) -> CheckContext:
     """Query the supervisor, the other hosts and all nodes concurrently, because each may hang. Blocks."""
     with ThreadPoolExecutor() as pool:
         pool.submit(lambda: host.report)
         status = pool.submit(lambda: host.cluster_status)
-        return attrs.evolve(_query(host, view, view.nodes, format_cmd, query), bus=status.result())
+        return attrs.evolve(_query(host, view, view.nodes, query), bus=status.result())
 
 
 def check_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     """Yield the unranked findings for the result of `query_cluster`. Blocks."""
-    findings = [*check_supervisor(host, cluster.format_cmd)]
+    findings = [*check_supervisor(host)]
     supervisor = next((each.remedy for each in findings if each.kind == "supervisor"), None)
     yield from findings
     yield from check_exits(cluster, host.report) if isinstance(host.report, ClusterReport) else ()
@@ -119,7 +116,7 @@ def rank(findings: Iterable[Finding]) -> list[Finding]:
 def outage_warnings(host: HostState) -> list[str]:
     """Return the findings that affect clients, for `up` on one of several hosts. Blocks."""
     try:
-        findings = diagnose(host, host.format_cmd) if host.config.bus_port else []
+        findings = diagnose(host) if host.config.bus_port else []
     except (SupervisorError, OSError) as exc:
         return [f"warning: cannot check the cluster: {exc}"]
     lines = format_findings(each for each in findings if each.affects)
@@ -127,17 +124,13 @@ def outage_warnings(host: HostState) -> list[str]:
 
 
 def _query(
-    host: HostState,
-    view: ClusterView,
-    nodes: Iterable[NodeRecord],
-    format_cmd: CommandFormatter,
-    query: Query[NodeInfo],
+    host: HostState, view: ClusterView, nodes: Iterable[NodeRecord], query: Query[NodeInfo]
 ) -> CheckContext:
     answers = query_nodes((locate_node(host.config, each, each.plain_port) for each in nodes), query)
     return CheckContext(
         config=host.config,
         view=view,
-        format_cmd=format_cmd,
+        format_cmd=host.format_cmd,
         bus=host.bus_status,
         replies={
             each.reply.myself: each.reply

@@ -28,7 +28,6 @@ from pycluster.supervisor.diagnostics.checks.context import CheckContext, Users
 from pycluster.supervisor.diagnostics.checks.file_checks import check_files, read_cluster_files
 from pycluster.supervisor.diagnostics.checks.host_checks import check_membership
 from pycluster.supervisor.diagnostics.checks.remedies import (
-    CommandFormatter,
     restart_cluster_remedy,
     restart_node_remedy,
     start_cluster_remedy,
@@ -64,24 +63,23 @@ STOPPED_KIND = "stopped"
 R = TypeVar("R")
 
 
-def run_checks(
-    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
-) -> list[Finding]:
+def run_checks(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
     """Run all checks once. If this host is not running, only its files are checked. Blocks."""
+    host = HostState(directory, config)
+    format_cmd = host.format_cmd
     if old := outdated_processes(directory, config):
         # Skip the other checks, because they would misreport the old bus's reply as a separate problem.
         problem = "running an old version that cannot be upgraded online"
         return [Finding("version", join_truncated(old), problem, restart_cluster_remedy(config, format_cmd))]
-    host = HostState(directory, config)
-    if conclusive := check_membership(host, format_cmd):
+    if conclusive := check_membership(host):
         return [conclusive]
     files = read_cluster_files(host)
     findings, view = [*check_files(files, format_cmd)], files.newest_view
     if files.is_up and view:
-        cluster = inspect_cluster(query_cluster(host, view, format_cmd, STATUS_QUERY))
+        cluster = inspect_cluster(query_cluster(host, view, STATUS_QUERY))
         return rank([*findings, *_check_running_cluster(host, cluster)])
     if not files.is_up:
-        findings.append(_unchecked_processes_finding(directory, config, format_cmd))
+        findings.append(_unchecked_processes_finding(host))
     if view:
         is_auto = has_auto_placement(directory)
         findings += check_shards(
@@ -90,20 +88,18 @@ def run_checks(
     return rank([*findings, *check_disk_and_certificate(directory, config, format_cmd)])
 
 
-def _unchecked_processes_finding(
-    directory: ClusterDirectory, config: ClusterConfig, format_cmd: CommandFormatter
-) -> Finding:
+def _unchecked_processes_finding(host: HostState) -> Finding:
     """Report that no process was checked. A stopped host is only a note, so `doctor` can pass before `up`."""
-    if adoption.processes_in_other_namespace(directory, config):
+    if adoption.processes_in_other_namespace(host.directory, host.config):
         problem = "runs in another PID namespace, so only its files were checked"
         remedy = Remedy(f"run `{program_name()} doctor` in its container")
         return Finding("namespace", "this host", problem, remedy)
     action = "follow any other advice, and then start it"
     problem = "not running, so only its files were checked"
     remedy = (
-        start_cluster_remedy(format_cmd, action)
-        if config.nodes
-        else Remedy(f"{action} with `{format_cmd('witness')}`")
+        start_cluster_remedy(host.format_cmd, action)
+        if host.config.nodes
+        else Remedy(f"{action} with `{host.format_cmd('witness')}`")
     )
     return Finding(STOPPED_KIND, "this host", problem, remedy, explains=("supervisor",), is_note=True)
 
@@ -115,11 +111,11 @@ def _check_running_cluster(host: HostState, cluster: CheckContext) -> Iterator[F
     yield from check_replies(cluster)
     yield from check_users(cluster, partial(_configured_users, host.directory, host.config))
     yield from check_open_slots(cluster)
-    yield from _check_settings(host, cluster.format_cmd)
+    yield from _check_settings(host)
     yield from check_cache_overrides(cluster.config, cluster.format_cmd)
     yield from _check_sockets(host.directory, cluster)
     yield from check_placement(host)
-    yield from check_auto_placement(host, cluster.format_cmd)
+    yield from check_auto_placement(host)
 
 
 def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[Finding]:
@@ -144,7 +140,7 @@ def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[F
     ]
 
 
-def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Finding]:
+def _check_settings(host: HostState) -> list[Finding]:
     """Report nodes that differ in a cluster-wide setting, which nodes behind plain ports may override."""
     if host.saved is None:
         return []
@@ -164,7 +160,7 @@ def _check_settings(host: HostState, format_cmd: CommandFormatter) -> list[Findi
         for member in cluster_map.members
         if cluster_map.shards_by_id[member.shard_id].plain_port
     ]
-    drift = check_setting_drift(observed, plain, lagging, format_cmd)
+    drift = check_setting_drift(observed, plain, lagging, host.format_cmd)
     return [*check_database_counts(observed), *drift]
 
 

@@ -29,10 +29,7 @@ class FindingsCache:
         while True:
             await self._requested.wait()
             try:
-                host = get_host()
-                self._findings = await trio.to_thread.run_sync(
-                    diagnose, host, host.format_cmd, abandon_on_cancel=True
-                )
+                self._findings = await trio.to_thread.run_sync(diagnose, get_host(), abandon_on_cancel=True)
             except (SupervisorError, OSError, *PARSE_ERRORS) as exc:
                 log.warning("cannot check the cluster: %r", exc)
                 self._findings = [

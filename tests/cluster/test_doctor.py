@@ -20,7 +20,6 @@ from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.diagnostics.doctor import run_checks
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.hints import format_command
 
 
 def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(
@@ -73,7 +72,7 @@ def test_doctor_reports_that_the_host_is_not_running(
 
 def findings(cli: CommandLine) -> list[Finding]:
     """Run the checks once, without the two-second wait and second pass of `doctor`."""
-    return run_checks(cli.directory, cli.config, lambda command: format_command(command, cli.path))
+    return run_checks(cli.directory, cli.config)
 
 
 def apply_remedy(cli: CommandLine, problem: str) -> str:

@@ -124,7 +124,7 @@ def _link_cause(peer: HostRecord, error: str, has_replies: bool) -> tuple[str, s
     return ("bus-port", "its nodes respond, but its bus port does not", action) if has_replies else None
 
 
-def check_membership(host: HostState, format_cmd: CommandFormatter) -> Finding | None:
+def check_membership(host: HostState) -> Finding | None:
     """Report a removed host, or a new cluster that refuses writes because another has connected to it."""
     if host.config.bus_port and is_removed(host.directory):
         return Finding("removed", "this host", REMOVED_PROBLEM, Remedy(REMOVED_REMEDY), "all its clients")
@@ -134,7 +134,7 @@ def check_membership(host: HostState, format_cmd: CommandFormatter) -> Finding |
     remedy = Remedy(
         "if this host has lost its disk, follow the advice of `doctor` on a host of that cluster; if the "
         "new cluster is intended, confirm it",
-        format_cmd("up --detach --separate-cluster"),
+        host.format_cmd("up --detach --separate-cluster"),
     )
     return Finding("second-cluster", "this host", problem, remedy, "all writes here")
 

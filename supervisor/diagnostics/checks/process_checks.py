@@ -28,7 +28,7 @@ RECONNECT_TIMEOUT_S = 2.0
 """How long a node may take to connect to a restarted bus."""
 
 
-def check_supervisor(host: HostState, format_cmd: CommandFormatter) -> Iterator[Finding]:
+def check_supervisor(host: HostState) -> Iterator[Finding]:
     """Report a missing or hung supervisor, or else the changes that it could not apply. Blocks."""
     report, process = host.report, host.supervisor
     if isinstance(report, ClusterReport):
@@ -38,18 +38,19 @@ def check_supervisor(host: HostState, format_cmd: CommandFormatter) -> Iterator[
         if problem := report.password_problem:
             remedy = Remedy(
                 "once the cluster is healthy, put the intended password into the start command's file and "
-                f"run `{format_cmd('up --requirepass-file FILE')}`; for other users, pass --user or --config"
+                f"run `{host.format_cmd('up --requirepass-file FILE')}`; for other users, pass --user or "
+                "--config"
             )
             yield Finding("password", "this host", problem, remedy)
     elif host.config.nodes or not isinstance(report, NotRunningError):
-        problem, remedy = str(report), _replace_supervisor_remedy(process, format_cmd)
+        problem, remedy = str(report), _replace_supervisor_remedy(process, host.format_cmd)
         if process and process.is_suspended():
             remedy = _resume_remedy("supervisor", process)
         elif process and isinstance(report, NotRunningError):
             problem = "its control socket refuses connections"
         elif isinstance(report, NotRunningError):
             problem = "not running, so crashed processes are not restarted"
-            remedy = start_cluster_remedy(format_cmd, "start a supervisor")
+            remedy = start_cluster_remedy(host.format_cmd, "start a supervisor")
         yield Finding("supervisor", "supervisor", problem, remedy, explains=("supervisor",))
 
 

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import attrs
 import pytest
@@ -39,7 +40,8 @@ def directory(tmp_path: Path) -> ClusterDirectory:
 
 def check_stopped_host(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
     """Run the checks, assert that they report the host as stopped, and return the other findings."""
-    findings = run_checks(directory, config, format_command)
+    with patch.object(HostState, "format_cmd", staticmethod(format_command)):
+        findings = run_checks(directory, config)
     [stopped] = [each for each in findings if each.kind == "stopped"]
     assert stopped.is_note
     return [each for each in findings if each is not stopped]
