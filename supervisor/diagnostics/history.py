@@ -121,7 +121,8 @@ def with_history(
     shard_losses: dict[str, list[FailoverRecord]] = {}
     since_unix_ms = clock.unix_ms() - LOSS_REPORT_WINDOW_MS
     for each in failovers:
-        before, after = _primary_names(each, names)
+        before = names.get(each.before_id) or each.before_at or each.before
+        after = names.get(each.after_id) or each.after_at or each.after
         named = attrs.evolve(each, before=before, after=after)
         last_promotion[after] = named
         # Lost writes belong to the shard, so they carry over to each new primary.
@@ -135,48 +136,27 @@ def with_history(
             losses[after] = carried + new
         if before is not None and each.command:
             last_crash[before] = named
-    return tuple(
-        _with_history(
-            node,
-            last_promotion.get(node.name),
-            last_crash.get(node.name),
-            losses.get(node.name, ()),
-            cluster_map,
-        )
-        for node in nodes
-    )
 
+    def annotate(node: NodeReport) -> NodeReport:
+        promotion = last_promotion.get(node.name)
+        # The record may refer to an earlier node on the same port.
+        if node.role == "primary" and promotion is not None and plain_port_of(promotion) == node.plain_port:
+            if cluster_map is None or not _is_superseded(promotion, cluster_map):
+                node = attrs.evolve(
+                    node, leads_since_unix_ms=promotion.unix_ms, leads_because=promotion_reason(promotion)
+                )
+            if lossy := losses.get(node.name):
+                node = attrs.evolve(
+                    node,
+                    lost_bytes=sum(each.lost_bytes or 0 for each in lossy),
+                    unknown_losses=sum(is_loss_unknown(each) for each in lossy),
+                    lost_unix_ms=max(each.unix_ms for each in lossy),
+                )
+        if (crash := last_crash.get(node.name)) is not None:
+            node = attrs.evolve(node, died_in=crash.command.upper(), died_unix_ms=crash.unix_ms)
+        return node
 
-def _primary_names(failover: FailoverRecord, names: dict[str, str]) -> tuple[str | None, str]:
-    """Return the names of the old and the new primary as `status` shows them."""
-    before = names.get(failover.before_id) or failover.before_at or failover.before
-    return before, names.get(failover.after_id) or failover.after_at or failover.after
-
-
-def _with_history(
-    node: NodeReport,
-    promotion: FailoverRecord | None,
-    crash: FailoverRecord | None,
-    losses: Sequence[FailoverRecord],
-    cluster_map: ClusterMap | None,
-) -> NodeReport:
-    # The record may refer to an earlier node on the same port.
-    if node.role == "primary" and promotion is not None and plain_port_of(promotion) == node.plain_port:
-        if cluster_map is None or not _is_superseded(promotion, cluster_map):
-            node = attrs.evolve(
-                node, leads_since_unix_ms=promotion.unix_ms, leads_because=promotion_reason(promotion)
-            )
-        if losses:
-            lost_bytes = sum(each.lost_bytes or 0 for each in losses)
-            node = attrs.evolve(
-                node,
-                lost_bytes=lost_bytes,
-                unknown_losses=sum(is_loss_unknown(each) for each in losses),
-                lost_unix_ms=max(each.unix_ms for each in losses),
-            )
-    if crash is not None:
-        node = attrs.evolve(node, died_in=crash.command.upper(), died_unix_ms=crash.unix_ms)
-    return node
+    return tuple(map(annotate, nodes))
 
 
 def _is_superseded(promotion: FailoverRecord, cluster_map: ClusterMap) -> bool:
