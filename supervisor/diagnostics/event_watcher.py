@@ -92,12 +92,11 @@ class EventWatcher:
         failovers = parse_failover_records(line for line in new if '"process"' not in line)
         failovers = [each for each in failovers if each.key not in self._seen_failovers]
         self._seen_failovers += (each.key for each in failovers)
-        if host is None:
-            return [*map(hang_event, hangs), *map(restart_event, restarts), *map(failover_event, failovers)]
+        prefix = f"{host.bus_host}:" if host and host.bus_host else ""
         return [
-            *(hang_event(each, host.bus_host) for each in hangs),
-            *(restart_event(each, host.bus_host) for each in restarts),
-            *(failover_event(with_address(each, host)) for each in failovers),
+            *(hang_event(each, prefix) for each in hangs),
+            *(restart_event(each, prefix) for each in restarts),
+            *(failover_event(with_address(each, host) if host else each) for each in failovers),
         ]
 
     def _failed_backup_events(self) -> list[ClusterEvent]:

@@ -43,26 +43,20 @@ class ClusterEvent:
         return {"unix_ms": self.unix_ms, "kind": self.kind, "text": self.text, "reason": self.reason}
 
 
-def restart_event(restart: RestartRecord, host: str = "") -> ClusterEvent:
-    """Build the event for a process restart. `host` is its address if it is on another host."""
-    host_prefix = f"{host}:" if host else ""
-    return ClusterEvent(
-        unix_ms=restart.unix_ms,
-        kind="restart",
-        text=f"{host_prefix}{restart.process} exited and is restarting",
-        reason=restart.reason,
-    )
+def restart_event(restart: RestartRecord, prefix: str) -> ClusterEvent:
+    """Build the event for a process restart. `prefix` is `HOST:` if it is on another host."""
+    text = f"{prefix}{restart.process} exited and is restarting"
+    return ClusterEvent(unix_ms=restart.unix_ms, kind="restart", text=text, reason=restart.reason)
 
 
-def hang_event(hang: HangRecord, host: str = "") -> ClusterEvent:
-    """Build the event for a node that hung or resumed. `host` is its address if it is on another host."""
+def hang_event(hang: HangRecord, prefix: str) -> ClusterEvent:
+    """Build the event for a node that hung or resumed. `prefix` is `HOST:` if it is on another host."""
     text = {
         KILLED: "hung and was killed",
         SPARED: "is hung, but has not been killed because it may hold the only current data",
         RESUMED: "is responding again",
     }.get(hang.outcome, "hung")
-    host_prefix = f"{host}:" if host else ""
-    return ClusterEvent(unix_ms=hang.unix_ms, kind="hang", text=f"{host_prefix}{hang.process} {text}")
+    return ClusterEvent(unix_ms=hang.unix_ms, kind="hang", text=f"{prefix}{hang.process} {text}")
 
 
 def failover_event(failover: FailoverRecord) -> ClusterEvent:
