@@ -49,7 +49,7 @@ class Shard:
         """Parse one entry of CLUSTER SHARDS. Raise `KeyError` or `ValueError` if it is invalid."""
         names = {plan.node_id: plan.name for plan in config.nodes}
         addresses = {plan.node_id: (f"{config.public_host}:{plan.port}",) for plan in config.nodes}
-        nodes = sorted(map(_as_dict, fields["nodes"]), key=lambda node: bool(node["role"] != "master"))
+        nodes = sorted(map(reply_to_dict, fields["nodes"]), key=lambda node: bool(node["role"] != "master"))
         if not nodes or nodes[0]["role"] != "master":
             raise ValueError(f"shard {fields['id']} has no primary")
         bounds = fields["slots"]
@@ -82,7 +82,9 @@ def query_shards(config: ClusterConfig) -> tuple[Shard, ...]:
             [reply] = execute(Target.for_local_node(config, plan), [("CLUSTER", "SHARDS")])
             if isinstance(reply, hiredis.ReplyError):
                 raise ValueError(str(reply))
-            found = [Shard.from_reply(_as_dict(fields), config) for fields in _as_list(reply)]
+            if not isinstance(reply, list):
+                raise ValueError(f"unexpected reply {reply!r:.80}")
+            found = [Shard.from_reply(reply_to_dict(fields), config) for fields in reply]
         except (OSError, ValueError, KeyError) as exc:
             problem = str(exc)
         else:
@@ -138,15 +140,3 @@ def query_node(node: ShardNode, commands: Sequence[tuple[str, ...]]) -> list[obj
         if isinstance(reply, hiredis.ReplyError):
             raise SupervisorError(f"{node.name} returned an error: {reply}")
     return replies
-
-
-def _as_dict(reply: object) -> dict[str, Any]:
-    """Parse a RESP2 map, which is a flat array of names and values."""
-    items = _as_list(reply)
-    return dict(zip(map(str, items[::2]), items[1::2], strict=True))
-
-
-def _as_list(reply: object) -> list[Any]:
-    if not isinstance(reply, list):
-        raise ValueError(f"unexpected reply {reply!r:.80}")
-    return reply

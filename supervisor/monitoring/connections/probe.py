@@ -130,7 +130,7 @@ def _run(target: Target, exchange: Exchange[T], timeout_s: float) -> T:
         return run_exchange_blocking(connection, exchange)
 
 
-def reply_to_dict(reply: object) -> dict[str, object]:
+def reply_to_dict(reply: object) -> dict[str, Any]:
     """Convert a flat field-value reply to a dict."""
     items = reply if isinstance(reply, list) else []
     return dict(zip(map(str, items[::2]), items[1::2], strict=True))
