@@ -6,9 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 import attrs
 
 from pycluster.bus.runner.shared_lease import host_display_name
-from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.findings import Finding, Remedy
-from pycluster.cluster.messages.settings import SettingsReply
 from pycluster.node.settings.layers import Source
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import port_entries
@@ -23,26 +21,18 @@ from pycluster.supervisor.monitoring.report.report import ClusterReport, HostSet
 
 def host_settings(host: HostState) -> Iterator[HostSettings]:
     """Yield the progress of each host that has reported its cluster-wide settings. Blocks."""
+    wanted = host.saved.committed_map.settings.version if host.saved else 0
     for each in host.hosts:
-        if (
-            host.saved
-            and (reply := host.settings_replies.get(each.host_id))
-            and (reply.report or reply.problem)
-        ):
-            yield _summarize(each, reply, host.saved.committed_map.settings.version)
-
-
-def _summarize(host: HostRecord, reply: SettingsReply, wanted: int) -> HostSettings:
-    name, report = host_display_name(host), reply.report
-    if report is None:
-        problem = f"may lag behind the cluster-wide settings: {reply.problem}"
-        return HostSettings(name=name, version=None, problem=problem, has_failed=reply.is_failure)
-    problem = ""
-    if report.problem or report.version < wanted:
-        reason = report.problem or "its supervisor is starting or busy with another change"
-        problem = f"lags behind version {wanted} of the cluster-wide settings: {reason}"
-    version = report.version if report.version >= 0 else None
-    return HostSettings(name=name, version=version, problem=problem, has_failed=reply.is_failure)
+        if (reply := host.settings_replies.get(each.host_id)) is None or not (reply.report or reply.problem):
+            continue
+        name, report, problem = host_display_name(each), reply.report, ""
+        if report is None:
+            problem = f"may lag behind the cluster-wide settings: {reply.problem}"
+        elif report.problem or report.version < wanted:
+            reason = report.problem or "its supervisor is starting or busy with another change"
+            problem = f"lags behind version {wanted} of the cluster-wide settings: {reason}"
+        version = report.version if report and report.version >= 0 else None
+        yield HostSettings(name=name, version=version, problem=problem, has_failed=reply.is_failure)
 
 
 def check_settings_lag(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
