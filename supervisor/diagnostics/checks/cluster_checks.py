@@ -161,14 +161,7 @@ def check_open_slots(cluster: CheckContext) -> Iterator[Finding]:
                     cluster.recovery_remedy(unreachable[0]),
                     symptom_of=(unreachable[0].node_id,),
                 )
-        groups: dict[tuple[NodeId, bool, bool], list[int]] = {}
-        for opened in node.open_slots:
-            is_safe = _can_close_slot(cluster, node, opened)
-            groups.setdefault((opened.peer_id, opened.is_import, is_safe), []).append(opened.slot)
-        for (other, is_import, is_safe), slots in groups.items():
-            yield _open_slots_finding(
-                cluster, node, other, compress_to_ranges(slots), is_import=is_import, is_safe=is_safe
-            )
+        yield from _check_key_migrations(cluster, node)
 
 
 def _check_node(cluster: CheckContext, node: NodeRecord, newest: int) -> Iterator[Finding]:
@@ -237,27 +230,24 @@ def _can_close_slot(cluster: CheckContext, node: NodeRecord, opened: OpenSlot) -
     return not opened.is_import or is_empty
 
 
-def _open_slots_finding(
-    cluster: CheckContext,
-    node: NodeRecord,
-    other: NodeId,
-    slots: tuple[SlotRange, ...],
-    *,
-    is_import: bool,
-    is_safe: bool,
-) -> Finding:
-    state = "IMPORTING from" if is_import else "MIGRATING to"
-    detail = (
-        ", which has no matching migration state" if is_safe and cluster.view.get(other) is not None else ""
-    )
+def _check_key_migrations(cluster: CheckContext, node: NodeRecord) -> Iterator[Finding]:
+    """Report a node's open slots, grouped by peer, direction and remedy."""
+    groups: dict[tuple[NodeId, bool, bool], list[int]] = {}
+    for opened in node.open_slots:
+        is_safe = _can_close_slot(cluster, node, opened)
+        groups.setdefault((opened.peer_id, opened.is_import, is_safe), []).append(opened.slot)
     close = Remedy("close the slots", cluster.format_cmd("doctor --fix"), needs_supervisor=True)
-    return Finding(
-        "open-slots",
-        f"{cluster.node_name(node)}, {format_slots(slots)}",
-        f"{state} {cluster.node_name_by_id(other)}{detail}",
-        close if is_safe else cluster.fix_slots_remedy,
-        auto_fix=CloseSlots(shard_id=node.shard_id, slots=slots) if is_safe else None,
-    )
+    for (other, is_import, is_safe), numbers in groups.items():
+        slots = compress_to_ranges(numbers)
+        state = "IMPORTING from" if is_import else "MIGRATING to"
+        detail = ", which has no matching migration state" if is_safe and cluster.view.get(other) else ""
+        yield Finding(
+            "open-slots",
+            f"{cluster.node_name(node)}, {format_slots(slots)}",
+            f"{state} {cluster.node_name_by_id(other)}{detail}",
+            close if is_safe else cluster.fix_slots_remedy,
+            auto_fix=CloseSlots(shard_id=node.shard_id, slots=slots) if is_safe else None,
+        )
 
 
 def check_indexes(cluster: CheckContext) -> Iterator[Finding]:
