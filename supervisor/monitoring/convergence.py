@@ -27,7 +27,7 @@ from pycluster.supervisor.monitoring.connections.bus_watchdog import (
 )
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError, Query, Replies
 from pycluster.supervisor.monitoring.queries import CLUSTER_INFO
-from pycluster.supervisor.monitoring.sample import locate_node
+from pycluster.supervisor.monitoring.sample import locate_node, on_same_host
 from pycluster.supervisor.wording import join_truncated
 
 log = logging.getLogger(__name__)
@@ -76,7 +76,7 @@ def syncing_replicas(
     replicated_elsewhere = {
         each.shard_id
         for each in replicas
-        if ack_replicas and each.is_in_sync and not _is_same_host(each, primaries[each.shard_id])
+        if ack_replicas and each.is_in_sync and not on_same_host(each, primaries[each.shard_id])
     }
     return [
         each
@@ -85,12 +85,8 @@ def syncing_replicas(
         and not (each.is_in_sync or (ack_replicas and each.is_standby))
         and (primary := primaries[each.shard_id]).health not in _FAILED
         and counts[each.shard_id] >= ack_replicas
-        and not (each.shard_id in replicated_elsewhere and _is_same_host(each, primary))
+        and not (each.shard_id in replicated_elsewhere and on_same_host(each, primary))
     ]
-
-
-def _is_same_host(node: NodeRecord, other: NodeRecord) -> bool:
-    return (node.bus_host, node.bus_port) == (other.bus_host, other.bus_port)
 
 
 def lease_end_ms(directory: ClusterDirectory) -> int | None:

@@ -57,6 +57,11 @@ def locate_node(config: ClusterConfig, node: "NodeRecord | MemberRecord", plain_
     )
 
 
+def on_same_host(one: NodeRecord, other: NodeRecord) -> bool:
+    """Return whether two nodes belong to the same bus."""
+    return (one.bus_host, one.bus_port) == (other.bus_host, other.bus_port)
+
+
 def all_nodes(config: ClusterConfig, bus: "BusStatus | None") -> list[NodeState[Any]]:
     """Return the nodes of this host, followed by the nodes of other hosts that `bus` lists."""
     local_ids = {plan.node_id for plan in config.nodes}

@@ -9,17 +9,12 @@ from pycluster.cluster.map.slot_changes import CloseSlots
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.slots import SlotRange, compress_to_ranges, to_bitset
 from pycluster.cluster.view import NodeId, NodeRecord, OpenSlot, Role
-from pycluster.supervisor.diagnostics.checks.context import (
-    ISOLATION,
-    CheckContext,
-    Users,
-    address_of,
-    on_same_host,
-)
+from pycluster.supervisor.diagnostics.checks.context import ISOLATION, CheckContext, Users, address_of
 from pycluster.supervisor.diagnostics.checks.remedies import remote_host_remedy
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
 from pycluster.supervisor.hints import down_warning, program_name
+from pycluster.supervisor.monitoring.sample import on_same_host
 from pycluster.supervisor.wording import join_truncated
 
 MAP_VERSION_FIELD = "cluster_current_epoch"

@@ -131,8 +131,3 @@ def address_of(node: NodeRecord) -> str:
     """The ``HOST:PORT`` at which a node accepts connections."""
     host = node.bus_host if node.host in WILDCARD_HOSTS and node.bus_port else node.host
     return f"{url_host(host or '127.0.0.1')}:{node.port}"
-
-
-def on_same_host(one: NodeRecord, other: NodeRecord) -> bool:
-    """Return whether two nodes belong to the same bus."""
-    return (one.bus_host, one.bus_port) == (other.bus_host, other.bus_port)

@@ -6,9 +6,10 @@ from pycluster.cluster.messages.constants import FIREWALL_ADVICE
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.view import NodeRecord, Role
-from pycluster.supervisor.diagnostics.checks.context import CheckContext, address_of, on_same_host
+from pycluster.supervisor.diagnostics.checks.context import CheckContext, address_of
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
 from pycluster.supervisor.monitoring.node_problems import SyncFault
+from pycluster.supervisor.monitoring.sample import on_same_host
 
 
 def check_replication(cluster: CheckContext) -> Iterator[Finding]:
