@@ -84,8 +84,11 @@ def _replication_remedy(cluster: CheckContext, shard: Sequence[NodeRecord]) -> R
     if len(cluster.view.replicas_of(primary)) < max(cluster.config.ack_replicas, 1):
         return cluster.add_replica_remedy(primary)
     # The replica that lags most comes first, and disconnected replicas come before connected replicas.
-    replica = min(replicas, key=lambda node: _replica_progress(cluster, node))
-    if cluster.replies[replica.node_id].problems.sync_fault is SyncFault.PRIMARY_NOT_READY:
+    replies = cluster.replies
+    replica = min(
+        replicas, key=lambda node: (replies[node.node_id].link == "up", replies[node.node_id].offset)
+    )
+    if replies[replica.node_id].problems.sync_fault is SyncFault.PRIMARY_NOT_READY:
         return _wait_remedy(cluster)
     restart = cluster.restart_remedy(replica)
     if on_same_host(replica, primary):
@@ -94,11 +97,6 @@ def _replication_remedy(cluster: CheckContext, shard: Sequence[NodeRecord]) -> R
         f"allow connections from {replica.bus_host} to {address_of(primary)} in firewalls and routes; "
         f"if they are allowed, {restart}"
     )
-
-
-def _replica_progress(cluster: CheckContext, replica: NodeRecord) -> tuple[bool, int]:
-    reply = cluster.replies.get(replica.node_id)
-    return (False, 0) if reply is None else (reply.link == "up", reply.offset)
 
 
 def _wait_remedy(cluster: CheckContext) -> Remedy:

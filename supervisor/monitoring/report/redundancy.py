@@ -69,7 +69,7 @@ def _unsynced(state: ClusterState, includes: Callable[[MemberRecord], bool]) -> 
         node = local_nodes.get(member.node_id)
         if cluster_map.hosts_by_id[member.host_id].is_fenced:
             continue
-        if (node is not None and not _is_ready(node)) or not _is_in_sync(state, cluster_map, member):
+        if (node is not None and not _is_ready(node)) or not _is_in_sync(state, member):
             name = node.name if node else f"{member.host}:{member.port}"
             not_ready[name] = node is not None and (node.link == "sync" or node.state == LOADING)
     return not_ready
@@ -85,18 +85,14 @@ def _is_ready(node: NodeReport) -> bool:
     return node.state == SERVING and (node.role != "replica" or node.link == "up")
 
 
-def _is_in_sync(state: ClusterState, cluster_map: ClusterMap, member: MemberRecord) -> bool:
-    run_id = _in_sync_incarnation(cluster_map, member)
+def _is_in_sync(state: ClusterState, member: MemberRecord) -> bool:
+    cluster_map = state.cluster_map
+    shard = cluster_map.shards_by_id[member.shard_id]
+    replicas = {run.node_id: run.run_id for run in shard.in_sync_set}
+    run_id = shard.primary_run_id if shard.primary_id == member.node_id else replicas.get(member.node_id)
     if run_id is None:
         # If a node need not be in the in-sync set, the node's own host checks its replication link.
         return is_colocated_standby(cluster_map, member) or (
             state.is_acknowledged and is_zone_standby(cluster_map, member)
         )
     return state.incarnations.get(member.node_id, run_id) == run_id
-
-
-def _in_sync_incarnation(cluster_map: ClusterMap, member: MemberRecord) -> str | None:
-    shard = cluster_map.shards_by_id[member.shard_id]
-    if shard.primary_id == member.node_id:
-        return shard.primary_run_id
-    return next((run.run_id for run in shard.in_sync_set if run.node_id == member.node_id), None)
