@@ -54,27 +54,17 @@ class UsageMeter:
         process = self._processes.get(pid)
         try:
             if process is None or not process.is_running():
-                return self._first_sample(pid)
-            with process.oneshot():
-                return Usage(
-                    cpu_percent=process.cpu_percent(),
-                    memory_bytes=process.memory_info().rss,
-                    uptime_s=_age_s(process),
-                )
+                process = self._processes[pid] = psutil.Process(pid)
+                process.cpu_percent()  # starts the interval of the next sample
+                times = process.cpu_times()
+                percent = round(100 * (times.user + times.system) / max(_age_s(process), 0.01), 1)
+            else:
+                percent = process.cpu_percent()
+            rss_bytes = process.memory_info().rss
+            return Usage(cpu_percent=percent, memory_bytes=rss_bytes, uptime_s=_age_s(process))
         except psutil.Error:
             self._processes.pop(pid, None)
             return None
-
-    def _first_sample(self, pid: int) -> Usage:
-        process = psutil.Process(pid)
-        process.cpu_percent()
-        times, age_s = process.cpu_times(), _age_s(process)
-        self._processes[pid] = process
-        return Usage(
-            cpu_percent=round(100 * (times.user + times.system) / max(age_s, 0.01), 1),
-            memory_bytes=process.memory_info().rss,
-            uptime_s=age_s,
-        )
 
 
 def _age_s(process: psutil.Process) -> float:
