@@ -175,13 +175,12 @@ def _failover_losses(
 ) -> tuple[KeyspaceGaps, list[str]]:
     """Return the slots and ports that failovers have already emptied, and a line for each lossy failover."""
     from pycluster.cluster.history.loss import is_promoted_empty
-    from pycluster.supervisor.diagnostics.failover_loss import gaps_of, lossy_failovers
     from pycluster.supervisor.diagnostics.history import (
         HISTORY_BYTES_MAX,
         collect_history,
         describe_promotion,
     )
-    from pycluster.supervisor.diagnostics.host_loss import describe_partial_loss
+    from pycluster.supervisor.diagnostics.host_loss import describe_partial_loss, gaps_of, lossy_failovers
 
     if not lost:
         return KeyspaceGaps(), []

@@ -15,8 +15,8 @@ from pycluster.cluster.rules import FailoverRules
 from pycluster.runtime import clock
 from pycluster.shared_state.history import parse_failover_records
 from pycluster.shared_state.history_text import describe_failover
-from pycluster.supervisor.diagnostics.failover_loss import gaps_of, lossy_failovers
 from pycluster.supervisor.diagnostics.history import LOSS_REPORT_WINDOW_MS, describe_emptied_shards
+from pycluster.supervisor.diagnostics.host_loss import gaps_of, lossy_failovers
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 
 LATER_MS = 60_000
