@@ -21,7 +21,7 @@ from pycluster.bus.peers.probation import Probation
 from pycluster.bus.plain.loading_responder import LoadingResponder
 from pycluster.bus.plain.relay import RelayRouteSender
 from pycluster.bus.runner.runner import HostRunner
-from pycluster.bus.runner.shared_lease import SharedLease, host_display_name
+from pycluster.bus.runner.shared_lease import SharedLease
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, BusSpec
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.host import Host
@@ -153,7 +153,7 @@ async def _wait_for_map_propagation(runner: HostRunner) -> None:
     if lagging := runner.host.outdated_hosts:
         log.warning(
             "stopping before %s acknowledged the last cluster map change",
-            ", ".join(map(host_display_name, lagging)),
+            ", ".join(host.display_name for host in lagging),
         )
 
 

@@ -4,13 +4,10 @@ from datetime import UTC, datetime
 
 from pycluster.cluster.controller.deposed import DeposedPrimaries
 from pycluster.cluster.host import Host
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.messages.constants import RECOVERY_ADVICE_START
 from pycluster.shared_state.lease_page import LeasePage
 
-SHORT_ID_DIGITS = 8
-"""The number of host id digits to display."""
-RECOVERY_ADVICE_START = "If a host is permanently lost"
-"""Starts the last sentence of `lease_expired_message`, which `status` and `doctor` make more specific."""
 REGAINED_LEASE_DELAY_MS = 100
 """How long to withhold a lease that was regained after expiry. The delay lets nodes first learn of changes
 that were committed without this host.
@@ -83,7 +80,7 @@ def lease_expired_message(cluster_map: ClusterMap, host_id: HostId, since_unix_m
     if since_unix_ms is not None:
         since = f" since {datetime.fromtimestamp(since_unix_ms // 1_000, UTC):%H:%M:%S} UTC"
     others = [cluster_map.hosts_by_id[voter] for voter in cluster_map.voters if voter != host_id]
-    names = ", ".join(map(host_display_name, others))
+    names = ", ".join(host.display_name for host in others)
     if len(cluster_map.voters) == 1:
         cause = f"this host cannot reach host {names}, the only voter"
     else:
@@ -91,7 +88,7 @@ def lease_expired_message(cluster_map: ClusterMap, host_id: HostId, since_unix_m
         cause = f"this host reaches fewer than {count // 2 + 1} of the {count} voting hosts"
         cause += f" (the others are {names})" if host_id in cluster_map.voters else f" ({names})"
     if len(others) == 1:
-        recovery = f"`pycluster recover --lost {others[0].host_id[:SHORT_ID_DIGITS]}`"
+        recovery = f"`pycluster recover --lost {others[0].host_id:.8}`"
     else:
         recovery = "`pycluster recover` with one `--lost HOST` for each lost host"
     return (
@@ -99,9 +96,3 @@ def lease_expired_message(cluster_map: ClusterMap, host_id: HostId, since_unix_m
         "new addresses, start this one with --join and the new HOST:BUSPORT of another. "
         f"{RECOVERY_ADVICE_START}, run {recovery}"
     )
-
-
-def host_display_name(host: HostRecord) -> str:
-    """Return a host's display name: its id prefix and its address."""
-    address = f" at {host.bus_host}:{host.bus_port}" if host.bus_port else ""
-    return f"{host.host_id[:SHORT_ID_DIGITS]}{address}"

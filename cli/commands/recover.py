@@ -283,7 +283,6 @@ def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"], los
     """Request that the coordinator remove the lost hosts, giving up no more data than `loss`."""
     import trio
 
-    from pycluster.bus.runner.shared_lease import host_display_name
     from pycluster.cluster.map.lost_hosts import AbandonNodes
     from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
     from pycluster.supervisor.monitoring.connections.bus_watchdog import request_bus
@@ -298,7 +297,7 @@ def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"], los
             hint = ""
             if not all(each.is_fenced for each in lost):
                 hint = "; run `recover` again when `status` shows the lost hosts as unreachable"
-            raise SupervisorError(f"cannot remove host {host_display_name(host)}: {answer.problem}{hint}")
+            raise SupervisorError(f"cannot remove host {host.display_name}: {answer.problem}{hint}")
 
 
 def _request(directory: ClusterDirectory, path: Path, request: dict[str, Any]) -> dict[str, Any]:
@@ -311,23 +310,19 @@ def _request(directory: ClusterDirectory, path: Path, request: dict[str, Any]) -
 
 
 def _describe_consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> list[str]:
-    from pycluster.bus.runner.shared_lease import host_display_name
-
     lines = []
     for host in lost:
         nodes = [member.name for member in cluster_map.members if member.host_id == host.host_id]
         nodes_text = f" and its nodes {', '.join(nodes)}" if nodes else ""
-        lines.append(f"host {host_display_name(host)}{nodes_text} will be removed from the cluster")
+        lines.append(f"host {host.display_name}{nodes_text} will be removed from the cluster")
     return lines
 
 
 def describe_reachable_hosts(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> list[str]:
     """Warn about the hosts that are not fenced. This is meaningful only while the cluster has a quorum."""
-    from pycluster.bus.runner.shared_lease import host_display_name
-
     remedy = "use `remove-host` for a running host" if cluster_map.placement.is_auto else "stop it first"
     return [
-        f"warning: host {host_display_name(host)} was reachable a moment ago, and cannot be declared lost "
+        f"warning: host {host.display_name} was reachable a moment ago, and cannot be declared lost "
         f"while it responds; {remedy}"
         for host in lost
         if not host.is_fenced

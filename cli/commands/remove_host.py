@@ -6,7 +6,6 @@ from pathlib import Path
 
 import click
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cli.options.common import directory_option, settings_from_options
 from pycluster.cli.slots.auto_placement import complete_state, print_preview
 from pycluster.cli.slots.host_drain import balance_warning, drain_hosts, preview_drain, quorum_warning
@@ -111,7 +110,7 @@ def remove_host(
             print_preview(preview, state.cluster_map)
             return
         drain_hosts(client, hosts, known_map)
-        for name in map(host_display_name, hosts.values()):
+        for name in (host.display_name for host in hosts.values()):
             click.echo(f"host {name} has left the cluster; stop it with `down`, and delete its directory")
 
 

@@ -8,7 +8,6 @@ from pathlib import Path
 import attrs
 import click
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cli.options.common import directory_option
 from pycluster.cluster.messages.findings import Finding, format_findings
 from pycluster.node.proxy.spec import ProxyPort
@@ -190,7 +189,7 @@ def cluster_report(host: HostState) -> ClusterReport:
         versions=known_versions(host),
         backup_problem=last_backup_error(directory.path, config.cluster_id),
         ended_duties=tuple(each.ended_problem for each in ended_duties(cluster_map)) if cluster_map else (),
-        hosts_away=tuple(host_display_name(each) for each in host.hosts if each.is_fenced),
+        hosts_away=tuple(each.display_name for each in host.hosts if each.is_fenced),
         unix_sockets=str(socket_directory(directory.path)) if has_sockets else "",
         proxy=_proxy_process(host) if config.proxy_ports else None,
         proxy_stats={str(port): stats for port, stats in host.proxy_stats.items()},

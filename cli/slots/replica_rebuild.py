@@ -1,6 +1,5 @@
 """Reports whether automatic placement can rebuild the replicas of lost hosts, for `recover`."""
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cli.slots.auto_placement import complete_state
 from pycluster.cluster.placement.assessment import describe_weaknesses
 from pycluster.cluster.placement.layout import Layout
@@ -18,7 +17,7 @@ def describe_rebuild(client: PlacementClient) -> list[str]:
         if down := [host for host in cluster_map.hosts if host.is_fenced and host.host_id in staying]:
             return [
                 "warning: no replica is rebuilt, and the lost hosts remain members, while other hosts are "
-                f"down: {join_truncated([host_display_name(host) for host in down])}; start them, or name "
+                f"down: {join_truncated([host.display_name for host in down])}; start them, or name "
                 "each with --lost"
             ]
         return _describe_outcome(complete_state(client).layout)

@@ -81,6 +81,12 @@ class HostRecord(_Record):
     fence_changed_version: int = attrs.field(default=0, validator=is_counter)
     zone: str = attrs.field(default="", validator=is_zone, metadata={LATER: True})
 
+    @property
+    def display_name(self) -> str:
+        """The host's id prefix and its address."""
+        address = f" at {self.bus_host}:{self.bus_port}" if self.bus_port else ""
+        return f"{self.host_id:.8}{address}"
+
 
 @attrs.frozen(kw_only=True)
 class MemberRecord(_Record):

@@ -10,7 +10,6 @@ from typing import TypeVar
 import attrs
 import trio
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
@@ -141,7 +140,7 @@ def validate_cluster_settings(
     _check_utf8(change)
     validations = trio.run(_validate, directory, cluster_map, change, except_host)
     return [
-        loss if len(cluster_map.hosts) == 1 else f"host {host_display_name(host)}: {loss}"
+        loss if len(cluster_map.hosts) == 1 else f"host {host.display_name}: {loss}"
         for host in cluster_map.hosts
         if host.host_id in validations
         for loss in validations[host.host_id].losses
@@ -257,7 +256,7 @@ async def confirm_applied(directory: ClusterDirectory, cluster_map: ClusterMap, 
 
 def _fenced_notes(cluster_map: ClusterMap) -> list[str]:
     return [
-        f"host {host_display_name(host)} is unreachable and will apply the change when it returns"
+        f"host {host.display_name} is unreachable and will apply the change when it returns"
         for host in cluster_map.hosts
         if host.is_fenced
     ]
@@ -283,7 +282,7 @@ def validation_error(
     ]
     if not unresponsive:
         return None
-    names = join_with_and([f"host {host_display_name(host)}" for host in unresponsive])
+    names = join_with_and([f"host {host.display_name}" for host in unresponsive])
     missing = {host.host_id for host in cluster_map.hosts if host.is_fenced or host in unresponsive}
     if 2 * len(missing.intersection(cluster_map.voters)) >= len(cluster_map.voters):
         return UnresponsiveHostsError(f"no quorum of voting hosts: no response from {names}")
@@ -330,7 +329,7 @@ async def _query_hosts(
 def _problem_lines(cluster_map: ClusterMap, replies: Mapping[HostId, SettingsReply]) -> list[str]:
     """Return one line per distinct problem, naming the affected hosts."""
     found = [
-        (host_display_name(host), replies[host.host_id].problem)
+        (host.display_name, replies[host.host_id].problem)
         for host in cluster_map.hosts
         if host.host_id in replies and replies[host.host_id].problem
     ]

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Mapping, Set
 
 import attrs
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement_changes import current_goals, is_placement_pending
 from pycluster.cluster.messages.findings import Finding, Remedy
@@ -106,7 +105,7 @@ def describe_undrained_hosts(
     """
     staying = {member.host_id for member in cluster_map.members} - cluster_map.draining_hosts
     names = [
-        host_display_name(host)
+        host.display_name
         for host in cluster_map.hosts
         if host.host_id in staying
         and (host.is_fenced or problems.get(host.host_id, "").startswith("unreachable"))

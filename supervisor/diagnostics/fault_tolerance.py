@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Set
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.controller.in_sync_set import confirms_in_another_zone
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.map.fault_tolerance import ShardRisk, effect_of_losing, hosts_by_zone
@@ -71,7 +70,7 @@ def describe_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int, failed:
 
     if safe_zones := [zone for zone, hosts in hosts_by_zone(cluster_map).items() if zone and can_lose(hosts)]:
         lines.append(f"can lose {_any_of('zone', safe_zones)} {', '.join(safe_zones)}")
-    safe_hosts = [host_display_name(host) for host in cluster_map.hosts if can_lose({host.host_id})]
+    safe_hosts = [host.display_name for host in cluster_map.hosts if can_lose({host.host_id})]
     if len(safe_hosts) == len(reachable):
         lines.append("can lose any one host")
     elif safe_hosts:
@@ -111,7 +110,7 @@ def check_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int) -> Iterato
             covered |= hosts if findings else set()
         yield from _check_labels_and_acks(cluster_map, ack_replicas)
     weak_hosts = (
-        list(_check_loss(cluster_map, {host.host_id}, ack_replicas, f"host {host_display_name(host)}"))
+        list(_check_loss(cluster_map, {host.host_id}, ack_replicas, f"host {host.display_name}"))
         for host in cluster_map.hosts
         if host.host_id not in covered and not host.is_fenced
     )
@@ -144,7 +143,7 @@ def _check_loss(
 
 
 def _check_labels_and_acks(cluster_map: ClusterMap, ack_replicas: int) -> Iterator[Finding]:
-    if unlabelled := [host_display_name(host) for host in cluster_map.hosts if not host.zone]:
+    if unlabelled := [host.display_name for host in cluster_map.hosts if not host.zone]:
         remedy = Remedy(f"run `{program_name()} up --zone NAME` on each")
         yield _note(UNLABELLED, f"they count as one zone ({join_truncated(unlabelled)})", remedy)
     confined = [

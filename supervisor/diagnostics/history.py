@@ -7,7 +7,6 @@ from functools import partial
 import attrs
 import trio
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.history.loss import is_loss_unknown, is_promoted_empty, may_have_lost_writes
 from pycluster.cluster.history.record import FailoverRecord, logged_records, with_address
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
@@ -84,7 +83,7 @@ def collect_history(
         with_address(each, host) for line, host in sources.items() for each in parse_failover_records([line])
     ]
     missing = [
-        f"the history of host {host_display_name(host)} is unavailable: {answer.problem}"
+        f"the history of host {host.display_name} is unavailable: {answer.problem}"
         for host, answer in answers
         if answer.problem
     ]

@@ -140,8 +140,6 @@ def single_host_ack_warnings(cluster_map: "ClusterMap") -> list[str]:
 
 def format_host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, str]) -> list[str]:
     """Describe the hosts as seen by `host_id`. `problems` holds its connection errors by host id."""
-    from pycluster.bus.runner.shared_lease import host_display_name
-
     lines = []
     for host in cluster_map.hosts:
         count = sum(member.host_id == host.host_id for member in cluster_map.members)
@@ -151,12 +149,12 @@ def format_host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping
         details += ["voter"] if host.host_id in cluster_map.voters else []
         if problem := problems.get(host.host_id, "unreachable" if host.is_fenced else ""):
             details.append(problem)
-        lines.append(f"host {host_display_name(host)}: {', '.join(details)}")
+        lines.append(f"host {host.display_name}: {', '.join(details)}")
     voters = len(cluster_map.voters)
     if voters == 1:
         sole_voter = cluster_map.hosts_by_id[cluster_map.voters[0]]
         lines.append(
-            f"host {host_display_name(sole_voter)} is the only voter: if it is lost, the cluster "
+            f"host {sole_voter.display_name} is the only voter: if it is lost, the cluster "
             "refuses writes (add a third host, which can be a `pycluster witness`)"
         )
     else:

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from pycluster.cluster.messages.constants import RECOVERY_ADVICE_START
 from pycluster.runtime import clock
 from pycluster.runtime.polling import poll
 from pycluster.shared_state.lease_page import read_page
@@ -47,8 +48,6 @@ class Outage:
 
         A bus that is down cannot reach any host, so its last message would blame healthy hosts.
         """
-        from pycluster.bus.runner.shared_lease import RECOVERY_ADVICE_START
-
         cause, advice, _command = self.reason.partition(RECOVERY_ADVICE_START)
         if advice and _is_bus_down(host):
             return BUS_DOWN

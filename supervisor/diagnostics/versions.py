@@ -32,11 +32,9 @@ def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict
 
 def known_versions(host: "HostState") -> dict[str, str]:
     """Return the versions of this host's processes and of the other hosts known to the bus."""
-    from pycluster.bus.runner.shared_lease import host_display_name
-
     versions = running_versions(host.directory, host.config)
     if BUS in versions and host.versions is not None:
-        names = {each.host_id: f"host {host_display_name(each)}" for each in host.hosts}
+        names = {each.host_id: f"host {each.display_name}" for each in host.hosts}
         versions |= {names[key]: version for key, version in host.versions.hosts.items() if key in names}
     return versions
 

@@ -73,14 +73,12 @@ def ended_duties(cluster_map: "ClusterMap", leaving: Collection[str] = ()) -> li
 
 def check_duties_continue(cluster_map: "ClusterMap", leaving: Collection[str]) -> None:
     """Raise `InputError` if a duty of the `leaving` hosts cannot move to another host."""
-    from pycluster.bus.runner.shared_lease import host_display_name
-
     for duty in ended_duties(cluster_map, leaving):
         if duty.host_id in leaving:
             start, end = (f"`{program_name()} up {option}`" for option in duty.options)
             copy = f"copy {duty.subject} off it and " if duty.kind == BACKUPS else ""
             raise InputError(
-                f"only host {host_display_name(cluster_map.hosts_by_id[duty.host_id])} runs "
+                f"only host {cluster_map.hosts_by_id[duty.host_id].display_name} runs "
                 f"{duty.description}, which would stop; {copy}run {start} on a remaining host, or run {end} "
                 "on the leaving host"
             )

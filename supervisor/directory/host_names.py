@@ -17,9 +17,7 @@ def find_host(name: str, cluster_map: "ClusterMap", *, label: str) -> "HostRecor
     """
     found = matching_hosts(name, cluster_map)
     if len(found) != 1:
-        from pycluster.bus.runner.shared_lease import host_display_name
-
-        known = join_truncated([host_display_name(host) for host in found or cluster_map.hosts])
+        known = join_truncated([host.display_name for host in found or cluster_map.hosts])
         problem = "is ambiguous; it matches" if found else "matches no host; the hosts are"
         is_short = not found and len(name) < ID_PREFIX_LENGTH_MIN
         hint = f"; a prefix of an id needs at least {ID_PREFIX_LENGTH_MIN} characters" if is_short else ""

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 import attrs
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
 from pycluster.cluster.messages.failures import LinkFault, classify_link_error
@@ -75,7 +74,7 @@ def _check_peer(
     cluster: CheckContext, peer: HostRecord, ids: tuple[str, ...], reply: FindingsReply | None, recover: str
 ) -> Iterator[Finding]:
     """Check another host, whose nodes have these `ids`."""
-    address, where, affects = peer.bus_host, f"host {host_display_name(peer)}", cluster.impact(*ids)
+    address, where, affects = peer.bus_host, f"host {peer.display_name}", cluster.impact(*ids)
     has_replies = any(each in cluster.replies for each in ids)
     if reply and reply.is_unreachable and (cause := _link_cause(peer, reply.problem, has_replies)):
         kind, problem, action = cause
@@ -184,4 +183,4 @@ def _check_replaced_hosts(
                 "declared it lost",
                 format_cmd(f"recover --lost {each.host_id:.8}"),
             )
-            yield Finding("replaced", f"host {host_display_name(each)}", OTHER_CLUSTER_ERROR, remedy)
+            yield Finding("replaced", f"host {each.display_name}", OTHER_CLUSTER_ERROR, remedy)

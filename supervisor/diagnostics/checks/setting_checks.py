@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterable, Iterator
 
 import attrs
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.node.settings.layers import Source
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
@@ -25,7 +24,7 @@ def host_settings(host: HostState) -> Iterator[HostSettings]:
     for each in host.hosts:
         if (reply := host.settings_replies.get(each.host_id)) is None or not (reply.report or reply.problem):
             continue
-        name, report, problem = host_display_name(each), reply.report, ""
+        name, report, problem = each.display_name, reply.report, ""
         if report is None:
             problem = f"may lag behind the cluster-wide settings: {reply.problem}"
         elif report.problem or report.version < wanted:
@@ -38,7 +37,7 @@ def host_settings(host: HostState) -> Iterator[HostSettings]:
 def check_settings_lag(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     """Report the hosts and the nodes that have not applied their settings. Blocks."""
     remedy = Remedy("fix the cause on that host; its supervisor then catches up")
-    local = [host_display_name(one) for one in host.hosts if host.saved and one.host_id == host.saved.host_id]
+    local = [one.display_name for one in host.hosts if host.saved and one.host_id == host.saved.host_id]
     for each in host_settings(host):
         if problem := each.problem:
             lag = Finding("settings-lag", f"host {each.name}", problem, remedy, is_note=not each.has_failed)

@@ -4,7 +4,6 @@ from collections.abc import Callable, Mapping
 
 import attrs
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.controller.in_sync_set import is_colocated_standby
 from pycluster.cluster.controller.standbys import is_zone_standby
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
@@ -37,7 +36,7 @@ def unready_components(state: ClusterState) -> list[str]:
     coordinator.
     """
     names = [node.name for node in state.report.nodes if not _is_ready(node)]
-    names += (f"host {host_display_name(host)}" for host in state.cluster_map.hosts if host.is_fenced)
+    names += (f"host {host.display_name}" for host in state.cluster_map.hosts if host.is_fenced)
     names += _unsynced(state, lambda _member: True)
     if not state.has_coordinator:
         names.append("a coordinator")

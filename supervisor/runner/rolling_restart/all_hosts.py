@@ -3,7 +3,6 @@
 import time
 from collections.abc import Callable, Sequence
 
-from pycluster.bus.runner.shared_lease import host_display_name
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.messages.host_requests import RestartHost, RestartStatus, RestartStatusRequest
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -42,13 +41,13 @@ def restart_hosts(hosts: Sequence[HostRecord], send: Send, wait_until_healthy: W
     """
     for number, host in enumerate(hosts):
         wait_until_healthy()
-        report(f"host {host_display_name(host)}:")
+        report(f"host {host.display_name}:")
         try:
             _restart_host(host, send, lambda line: report(f"  {line}"))
         except SupervisorError as exc:
-            remaining = ", ".join(map(host_display_name, hosts[number + 1 :]))
+            remaining = ", ".join(each.display_name for each in hosts[number + 1 :])
             rest = f"; not restarted yet: {remaining}" if remaining else ""
-            raise SupervisorError(f"host {host_display_name(host)}: {exc}{rest}") from exc
+            raise SupervisorError(f"host {host.display_name}: {exc}{rest}") from exc
 
 
 def _restart_host(host: HostRecord, send: Send, report: Report) -> None:
