@@ -35,6 +35,7 @@ from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError
 from pycluster.supervisor.monitoring.connections.probe import execute
 from pycluster.supervisor.monitoring.sample import NodeState
+from pycluster.supervisor.processes.fork_requests import fork_request
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
 from pycluster.supervisor.processes.log_tail import log_size, logged_errors
@@ -70,8 +71,7 @@ class FollowerManager(HelperManager):
     """Runs the follower that `follower.json` describes. A working one runs until its successor follows."""
 
     def __init__(self, directory: ClusterDirectory, forker: Forker) -> None:
-        super().__init__("follower", directory.follower_pid_file, forker)
-        self._directory = directory
+        super().__init__("follower", directory, directory.follower_pid_file, forker)
         self._settings: FollowerSettings | None = None
         self._may_run = trio.Event()
         self._to_restart: ProcessIdentity | None = None
@@ -179,9 +179,6 @@ class FollowerManager(HelperManager):
             await trio.sleep(START_POLL_INTERVAL_S)
         return None
 
-    def _current_request(self) -> dict[str, Any] | None:
-        return self._fork_request(self._config) if self._config else None
-
     def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
         if (settings := self._settings) is None or not config.sharded_nodes:
             return None
@@ -200,15 +197,9 @@ class FollowerManager(HelperManager):
         # The follower reads the cluster's address, secret and TLS settings only at its start.
         tls = sorted(each for each in config.settings.items() if each[0].startswith("tls-"))
         inputs = (attrs.astuple(settings), config.host, config.secret, tls, config.log_format)
-        return {
-            "kind": "follower",
-            "name": "follower",
-            "cores": (),
-            "log": str(self._directory.follower_log),
-            "record": str(self._record_file),
-            "fields": {"digest": sha256(ascii(inputs).encode()).hexdigest()},
-            "spec": {"args": args, "environment": environment},
-        }
+        fields = {"digest": sha256(ascii(inputs).encode()).hexdigest()}
+        spec = {"args": args, "environment": environment}
+        return fork_request("follower", self._directory.follower_log, self._record_file, fields, spec)
 
     def _is_outdated(self, request: dict[str, Any]) -> bool:
         if (self.identity, request) == self._kept:

@@ -15,6 +15,7 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.monitoring.connections.hang_detection import watch_process
@@ -33,12 +34,14 @@ class HelperManager(ABC):
 
     Args:
         name: The process's display name.
+        directory: The cluster directory.
         record_file: The pid record that the running process keeps locked.
         forker: Starts the process.
     """
 
-    def __init__(self, name: str, record_file: Path, forker: Forker) -> None:
+    def __init__(self, name: str, directory: ClusterDirectory, record_file: Path, forker: Forker) -> None:
         self._name = name
+        self._directory = directory
         self._record_file = record_file
         self._forker = forker
         self._config: ClusterConfig | None = None
@@ -57,7 +60,7 @@ class HelperManager(ABC):
         """Keep the process running until cancelled. Cancellation does not stop the process."""
         backoff = Backoff()
         while not self._is_stopping:
-            changed, request = self._changed, self._fork_request(self._config) if self._config else None
+            changed, request = self._changed, self._current_request()
             if not (self.identity and self.identity.is_alive()):
                 self.identity = adoption.lock_holder(self._record_file)
             if self.identity and (not request or self._is_outdated(request)):
@@ -87,6 +90,9 @@ class HelperManager(ABC):
         self._is_stopping = True
         if self.identity is not None:
             await self._terminate(self.identity)
+
+    def _current_request(self) -> dict[str, Any] | None:
+        return self._fork_request(self._config) if self._config else None
 
     @abstractmethod
     def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:

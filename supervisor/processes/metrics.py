@@ -5,6 +5,7 @@ from typing import Any
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.hints import BIND_DEFAULT
+from pycluster.supervisor.processes.fork_requests import fork_request
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
 
@@ -13,8 +14,7 @@ class MetricsManager(HelperManager):
     """Runs the metrics process on the configured ports."""
 
     def __init__(self, directory: ClusterDirectory, forker: Forker) -> None:
-        super().__init__("metrics server", directory.metrics_pid_file, forker)
-        self._directory = directory
+        super().__init__("metrics server", directory, directory.metrics_pid_file, forker)
 
     def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
         if not (config.metrics_port or config.console_port):
@@ -26,12 +26,5 @@ class MetricsManager(HelperManager):
             "console_bind": config.console_bind or BIND_DEFAULT,
             "log_format": config.log_format,
         }
-        return {
-            "kind": "metrics",
-            "name": "metrics",
-            "cores": (),
-            "log": str(self._directory.metrics_log),
-            "record": str(self._directory.metrics_pid_file),
-            "fields": parameters,
-            "spec": {"directory": str(self._directory.path), **parameters},
-        }
+        spec = {"directory": str(self._directory.path), **parameters}
+        return fork_request("metrics", self._directory.metrics_log, self._record_file, parameters, spec)

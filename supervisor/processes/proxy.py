@@ -32,6 +32,7 @@ from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.errors import NoAnswerError, StartError
 from pycluster.supervisor.monitoring.connections.hang_detection import CHECK_INTERVAL_MS
 from pycluster.supervisor.monitoring.connections.proxy_control import configure_proxy, is_proxy_hung
+from pycluster.supervisor.processes.fork_requests import fork_request
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
@@ -58,8 +59,7 @@ class ProxyManager(HelperManager):
     """
 
     def __init__(self, directory: ClusterDirectory, forker: Forker, sockets: PlainSockets) -> None:
-        super().__init__("proxy", directory.proxy_pid_file, forker)
-        self._directory = directory
+        super().__init__("proxy", directory, directory.proxy_pid_file, forker)
         self._sockets = sockets
         self._applied: tuple[ProcessIdentity, trio.Event] | None = None
         """The process that has applied a config, and that config's `_changed` event."""
@@ -119,15 +119,11 @@ class ProxyManager(HelperManager):
     def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
         if not config.proxy_ports:
             return None
-        return {
-            "kind": "proxy",
-            "name": "pycluster-proxy",
-            "cores": (),
-            "log": str(self._directory.proxy_log),
-            "record": str(self._directory.proxy_pid_file),
-            "fields": {"supports_handoff": True},  # or release 0.6.0 would drain it in a rollback
-            "spec": {"directory": str(self._directory.path), "log_format": config.log_format},
-        }
+        fields = {"supports_handoff": True}  # or release 0.6.0 would drain it in a rollback
+        spec = {"directory": str(self._directory.path), "log_format": config.log_format}
+        return fork_request(
+            "proxy", self._directory.proxy_log, self._record_file, fields, spec, name="pycluster-proxy"
+        )
 
     async def _replace(
         self, outdated: ProcessIdentity, request: dict[str, Any] | None

@@ -15,6 +15,7 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.processes.fork_requests import fork_request
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
@@ -34,8 +35,7 @@ class RelayManager(HelperManager):
     """
 
     def __init__(self, directory: ClusterDirectory, forker: Forker, sockets: PlainSockets) -> None:
-        super().__init__("relay", directory.relay_pid_file, forker)
-        self._directory = directory
+        super().__init__("relay", directory, directory.relay_pid_file, forker)
         self._sockets = sockets
 
     def _descriptors(self) -> Sequence[int]:
@@ -62,15 +62,5 @@ class RelayManager(HelperManager):
         ports = sorted(config.shared_ports) if config.bus_port else []
         if not ports:
             return None
-        return {
-            "kind": "relay",
-            "name": "relay",
-            "cores": (),
-            "log": str(self._directory.relay_log),
-            "record": str(self._directory.relay_pid_file),
-            "fields": {"ports": ports},
-            "spec": {
-                "program": str(RELAY_EXECUTABLE),
-                "control": str(self._directory.path / CONTROL_SOCKET_NAME),
-            },
-        }
+        spec = {"program": str(RELAY_EXECUTABLE), "control": str(self._directory.path / CONTROL_SOCKET_NAME)}
+        return fork_request("relay", self._directory.relay_log, self._record_file, {"ports": ports}, spec)
