@@ -74,7 +74,6 @@ class Forker:
         # other processes.
         self._children: set[int] = set()
         self._statuses: dict[int, int] = {}
-        self._reported = trio.Condition()
 
     async def run(self) -> None:
         """Keep a fork server running and read its reports until cancelled. As PID 1, also reap orphans."""
@@ -117,28 +116,20 @@ class Forker:
             async with self._send_lock:
                 self._pending.append(sender)
                 frame = encode_frame({"v": 1, "t": "Fork", "descriptors": len(descriptors), **request})
-                sent = await self._send_with_fds(frame, descriptors) if descriptors else 0
+                ancillary = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
+                sent = await self._connection.sendmsg([frame], [ancillary]) if descriptors else 0
                 await stream.send_encoded(frame[sent:])
             return await receiver.receive()
-        except (trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError) as exc:
+        except (OSError, trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError) as exc:
             raise StartError("the fork server exited before it could start the process") from exc
-
-    async def _send_with_fds(self, frame: bytes, descriptors: Sequence[int]) -> int:
-        """Send the start of a frame with the descriptors attached. Return the number of bytes sent."""
-        ancillary = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
-        try:
-            return await self._connection.sendmsg([frame], [ancillary])
-        except OSError as exc:
-            raise trio.BrokenResourceError(str(exc)) from exc
 
     async def exit_status(self, pid: int) -> int | None:
         """Return an exited child's status, negative for a signal. None if no fork server of this process
         reported it.
         """
         with trio.move_on_after(EXIT_STATUS_TIMEOUT_S):
-            async with self._reported:
-                while pid in self._children:
-                    await self._reported.wait()
+            while pid in self._children:
+                await self._changed.wait()
         return self._statuses.pop(pid, None)
 
     async def _read_reports(self) -> None:
@@ -146,7 +137,7 @@ class Forker:
         stream = FrameStream(trio.SocketStream(self._connection))
         try:
             while (message := await stream.receive()) is not None:
-                await self._handle(message, stream)
+                self._handle(message, stream)
         except (trio.BrokenResourceError, FrameError) as exc:
             log.warning("lost the connection to the fork server: %s", exc)
         finally:
@@ -165,7 +156,7 @@ class Forker:
         self._changed.set()
         self._changed = trio.Event()
 
-    async def _handle(self, message: dict[str, Any], stream: FrameStream) -> None:
+    def _handle(self, message: dict[str, Any], stream: FrameStream) -> None:
         match message["t"]:
             case "Ready":
                 self._failures = 0
@@ -178,9 +169,8 @@ class Forker:
                 self._children.add(identity.pid)
                 self._pending.popleft().send_nowait(identity)
             case "Exited":
-                async with self._reported:
-                    self._children.discard(message["pid"])
-                    self._statuses[message["pid"]] = message["status"]
-                    while len(self._statuses) > EXIT_STATUSES_MAX:
-                        del self._statuses[next(iter(self._statuses))]
-                    self._reported.notify_all()
+                self._children.discard(message["pid"])
+                self._statuses[message["pid"]] = message["status"]
+                while len(self._statuses) > EXIT_STATUSES_MAX:
+                    del self._statuses[next(iter(self._statuses))]
+                self._wake_waiters()
