@@ -4,10 +4,9 @@ import contextlib
 import os
 import select
 import signal
-import time
 from collections.abc import Iterable, Sequence
 
-from pycluster.runtime import clock
+from pycluster.runtime import clock, polling
 from pycluster.runtime.lifecycle import processes
 from pycluster.runtime.lifecycle.processes import POLL_INTERVAL_S, ProcessIdentity
 
@@ -52,14 +51,13 @@ def kill_all(identities: Sequence[ProcessIdentity]) -> None:
 
 def wait_for_exit(identities: Iterable[ProcessIdentity], *, timeout_ms: int) -> list[ProcessIdentity]:
     """Block until all processes have exited or the timeout expires. Return those that are still running."""
-    deadline_ms = clock.monotonic_ms() + timeout_ms
     if not processes.HAS_PIDFDS:
         running = list(identities)
-        while (
-            running := [each for each in running if each.is_alive()]
-        ) and clock.monotonic_ms() < deadline_ms:
-            time.sleep(POLL_INTERVAL_S)
+        for _ in polling.poll(timeout_ms / 1_000, POLL_INTERVAL_S):
+            if not (running := [each for each in running if each.is_alive()]):
+                break
         return running
+    deadline_ms = clock.monotonic_ms() + timeout_ms
     with contextlib.ExitStack() as stack:
         poll = select.poll()
         waiting: dict[int, ProcessIdentity] = {}

@@ -9,6 +9,7 @@ import attrs
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.shutdown_marker import create_shutdown_marker, remove_shutdown_marker
+from pycluster.runtime.polling import poll
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
@@ -94,13 +95,9 @@ def _wait_for_lock_owner(directory: ClusterDirectory) -> None:
     That process is either another `down` that is stopping orphaned processes, or a supervisor that has just
     started.
     """
-    deadline_ms = clock.monotonic_ms() + STOP_TIMEOUT_MS
-    while (
-        is_locked(directory.supervisor_lock_path)
-        and not read_record(directory.supervisor_lock_path)
-        and clock.monotonic_ms() < deadline_ms
-    ):
-        time.sleep(LOCK_POLL_INTERVAL_S)
+    for _ in poll(STOP_TIMEOUT_MS / 1_000, LOCK_POLL_INTERVAL_S):
+        if not is_locked(directory.supervisor_lock_path) or read_record(directory.supervisor_lock_path):
+            return
 
 
 @attrs.define

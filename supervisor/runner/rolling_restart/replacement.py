@@ -1,11 +1,11 @@
 """Replaces a running supervisor or witness with the installed version, from another process."""
 
-import time
 from collections.abc import Callable
 
 from pycluster.cluster.messages.host_requests import ExecRequest
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.polling import poll
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state
@@ -29,7 +29,6 @@ from pycluster.supervisor.runner.rolling_restart.reexec import ReexecCommand
 
 REPLACE_TIMEOUT_S = 120.0
 """Timeout for the new supervisor. It exceeds Python's startup time even on a busy machine."""
-POLL_INTERVAL_S = 0.05
 WITNESS_REPLY_TIMEOUT_S = 5.0
 """Timeout for a witness to accept the replacement request."""
 
@@ -82,14 +81,12 @@ def replace_witness(directory: ClusterDirectory) -> None:
 
 def _wait_for_exec(process: ProcessIdentity | None, is_replaced: Callable[[], bool]) -> str:
     """Wait for a process to exec its replacement, which keeps the pid. Return the problem, if any."""
-    deadline_s = time.monotonic() + REPLACE_TIMEOUT_S
-    while not is_replaced():
+    for _ in poll(REPLACE_TIMEOUT_S):
+        if is_replaced():
+            return ""
         if process is not None and not process.is_alive():
             return "has exited"
-        if time.monotonic() >= deadline_s:
-            return "is not responding"
-        time.sleep(POLL_INTERVAL_S)
-    return ""
+    return "is not responding"
 
 
 def collect_cluster_state(directory: ClusterDirectory, config: ClusterConfig) -> ClusterState:
