@@ -16,27 +16,8 @@ start.
 POLL_INTERVAL_S = 0.05
 
 
-class RollingRestartLock:
-    """Holds the exclusive right to restart this host's processes."""
-
-    def __init__(self, lock: FileLock) -> None:
-        """`lock` must already be held."""
-        self._lock = lock
-
-    @contextlib.contextmanager
-    def replacing_supervisor(self) -> Iterator[None]:
-        """Mark the supervisor as being replaced, so that other commands wait for it instead of starting
-        one.
-        """
-        self._lock.write({"pid": os.getpid(), "replaces_supervisor": True})
-        try:
-            yield
-        finally:
-            self._lock.write({"pid": os.getpid()})
-
-
 @contextlib.contextmanager
-def rolling_restart_lock(directory: ClusterDirectory) -> Iterator[RollingRestartLock]:
+def rolling_restart_lock(directory: ClusterDirectory) -> Iterator[FileLock]:
     """Hold the rolling restart lock in a context. Raises `SupervisorError` if another process holds it."""
     lock = FileLock(directory.rolling_restart_lock_path)
     if not lock.acquire():
@@ -45,9 +26,19 @@ def rolling_restart_lock(directory: ClusterDirectory) -> Iterator[RollingRestart
         raise SupervisorError(f"another `restart --rolling`{pid_note} is already running on this host")
     try:
         lock.write({"pid": os.getpid()})
-        yield RollingRestartLock(lock)
+        yield lock
     finally:
         lock.release()
+
+
+@contextlib.contextmanager
+def replacing_supervisor(lock: FileLock) -> Iterator[None]:
+    """Mark the supervisor as being replaced, so that other commands wait for it instead of starting one."""
+    lock.write({"pid": os.getpid(), "replaces_supervisor": True})
+    try:
+        yield
+    finally:
+        lock.write({"pid": os.getpid()})
 
 
 def wait_for_new_supervisor(directory: ClusterDirectory) -> None:

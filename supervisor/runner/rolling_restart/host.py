@@ -8,7 +8,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.versions import check_host_versions, check_upgrade, known_versions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.rolling_restart_lock import rolling_restart_lock
+from pycluster.supervisor.directory.rolling_restart_lock import replacing_supervisor, rolling_restart_lock
 from pycluster.supervisor.monitoring.backfills import wait_for_backfills
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.host import HostState
@@ -60,7 +60,7 @@ def rolling_restart_host(
                     f"{join_truncated(unreplicated)}: no replica exists, so the data is unavailable "
                     "during the restart"
                 )
-            with lock.replacing_supervisor():
+            with replacing_supervisor(lock):
                 replace_supervisor(directory)
             report_done("supervisor restarted")
             control.request(directory.control_socket, {"t": "RestartBus"})

@@ -29,7 +29,7 @@ def test_commands_wait_while_the_supervisor_is_replaced(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
     waiting = threading.Thread(target=rolling_restart_lock.wait_for_new_supervisor, args=[directory])
     with rolling_restart_lock.rolling_restart_lock(directory) as lock:
-        with lock.replacing_supervisor():
+        with rolling_restart_lock.replacing_supervisor(lock):
             waiting.start()
             waiting.join(3 * rolling_restart_lock.POLL_INTERVAL_S)
             assert waiting.is_alive()
