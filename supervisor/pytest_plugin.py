@@ -5,7 +5,7 @@ size the cluster, and `pycluster_settings` configures the server.
 """
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -109,19 +109,11 @@ def _flush(address: tuple[str, int]) -> None:
         pytest.fail(f"cannot flush the cluster: {reply}")
 
 
-def _sized_cluster(
-    config: pytest.Config,
-    *,
-    redis_port: int | None = None,
-    cache_port: int | None = None,
-    proxy_port: int | None = None,
-) -> "LocalCluster":
+def _sized_cluster(config: pytest.Config, **ports: Any) -> "LocalCluster":
     from pycluster.supervisor.testing.local_cluster import LocalCluster
 
     nodes, replicas = int(config.getini("pycluster_nodes")), int(config.getini("pycluster_replicas"))
-    return LocalCluster(
-        nodes=nodes, replicas=replicas, redis_port=redis_port, cache_port=cache_port, proxy_port=proxy_port
-    )
+    return LocalCluster(nodes=nodes, replicas=replicas, **ports)
 
 
 @pytest.fixture

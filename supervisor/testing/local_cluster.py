@@ -81,14 +81,17 @@ class LocalCluster:
     ) -> None:
         # The benchmarks set this to run the cluster of another installation.
         self._interpreter: str | None = None
-        self._redis_port = redis_port
-        self._cache_port = cache_port
-        self._proxy_port = proxy_port
-        self._proxy_transactions = proxy_transactions
-        self._memcached_proxy_port = memcached_proxy_port
+        self._port_options = [
+            ("--redis-port", redis_port, ""),
+            ("--cache-port", cache_port, ""),
+            ("--plain-port", plain_port, ""),
+            ("--memcached-port", memcached_port, ""),
+            ("--proxy-port", proxy_port, f",transactions={proxy_transactions}"),
+            ("--memcached-port", memcached_proxy_port, "=cluster"),
+        ]
+        # Each of these ports adds a shard, whose nodes listen on the ports after the other nodes' ports.
+        self._extra_shards = sum(port is not None for port in (redis_port, plain_port, memcached_port))
         self._proxy_workers = proxy_workers
-        self._plain_port = plain_port
-        self._memcached_port = memcached_port
         self._nodes = nodes
         self._replicas = replicas
         self._port = port
@@ -290,11 +293,7 @@ class LocalCluster:
 
     def _start_with_port_retries(self) -> None:
         retries = PortRetries(is_port_fixed=bool(self._port))
-        # Each of these ports adds a shard, whose nodes listen on the ports after the other nodes' ports.
-        extra_shards = sum(
-            port is not None for port in (self._redis_port, self._plain_port, self._memcached_port)
-        )
-        node_count = self._nodes + extra_shards * (1 + self._replicas)
+        node_count = self._nodes + self._extra_shards * (1 + self._replicas)
         while True:
             try:
                 self._report = self._launch(self._port or find_free_port_range(node_count))
@@ -319,12 +318,7 @@ class LocalCluster:
             lambda lifeline: [
                 *("pycluster.supervisor", "up", "--dir", str(directory.path), "--lifeline", lifeline),
                 *("--nodes", str(self._nodes), "--replicas", str(self._replicas), "--port", str(port)),
-                *_port_args("--redis-port", self._redis_port),
-                *_port_args("--cache-port", self._cache_port),
-                *_port_args("--plain-port", self._plain_port),
-                *_port_args("--memcached-port", self._memcached_port),
-                *_port_args("--proxy-port", self._proxy_port, f",transactions={self._proxy_transactions}"),
-                *_port_args("--memcached-port", self._memcached_proxy_port, "=cluster"),
+                *(arg for each in self._port_options for arg in _port_args(*each)),
                 *(() if self._proxy_workers is None else ("--proxy-workers", str(self._proxy_workers))),
             ],
             settings,
@@ -363,7 +357,7 @@ class LocalCluster:
         return self._report
 
 
-def _port_args(option: str, port: int | None, suffix: str = "") -> tuple[str, ...]:
+def _port_args(option: str, port: int | None, suffix: str) -> tuple[str, ...]:
     return () if port is None else (option, f"{port or find_free_port_range(1)}{suffix}")
 
 
