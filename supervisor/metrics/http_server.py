@@ -25,7 +25,6 @@ SEND_TIMEOUT_S = 10.0
 class Request:
     """An HTTP request, with lowercase header names. `is_local` is True if it comes from this machine."""
 
-    method: str
     path: str
     headers: Mapping[str, str]
     is_local: bool
@@ -57,18 +56,15 @@ class HttpServer:
 
     def __init__(self, respond: Callable[[Request], Awaitable[Response]]) -> None:
         self._respond = respond
-        self._connections: dict[int, trio.CancelScope] = {}
-        self._count = 0
+        self._connections: list[trio.CancelScope] = []
         self._limited_log = LimitedLog(log)
 
     async def serve(self, stream: trio.abc.Stream, *, is_local: bool) -> None:
         """Serve one connection until the client disconnects or the connection is dropped."""
         while len(self._connections) >= CONNECTIONS_MAX:
-            self._connections.pop(next(iter(self._connections))).cancel()
-        self._count += 1
-        connection_id = self._count
+            self._connections.pop(0).cancel()
         with trio.CancelScope() as scope:
-            self._connections[connection_id] = scope
+            self._connections.append(scope)
             connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
             try:
                 while await self._handle_next_request(stream, connection, is_local=is_local):
@@ -78,7 +74,8 @@ class HttpServer:
             except trio.TooSlowError:
                 self._limited_log.warning("closed the connection of an HTTP client that stopped reading")
             finally:
-                self._connections.pop(connection_id, None)
+                if not scope.cancel_called:
+                    self._connections.remove(scope)
 
     async def _handle_next_request(
         self, stream: trio.abc.Stream, connection: h11.Connection, *, is_local: bool
@@ -139,7 +136,6 @@ async def _read_head(stream: trio.abc.Stream, connection: h11.Connection) -> h11
 
 def _to_request(head: h11.Request, *, is_local: bool) -> Request:
     return Request(
-        method=head.method.decode("ascii"),
         path=head.target.decode("latin-1").partition("?")[0],
         headers={name.decode("ascii"): value.decode("latin-1") for name, value in head.headers},
         is_local=is_local,

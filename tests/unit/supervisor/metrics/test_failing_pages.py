@@ -53,7 +53,7 @@ async def test_metrics_report_only_redis_up_0_when_no_node_responds(tmp_path, mo
     )
     monkeypatch.setattr(ClusterDirectory, "load_config", lambda _directory: config)
     monkeypatch.setattr(NodeConnection, "query", failing_query)
-    request = Request(method="GET", path="/metrics", headers={}, is_local=True)
+    request = Request(path="/metrics", headers={}, is_local=True)
     response = await MetricsHandler(ClusterDirectory(tmp_path)).respond(request)
     samples = [line for line in response.body.decode().splitlines() if not line.startswith("#")]
     assert samples == ['redis_up{instance="127.0.0.1:7000"} 0']
