@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from importlib import resources
 
+import attrs
+
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.basic_auth import AuthResult, BasicAuth
@@ -42,69 +44,60 @@ class ConsoleSite:
         }
 
     async def respond(self, request: Request) -> Response:
-        """Handle one request."""
+        """Handle one request, and add the security headers to its response."""
+        response = await self._route(request)
+        return attrs.evolve(response, headers={**self._headers, **response.headers})
+
+    async def _route(self, request: Request) -> Response:
         if not is_allowed_host_header(request.headers.get("host", ""), self._allowed_hostnames()):
             # Prevent DNS rebinding, where another site points its name at this address to read the page
             # through its visitors' browsers. Requests with credentials are not exempt, because a user without
             # a password accepts any password.
             text = b"unknown Host header: open the console by IP address, host name or localhost\n"
-            return self._response(text, status=HTTPStatus.MISDIRECTED_REQUEST)
+            return Response(body=text, status=HTTPStatus.MISDIRECTED_REQUEST)
         if request.path not in ("/", "/data", "/usage"):
-            return self._response(b"not found: the console is at /\n", status=HTTPStatus.NOT_FOUND)
+            return Response(body=b"not found: the console is at /\n", status=HTTPStatus.NOT_FOUND)
         authorization = request.headers.get("authorization", "")
         match await self._auth.authorize(authorization, is_local=request.is_local):
             case AuthResult.DENIED:
                 text = b"log in with the name and password of a user who may run INFO\n"
                 login = {"WWW-Authenticate": 'Basic realm="pycluster", charset="UTF-8"'}
-                return self._response(text, status=HTTPStatus.UNAUTHORIZED, **login)
+                return Response(body=text, status=HTTPStatus.UNAUTHORIZED, headers=login)
             case AuthResult.UNKNOWN:
                 text = (
                     b"Cannot check your credentials, because no node is responding. Run `pycluster "
                     b"status` for details.\n"
                 )
-                return self._response(text, status=HTTPStatus.SERVICE_UNAVAILABLE, Refresh="2")
+                return Response(body=text, status=HTTPStatus.SERVICE_UNAVAILABLE, headers={"Refresh": "2"})
         if request.path == "/":
-            return self._response(self._page, content_type="text/html; charset=utf-8")
+            return Response(body=self._page, content_type="text/html; charset=utf-8")
         # Always send AUTH, or a remote node might derive the user from this host's TLS certificate.
         credentials = Credentials.parse(authorization) or Credentials()
         if request.path == "/usage":
             return await self._usage_response(credentials)
-        return self._response(await self._page_data_json(credentials), content_type="application/json")
+        data = await self._monitor.latest_stats()
+        data |= await self._monitor.query_top_lists(credentials)
+        return Response(
+            body=json.dumps(data, separators=(",", ":")).encode(), content_type="application/json"
+        )
 
     def _allowed_hostnames(self) -> list[str]:
         config = self._config()
         return [socket.gethostname(), config.public_host, config.console_bind, *config.certificate_names]
 
-    async def _page_data_json(self, credentials: Credentials) -> bytes:
-        data = await self._monitor.latest_stats()
-        data |= await self._monitor.query_top_lists(credentials)
-        return json.dumps(data, separators=(",", ":")).encode()
-
     async def _usage_response(self, credentials: Credentials) -> Response:
         try:
             ports = await self._monitor.query_usage(credentials)
         except SupervisorError as exc:
-            return self._response(f"{exc}\n".encode(), status=HTTPStatus.SERVICE_UNAVAILABLE)
-        return self._response(json.dumps(ports).encode(), content_type="application/json")
-
-    def _response(
-        self,
-        body: bytes,
-        *,
-        status: HTTPStatus = HTTPStatus.OK,
-        content_type: str = "text/plain; charset=utf-8",
-        **headers: str,
-    ) -> Response:
-        return Response(
-            status=status, body=body, content_type=content_type, headers={**self._headers, **headers}
-        )
+            return Response(body=f"{exc}\n".encode(), status=HTTPStatus.SERVICE_UNAVAILABLE)
+        return Response(body=json.dumps(ports).encode(), content_type="application/json")
 
 
 def content_security_policy(page: str) -> str:
     """Return a Content-Security-Policy that allows only the page's own inline scripts and styles."""
     sources = {
-        f"{kind}-src": " ".join(_csp_hash(text) for text in re.findall(rf"<{tag}>(.*?)</{tag}>", page, re.S))
-        for kind, tag in (("script", "script"), ("style", "style"))
+        f"{tag}-src": " ".join(_csp_hash(text) for text in re.findall(rf"<{tag}>(.*?)</{tag}>", page, re.S))
+        for tag in ("script", "style")
     }
     allowed = {"default-src": "'none'", **sources, "connect-src": "'self'", "img-src": "data:"}
     denied = dict.fromkeys(("base-uri", "form-action", "frame-ancestors"), "'none'")
