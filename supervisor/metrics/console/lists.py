@@ -65,17 +65,9 @@ def slowlog_entries(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]]
     ]
 
 
-def hot_keys(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]] | None:
-    """Return the most frequently accessed keys, formatted for the page."""
-    return _key_rows(sample, by_size=False)
+def top_keys(sample: Sample[NodeTopLists | None], *, by_size: bool) -> list[dict[str, Any]] | None:
+    """Return the largest or the most frequently accessed keys, formatted for the page."""
 
-
-def big_keys(sample: Sample[NodeTopLists | None]) -> list[dict[str, Any]] | None:
-    """Return the largest keys, formatted for the page."""
-    return _key_rows(sample, by_size=True)
-
-
-def _key_rows(sample: Sample[NodeTopLists | None], *, by_size: bool) -> list[dict[str, Any]] | None:
     def select(lists: NodeTopLists) -> tuple[HotKey, ...] | None:
         return lists.big if by_size else lists.hot
 

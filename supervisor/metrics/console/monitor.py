@@ -16,7 +16,7 @@ from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.console.keyspaces import keyspaces
-from pycluster.supervisor.metrics.console.lists import TOP_LISTS_QUERY, big_keys, hot_keys, slowlog_entries
+from pycluster.supervisor.metrics.console.lists import TOP_LISTS_QUERY, slowlog_entries, top_keys
 from pycluster.supervisor.metrics.console.timeline import STEP_S, Timeline, point_between
 from pycluster.supervisor.metrics.credentials import Credentials, as_user
 from pycluster.supervisor.metrics.stats.poller import FIRST_INTERVAL_S, OverviewPoller
@@ -41,7 +41,6 @@ class ClusterMonitor:
 
     def __init__(self, directory: ClusterDirectory, findings: FindingsCache) -> None:
         self._findings = findings
-        self._directory = directory
         self._poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
         self._user_links = NodeConnections(NODE_TIMEOUT_S, as_member=False)
         self._usage_lock = trio.Lock()
@@ -94,7 +93,8 @@ class ClusterMonitor:
         query = as_user(credentials, TOP_LISTS_QUERY)
         answers = await self._user_links.query(all_nodes(config, bus), query)
         sample = Sample(config=config, nodes=answers, bus=bus)
-        return {"slow": slowlog_entries(sample), "hot": hot_keys(sample), "big": big_keys(sample)}
+        hot, big = top_keys(sample, by_size=False), top_keys(sample, by_size=True)
+        return {"slow": slowlog_entries(sample), "hot": hot, "big": big}
 
     async def query_usage(self, credentials: Credentials) -> list[dict[str, Any]]:
         """Sample the key patterns of each port as this user. Raises `SupervisorError` if the bus is down."""

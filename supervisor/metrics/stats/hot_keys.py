@@ -71,11 +71,10 @@ class ClusterKey:
         fields = attrs.asdict(self.key)
         name = fields.pop("name")
         raw = name.encode(errors="surrogateescape")
-        named = (
-            {"key": name}
-            if _is_utf8(raw)
-            else {"key": format_key(name), "key_base64": b64encode(raw).decode()}
-        )
+        try:
+            named = {"key": raw.decode()}
+        except UnicodeDecodeError:
+            named = {"key": format_key(name), "key_base64": b64encode(raw).decode()}
         return {**named, **fields, "owner": self.owner, "plain_port": self.plain_port}
 
 
@@ -103,14 +102,6 @@ def merge_hot_keys(
         return -(key.size_bytes if by_size else key.reads_per_s + key.writes_per_s), key.name
 
     return sorted(owned, key=sort_key)
-
-
-def _is_utf8(name: bytes) -> bool:
-    try:
-        name.decode()
-    except UnicodeDecodeError:
-        return False
-    return True
 
 
 def _merge(one: HotKey, other: HotKey) -> HotKey:

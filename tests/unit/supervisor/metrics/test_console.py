@@ -17,9 +17,8 @@ from pycluster.supervisor.metrics.console.keyspaces import Keyspace, keyspaces
 from pycluster.supervisor.metrics.console.lists import (
     TOP_LISTS_QUERY,
     NodeTopLists,
-    big_keys,
-    hot_keys,
     slowlog_entries,
+    top_keys,
 )
 from pycluster.supervisor.metrics.console.monitor import event_fields
 from pycluster.supervisor.metrics.console.site import content_security_policy, is_allowed_host_header
@@ -102,7 +101,8 @@ def test_lists_escape_unprintable_keys_and_commands() -> None:
     assert slowlog_entries(now) == [
         {"node": "7000", "unix_s": 50, "took_us": 20_000, "call": f"get {expected}"}
     ]
-    assert [each["key"] for each in (*(hot_keys(now) or ()), *(big_keys(now) or ()))] == [expected, expected]
+    for by_size in (False, True):
+        assert [each["key"] for each in top_keys(now, by_size=by_size) or ()] == [expected]
 
 
 def test_slow_log_omits_monitoring_commands() -> None:
