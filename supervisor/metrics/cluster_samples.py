@@ -3,8 +3,6 @@
 import socket
 from collections import Counter
 
-import attrs
-
 from pycluster.cluster.history.loss import is_loss_unknown
 from pycluster.cluster.history.record import FailoverRecord
 from pycluster.cluster.map.fault_tolerance import effect_of_losing, hosts_by_zone
@@ -28,29 +26,21 @@ UNAVAILABLE_SHARDS_MAX = 100
 LABEL_LENGTH_MAX = 200
 
 
-@attrs.define
 class FailoverCounters:
     """Counts the primary changes that this host performed as the coordinator."""
 
-    _tail: Tail
-    _counts: Counter[str] = attrs.field(
-        factory=lambda: Counter(dict.fromkeys(FAILOVER_REASONS, 0)), init=False
-    )
-    _lost_bytes: int = attrs.field(default=0, init=False)
-    _unknown_losses: int = attrs.field(default=0, init=False)
-    _last_unix_ms: int = attrs.field(default=0, init=False)
-
-    @classmethod
-    def from_directory(cls, directory: ClusterDirectory) -> "FailoverCounters":
-        """Create the counters for a cluster, initialized from its history file."""
+    def __init__(self, directory: ClusterDirectory) -> None:
+        """Initialize the counters from the cluster's history file."""
+        self._counts = Counter(dict.fromkeys(FAILOVER_REASONS, 0))
+        self._lost_bytes = 0
+        self._unknown_losses = 0
+        self._last_unix_ms = 0
         path = directory.path / HISTORY_FILE_NAME
         # Start tailing before reading the history, so that a concurrent entry is counted twice rather than
         # missed.
-        tail = Tail(HISTORY_FILE_NAME, path)
-        tail.last_lines(0)
-        failovers = cls(tail)
-        failovers._count_failovers(read_history(path))
-        return failovers
+        self._tail = Tail(HISTORY_FILE_NAME, path)
+        self._tail.last_lines(0)
+        self._count_failovers(read_history(path))
 
     def add_to(self, cluster: Series) -> None:
         """Add the current failover counters to `cluster`."""

@@ -129,7 +129,7 @@ class MetricsHandler:
     def __init__(self, directory: ClusterDirectory) -> None:
         self._directory = directory
         self._collector = Collector(directory, METRICS_QUERY, timeout_s=NODE_TIMEOUT_S)
-        self._failovers = FailoverCounters.from_directory(directory)
+        self._failovers = FailoverCounters(directory)
         self._certificate = CertificateExpiry()
         self._readiness = Readiness()
         self.findings = FindingsCache()

@@ -133,7 +133,7 @@ async def test_replicated_record_is_not_counted_or_reported_twice(tmp_path):
         assert isinstance(reply, HistoryReply)
         assert parse_failover_records(reply.lines) == expected
     directory = ClusterDirectory(tmp_path)
-    assert FailoverCounters.from_directory(directory)._counts["exited"] == 1
+    assert FailoverCounters(directory)._counts["exited"] == 1
     watcher = EventWatcher(directory)
     assert [each.failover for each in await watcher.poll()] == [FIRST, replicated]
     history.append(SECOND)
