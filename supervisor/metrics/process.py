@@ -25,7 +25,7 @@ from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.basic_auth import AuthResult, BasicAuth
-from pycluster.supervisor.metrics.certificate import CertificateExpiry
+from pycluster.supervisor.metrics.certificate import certificate_seconds_left
 from pycluster.supervisor.metrics.cluster_samples import (
     FailoverCounters,
     add_cluster_metrics,
@@ -130,7 +130,6 @@ class MetricsHandler:
         self._directory = directory
         self._collector = Collector(directory, METRICS_QUERY, timeout_s=NODE_TIMEOUT_S)
         self._failovers = FailoverCounters(directory)
-        self._certificate = CertificateExpiry()
         self._readiness = Readiness()
         self.findings = FindingsCache()
         self.auth = BasicAuth(self.config)
@@ -194,7 +193,7 @@ class MetricsHandler:
 
     async def _render_page(self) -> bytes:
         sample, page = await self._collector.collect(), MetricsPage()
-        certificate_left_s = self._certificate.seconds_left(sample.config.settings)
+        certificate_left_s = certificate_seconds_left(sample.config.settings)
         for each in sample.nodes:
             instance = instance_label(each.host, each.plan.port)
             node, name = page.series(instance=instance), "redis_exporter_last_scrape"
