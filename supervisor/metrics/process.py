@@ -5,7 +5,6 @@ import logging
 import signal
 import sys
 from collections import Counter
-from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 
@@ -78,13 +77,9 @@ class MetricsSpec:
 
 
 def main(spec_json: str) -> None:
-    """Run the process with a `MetricsSpec` in JSON."""
+    """Serve a `MetricsSpec` in JSON until SIGTERM. If serving fails, log one line and exit with status 1."""
     fields = json.loads(spec_json)
-    run(MetricsSpec(**fields | {name: Path(fields[name]) for name in ("directory", "log_file")}))
-
-
-def run(spec: MetricsSpec) -> None:
-    """Serve until SIGTERM. If serving fails, log one line and exit with status 1."""
+    spec = MetricsSpec(**fields | {name: Path(fields[name]) for name in ("directory", "log_file")})
     import_now(*DEFERRED_MODULES)
     ports = {"metrics": spec.port, "console": spec.console_port}
     set_process_title(
@@ -108,7 +103,7 @@ async def _serve(spec: MetricsSpec) -> None:
             if spec.port:
                 server = HttpListener(metrics.config, metrics.respond)
                 listeners = await listen_at(spec.bind, spec.port)
-                tasks.start_soon(partial(trio.serve_listeners, server.serve, listeners))
+                tasks.start_soon(trio.serve_listeners, server.serve, listeners)
                 log.info("serving /metrics on port %d", spec.port)
             if spec.console_port:
                 monitor = ClusterMonitor(directory, metrics.findings)
@@ -117,7 +112,7 @@ async def _serve(spec: MetricsSpec) -> None:
                 )
                 listeners = await listen_at(spec.console_bind, spec.console_port)
                 tasks.start_soon(monitor.run)
-                tasks.start_soon(partial(trio.serve_listeners, server.serve, listeners))
+                tasks.start_soon(trio.serve_listeners, server.serve, listeners)
                 log.info("serving the console on %s port %d", spec.console_bind, spec.console_port)
             async for _signum in signals:
                 tasks.cancel_scope.cancel()
