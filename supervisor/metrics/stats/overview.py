@@ -64,28 +64,22 @@ COLUMNS: tuple[Column[NodeRow], ...] = (
     Column("slots", _format_slots, 1),
     Column("ops/s", lambda row: format_number(row.rates.ops_per_s) if row.rates else "-"),
     Column("hits", _format_hits, 6),
-    Column(
-        "memory", lambda row: "-" if row.memory_bytes is None else format_number(row.memory_bytes, 1024), 4
-    ),
+    Column("memory", lambda row: format_number(row.memory_bytes, 1024), 4),
     Column("p50", lambda row: format_latency(row.rates.p50_us if row.rates else None), 5),
     Column("p99", lambda row: format_latency(row.rates.p99_us if row.rates else None), 2),
-    Column("lag", lambda row: "-" if row.lag_bytes is None else format_number(row.lag_bytes, 1024), 3),
+    Column("lag", lambda row: format_number(row.lag_bytes, 1024), 3),
     Column("state", lambda row: row.state),
 )
-
-
-def _format_count(number: float | None) -> str:
-    return "-" if number is None else format_number(number)
 
 
 PROXY_COLUMNS: tuple[Column[ProxyRow], ...] = (
     Column("proxy", lambda row: str(row.port)),
     Column("kind", lambda row: row.kind, 5),
     Column("data", lambda row: f"port {row.plain_port}" if row.plain_port else "cluster", 4),
-    Column("requests/s", lambda row: _format_count(row.requests_per_s)),
-    Column("clients", lambda row: _format_count(row.clients), 1),
-    Column("retries", lambda row: _format_count(row.retries), 3),
-    Column("timeouts", lambda row: _format_count(row.timeouts), 2),
+    Column("requests/s", lambda row: format_number(row.requests_per_s)),
+    Column("clients", lambda row: format_number(row.clients), 1),
+    Column("retries", lambda row: format_number(row.retries), 3),
+    Column("timeouts", lambda row: format_number(row.timeouts), 2),
     Column("state", lambda row: OK if row.is_serving else DOWN),
 )
 
@@ -189,17 +183,10 @@ class Overview:
             footer = ["", *table_lines(self.proxies, PROXY_COLUMNS, width=width), *footer]
         rows_max = max(height - len(footer) - 3, 1)
         rows = self.rows
-        overflow_line = ""
         if len(rows) > rows_max:
             rows = tuple(sorted(rows, key=_display_priority)[: rows_max - 1])
-            overflow_line = f"and {len(self.rows) - len(rows)} more"
-        lines = [
-            self.headline,
-            "",
-            *table_lines(rows, COLUMNS, width=width),
-            *([overflow_line] if overflow_line else []),
-            *footer,
-        ]
+            footer.insert(0, f"and {len(self.rows) - len(rows)} more")
+        lines = [self.headline, "", *table_lines(rows, COLUMNS, width=width), *footer]
         escaped = map(escape_line, lines[:height])
         return [line if len(line) <= width else f"{line[: width - 1]}…" for line in escaped]
 
@@ -280,8 +267,10 @@ def _display_priority(row: NodeRow) -> tuple[bool, float]:
     return row.state == OK, -(row.rates.ops_per_s if row.rates else 0)
 
 
-def format_number(number: float, step: int = 1_000) -> str:
+def format_number(number: float | None, step: int = 1_000) -> str:
     """Format a number in at most five characters, such as `12.3k`. Pass `step=1024` for bytes."""
+    if number is None:
+        return "-"
     units = iter("kMGTPEZY" if step == 1_000 else "KMGTPEZY")
     unit = ""
     while number >= step:
