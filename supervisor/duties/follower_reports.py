@@ -5,7 +5,6 @@ Any client can write to the hash, so its size is limited and every field is vali
 
 import contextlib
 import json
-from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 import attrs
@@ -118,15 +117,11 @@ def _parse_reports(replies: Replies) -> list[FollowerReport]:
     if not (isinstance(time, list) and isinstance(page, list)):
         raise ProbeError(f"{page!s:.200}")
     now_ms = int(time[0]) * 1_000 + int(time[1]) // 1_000
-    return [*_valid_reports(page[1][1 : 2 * REPORTS_MAX : 2], now_ms)]
-
-
-def _valid_reports(texts: list[str], now_ms: int) -> Iterator[FollowerReport]:
-    for text in texts:
-        try:
-            yield parse_report(text, now_ms)
-        except (ValueError, KeyError, TypeError, RecursionError):
-            continue  # No follower has written this field.
+    reports = []
+    for text in page[1][1 : 2 * REPORTS_MAX : 2]:
+        with contextlib.suppress(ValueError, KeyError, TypeError, RecursionError):  # not a report
+            reports.append(parse_report(text, now_ms))
+    return reports
 
 
 def parse_report(text: str, now_ms: int) -> FollowerReport:
@@ -143,30 +138,22 @@ def parse_report(text: str, now_ms: int) -> FollowerReport:
     def age_s(name: str) -> float:
         return max(now_ms - number(name, now_ms + CLOCK_SKEW_MS_MAX), 0) / 1_000
 
-    def line(name: str, chars_max: int) -> str:
-        return _printable(fields[name], chars_max)
-
-    def lines(name: str) -> tuple[str, ...]:
-        if not isinstance(fields[name], list):
-            raise TypeError(f"invalid {name}")
-        return tuple(_printable(each, DETAIL_CHARS_MAX) for each in fields[name][:LINES_MAX])
-
     if fields["state"] not in (STARTING, FOLLOWING, STANDBY, FAILED, STOPPED) or not fields["database"]:
         raise ValueError("invalid state or database")
-    if not isinstance(fields["repairs"], dict):
-        raise TypeError("invalid repairs")
+    if not isinstance(fields["repairs"], dict) or not isinstance(fields["skipped"], list):
+        raise TypeError("invalid repairs or skipped")
     repairs = [*fields["repairs"].items()][:LINES_MAX]
     return FollowerReport(
-        database=line("database", NAME_CHARS_MAX),
-        host=line("host", 255),
+        database=_printable(fields["database"], NAME_CHARS_MAX),
+        host=_printable(fields["host"], 255),
         pid=number("pid"),
         state=fields["state"],
-        detail=line("detail", DETAIL_CHARS_MAX),
+        detail=_printable(fields["detail"], DETAIL_CHARS_MAX),
         age_s=age_s("reported_ms"),
         lag_s=age_s("as_of_ms") if fields["as_of_ms"] else None,
         changed_rows=number("changed_rows"),
         generations=number("generations"),
-        skipped=lines("skipped"),
+        skipped=tuple(_printable(each, DETAIL_CHARS_MAX) for each in fields["skipped"][:LINES_MAX]),
         skipped_count=number("skipped_count"),
         repairs={_printable(table, 255): _printable(sql, DETAIL_CHARS_MAX) for table, sql in repairs},
     )
