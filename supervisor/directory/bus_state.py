@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from pycluster.runtime import clock
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError, file_error
@@ -127,7 +128,6 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
     Raises:
         OSError: the state file cannot be read or written.
     """
-    from pycluster.runtime import clock
     from pycluster.shared_state.initial_state import STATE_FILE_NAME
     from pycluster.shared_state.state_file import load
     from pycluster.shared_state.state_format import StateFileError, to_persistent_state
@@ -221,7 +221,6 @@ def lease_error(directory: ClusterDirectory) -> str | None:
     Raises:
         OSError: the lease page cannot be read.
     """
-    from pycluster.runtime import clock
     from pycluster.shared_state.lease_page import read_page
 
     until_ms, text = read_page(directory.path)
@@ -316,7 +315,6 @@ def load_cluster_map(directory: ClusterDirectory) -> "ClusterMap":
 
 def load_persistent_state(directory: ClusterDirectory) -> "PersistentState":
     """Read the persistent state of this host's bus. Raises `SupervisorError`."""
-    from pycluster.runtime import clock
     from pycluster.shared_state.initial_state import STATE_FILE_NAME
     from pycluster.shared_state.state_file import load
     from pycluster.shared_state.state_format import StateFileError, to_persistent_state
