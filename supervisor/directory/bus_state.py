@@ -16,7 +16,6 @@ from pycluster.supervisor.hints import format_command
 if TYPE_CHECKING:
     from pycluster.cluster.consensus.persistent_state import PersistentState
     from pycluster.cluster.map.cluster_map import ClusterMap
-    from pycluster.cluster.map.placement import Placement
     from pycluster.cluster.plan import PlannedNode
 
 
@@ -190,20 +189,10 @@ def has_other_hosts(directory: ClusterDirectory) -> bool:
 
 def has_auto_placement(directory: ClusterDirectory) -> bool:
     """True if the state file records automatic placement. False if it cannot be read."""
-    return (placement := saved_placement(directory)) is not None and placement.is_auto
-
-
-def places_replicas(directory: ClusterDirectory) -> bool:
-    """True if automatic placement has other hosts on which it starts the replicas of a new port."""
-    return (state := multi_host_state(directory)) is not None and state.committed_map.placement.is_auto
-
-
-def saved_placement(directory: ClusterDirectory) -> "Placement | None":
-    """Return the placement in the state file, or None if the file cannot be read."""
     try:
-        return load_cluster_map(directory).placement
+        return load_cluster_map(directory).placement.is_auto
     except SupervisorError:
-        return None
+        return False
 
 
 def multi_host_state(directory: ClusterDirectory) -> "PersistentState | None":
