@@ -59,7 +59,8 @@ class LastStart:
         """Record the facts that a start has `stated`, given the host's and the cluster's after its commit."""
         if self.stated is None:
             return attrs.evolve(self, stated={**own, **stated}, seen=cluster)
-        return attrs.evolve(self, stated={**self.stated, **stated}, seen=cluster if stated else self.seen)
+        seen = cluster if stated or not self.seen else self.seen
+        return attrs.evolve(self, stated={**self.stated, **stated}, seen=seen)
 
     def settled(self, config: ClusterConfig, *, has_hosts: bool) -> Self:
         """Return a copy without the changes that are in effect in `config`, or have lost a conflict."""

@@ -139,3 +139,9 @@ def test_duty_of_a_lost_host_is_reported_until_another_host_has_it() -> None:
     cluster |= facts_to_commit(own, cluster, map_with(cluster), STAYING)
     assert not ended_duties(map_with(cluster))
     assert cluster[f"host {'f' * 40} backs up"] == ""
+
+
+def test_host_that_joined_without_options_can_change_a_fact_at_its_next_start() -> None:
+    cluster = {"a": "1"}
+    record = LastStart(stated={}).completed({}, cluster, cluster)
+    assert record.new_facts({"a": "2"}, cluster, cluster) == {"a": "2"}
