@@ -1,7 +1,7 @@
 """`pycluster hotkeys`: lists the most frequently used keys or the largest keys."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,6 +11,7 @@ from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.monitoring.report.key_names import format_key
 
 if TYPE_CHECKING:
     from pycluster.supervisor.metrics.stats.hot_keys import ClusterKey
@@ -77,13 +78,11 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
 
 def format_table(keys: Sequence["ClusterKey"], *, width: int | None) -> list[str]:
     """Format the keys as a table, truncating names to fit `width` if it is given."""
-    from rich.cells import cell_len, set_cell_size
-
     from pycluster.supervisor.metrics.stats.overview import format_number
-    from pycluster.supervisor.monitoring.report.key_names import format_key
 
     rows = [
         (
+            each.key.name,
             format_number(each.key.reads_per_s),
             format_number(each.key.writes_per_s),
             format_number(each.key.size_bytes, 1024) if each.key.size_bytes else "-",
@@ -92,17 +91,22 @@ def format_table(keys: Sequence["ClusterKey"], *, width: int | None) -> list[str
         )
         for each in keys
     ]
-    widths = [max(map(len, column)) for column in zip(COLUMN_TITLES[1:], *rows, strict=True)]
-    name_width_max = None if width is None else max(width - sum(widths) - 2 * len(widths), KEY_WIDTH_MIN)
-    names = [format_key(each.key.name, width=name_width_max) for each in keys]
-    name_width = max(map(cell_len, (COLUMN_TITLES[0], *names)))
-    if width is None:
-        name_width = min(name_width, KEY_WIDTH_PADDED_MAX)
+    return [line.rstrip() for line in format_key_table([COLUMN_TITLES, *rows], str.ljust, width=width)]
+
+
+def format_key_table(
+    rows: Sequence[Sequence[str]], justify: Callable[[str, int], str], *, width: int | None
+) -> list[str]:
+    """Align rows that start with a key or a pattern, which is truncated to fit `width` if that is given."""
+    from rich.cells import cell_len
+
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)][1:]
+    key_width_max = None if width is None else max(width - sum(widths) - 2 * len(widths), KEY_WIDTH_MIN)
+    keys = [format_key(row[0], width=key_width_max) for row in rows]
+    key_width = min(max(map(cell_len, keys)), key_width_max or KEY_WIDTH_PADDED_MAX)
     return [
-        "  ".join(
-            [set_cell_size(name, max(name_width, cell_len(name))), *map(str.ljust, cells, widths)]
-        ).rstrip()
-        for name, cells in zip((COLUMN_TITLES[0], *names), (COLUMN_TITLES[1:], *rows), strict=True)
+        "  ".join([key + " " * (key_width - cell_len(key)), *map(justify, row[1:], widths)])
+        for key, row in zip(keys, rows, strict=True)
     ]
 
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from pycluster.cli.commands.hotkeys import format_key_table
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.directory.opening import open_running_cluster
@@ -19,9 +20,6 @@ COUNT_DEFAULT = 15
 COUNT_MAX = 100
 TIME_S_DEFAULT = 1.0
 TIME_S_MAX = 600.0
-PATTERN_WIDTH_MIN = 16
-PATTERN_WIDTH_PADDED_MAX = 60
-"""Maximum padding of the pattern column, so that one long pattern does not widen every row."""
 COLUMN_TITLES = ("pattern", "keys", "%", "memory", "%", "no TTL", "reads/s", "hits", "evictions/s", "db")
 
 
@@ -97,25 +95,14 @@ def usage(*, path: Path, count: int, user: str | None, time_s: float, as_json: b
 
 def format_port(port: "PortUsage", *, width: int | None) -> list[str]:
     """Format a port's heading, caveats and table, truncating patterns to fit `width` if it is given."""
-    from rich.cells import cell_len
-
-    from pycluster.supervisor.monitoring.report.key_names import format_key
-
     lines = [f"{port.name} (estimates)", *map(escape_line, port.notes)]
     if not port.patterns:
         return lines if port.problems else [*lines, "no keys"]
     has_databases = port.total.databases != (0,)
-    rows = [COLUMN_TITLES[1:], *map(_format_cells, [*port.patterns, port.total])]
+    rows = [COLUMN_TITLES, *((each.pattern, *_format_cells(each)) for each in port.patterns)]
+    rows.append(("partial total" if port.problems else "total", *_format_cells(port.total)))
     rows = rows if has_databases else [row[:-1] for row in rows]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    width_max = None if width is None else max(width - sum(widths) - 2 * len(widths), PATTERN_WIDTH_MIN)
-    patterns = [format_key(each.pattern, width=width_max) for each in port.patterns]
-    names = [COLUMN_TITLES[0], *patterns, "partial total" if port.problems else "total"]
-    name_width = min(max(map(cell_len, names)), width_max or PATTERN_WIDTH_PADDED_MAX)
-    return lines + [
-        "  ".join([name + " " * (name_width - cell_len(name)), *map(str.rjust, cells, widths)])
-        for name, cells in zip(names, rows, strict=True)
-    ]
+    return lines + format_key_table(rows, str.rjust, width=width)
 
 
 def _format_cells(each: "PatternUsage") -> tuple[str, ...]:
