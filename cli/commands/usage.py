@@ -61,27 +61,21 @@ def usage(*, path: Path, count: int, user: str | None, time_s: float, as_json: b
     """
     import trio
 
+    from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
     from pycluster.runtime.secret_settings import client_password
     from pycluster.supervisor.metrics.credentials import Credentials
     from pycluster.supervisor.metrics.usage.port_sampler import Budget
     from pycluster.supervisor.metrics.usage.report import collect_usage
     from pycluster.supervisor.monitoring.collector import BUS_TIMEOUT_S
-    from pycluster.supervisor.monitoring.connections.bus_watchdog import (
-        BusUnresponsiveError,
-        query_bus_status,
-    )
+    from pycluster.supervisor.monitoring.connections.bus_watchdog import try_query_bus
 
     directory, config = open_running_cluster(path)
     credentials = None if user is None else Credentials(user, client_password(None) or "")
-
-    async def collect() -> "list[PortUsage]":
-        try:
-            bus = await query_bus_status(directory.bus_socket, timeout_s=BUS_TIMEOUT_S, with_nodes=True)
-        except BusUnresponsiveError:
-            bus = None
-        return await collect_usage(config, bus, credentials, count=count, budget=Budget(time_s=time_s))
-
-    ports = trio.run(collect)
+    request = BusStatusRequest(with_nodes=True)
+    bus = try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
+    ports = trio.run(
+        lambda: collect_usage(config, bus, credentials, count=count, budget=Budget(time_s=time_s))
+    )
     if as_json:
         for port in ports:
             click.echo(json.dumps(port.to_plain()))
