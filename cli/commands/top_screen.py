@@ -9,9 +9,8 @@ from rich.live import Live
 from rich.text import Text
 
 from pycluster.cli.commands.keyboard import STDIN_FD, Keyboard
-from pycluster.cli.commands.until_signal import run_until_signal
+from pycluster.cli.commands.until_signal import race, run_until_signal
 from pycluster.supervisor.diagnostics.events import ClusterEvent
-from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.stats.overview import Overview
 from pycluster.supervisor.terminal import Terminal
 
@@ -29,23 +28,15 @@ class TopScreen:
 
         async def work() -> None:
             # The terminal is modified only while the signal handlers are installed.
-            errors: Sequence[Exception] = ()
             try:
                 self._acquire_terminal()
-                async with trio.open_nursery() as tasks:
-                    tasks.start_soon(self._cancel_on_quit, tasks.cancel_scope)
-                    await refresh()
-            except* (OSError, SupervisorError) as group:
-                errors = group.exceptions
+                await race(refresh, self._keyboard.wait_for_quit if self._keyboard else trio.sleep_forever)
             finally:
                 self._release_terminal()
-            if errors:
-                raise errors[0]
 
         await run_until_signal(
             work,
-            on_resize=self._draw,
-            on_suspend=self._suspend,
+            handlers={signal.SIGWINCH: self._draw, signal.SIGTSTP: self._suspend},
             extra_signals=(signal.SIGHUP, signal.SIGQUIT),
         )
 
@@ -62,11 +53,6 @@ class TopScreen:
             [f"{each.time}  {each}" for each in events], width=size.width, height=size.height
         )
         self._live.update(Text("\n".join(lines), no_wrap=True), refresh=True)
-
-    async def _cancel_on_quit(self, scope: trio.CancelScope) -> None:
-        if self._keyboard is not None:
-            await self._keyboard.wait_for_quit()
-            scope.cancel()
 
     def _suspend(self) -> None:
         if not self._live.is_started:
