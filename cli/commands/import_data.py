@@ -4,8 +4,9 @@ import signal
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any
 
+import attrs
 import click
 
 from pycluster.cli.options.common import directory_option
@@ -26,6 +27,10 @@ from pycluster.transfer.endpoints import (
     translate_tls_file_errors,
     unreachable_message,
 )
+from pycluster.transfer.errors import TransferError
+
+if TYPE_CHECKING:
+    from pycluster.transfer.run import ImportPlan
 
 PAUSE_S_DEFAULT = 10.0
 PAUSE_S_MAX = 600.0
@@ -105,53 +110,32 @@ def import_command(
     enable_output_dropping()
     import trio
 
-    from pycluster.client.errors import UsageError
     from pycluster.transfer.run import ImportPlan
 
-    pause_ms = round(1_000 * pause_s)
+    plan = ImportPlan(replace=replace, follow=follow, cut_over=cut_over, pause_ms=round(1_000 * pause_s))
     if plain_port is not None:
-        password = client_password(password_file)
-        _import_to_plain_port(source, password, target, path, plain_port, replace, follow, cut_over, pause_ms)
+        _import_to_plain_port(source, client_password(password_file), target, path, plain_port, plan)
         return
     try:
         source_seeds, source_settings = endpoint_from_url(source, client_password(password_file))
         target_password = read_password(to_password_file) if to_password_file else None
-        target_seeds, target_settings = (
-            endpoint_from_url(target, target_password) if target else cluster_endpoint(path)
-        )
+        target_endpoint = endpoint_from_url(target, target_password) if target else cluster_endpoint(path)
         tls = _replica_tls_settings(source_settings)
-    except (UsageError, ValueError) as exc:
+    except ValueError as exc:
         raise InputError(str(exc)) from exc
     if not target and (warning := shards_target_warning(path)):
         click.echo(f"warning: {warning}", err=True)
-    plan = ImportPlan(
-        user=source_settings.get("username") or "",
-        password=source_settings.get("password") or "",
-        tls=tls,
-        replace=replace,
-        follow=follow,
-        cut_over=cut_over,
-        pause_ms=pause_ms,
-    )
-    endpoints = ((source_seeds, source_settings), (target_seeds, target_settings))
+    user, password = source_settings.get("username"), source_settings.get("password")
+    plan = attrs.evolve(plan, user=user or "", password=password or "", tls=tls)
+    endpoints = ((source_seeds, source_settings), target_endpoint)
     trio.run(_run, endpoints, plan, restrict_keyboard_interrupt_to_checkpoints=True)
 
 
 def _import_to_plain_port(
-    source: str,
-    password: str | None,
-    target: str | None,
-    path: Path,
-    plain_port: int,
-    replace: bool,
-    follow: bool,
-    cut_over: bool,
-    pause_ms: int,
+    source: str, password: str | None, target: str | None, path: Path, plain_port: int, options: "ImportPlan"
 ) -> None:
     """Import an entire standalone server into a Redis port or a plain port."""
-    from pycluster.client.errors import UsageError
     from pycluster.supervisor.monitoring.connections.probe import Target
-    from pycluster.transfer.errors import TransferError
     from pycluster.transfer.plain_port import PlainPortImportPlan, Server, import_into_plain_port
 
     if target is not None:
@@ -163,7 +147,7 @@ def _import_to_plain_port(
         raise InputError(f"the cluster has no Redis or plain port {plain_port}; it has {ports}")
     try:
         [(host, port), *_others], settings = endpoint_from_url(source, password)
-    except (UsageError, ValueError) as exc:
+    except ValueError as exc:
         raise InputError(str(exc)) from exc
     if settings.get("ssl"):
         raise InputError("--redis-port does not support a TLS source: enable a plaintext port on the source")
@@ -171,10 +155,10 @@ def _import_to_plain_port(
     login = tuple(settings[name] for name in ("username", "password") if settings.get(name))
     plan = PlainPortImportPlan(
         port=plain_port,
-        replace=replace,
-        cut_over=cut_over,
-        pause_ms=pause_ms,
-        follow=_wait_for_interrupt if follow else None,
+        replace=options.replace,
+        cut_over=options.cut_over,
+        pause_ms=options.pause_ms,
+        follow=_wait_for_interrupt if options.follow else None,
     )
     local_server = Server(host=local_address.host, port=local_address.port, secret=config.secret)
     try:
@@ -210,11 +194,10 @@ def _replica_tls_settings(settings: Mapping[str, Any]) -> dict[str, str]:
     }
 
 
-async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
+async def _run(endpoints: tuple[Endpoint, Endpoint], plan: "ImportPlan") -> None:
     import trio
 
     from pycluster.client import ClusterError
-    from pycluster.transfer.errors import TransferError
     from pycluster.transfer.progress import import_progress
     from pycluster.transfer.run import Import
 
@@ -231,7 +214,16 @@ async def _run(endpoints: tuple[Endpoint, Endpoint], plan: Any) -> None:
                     result = await Import(source, target, plan, progress, stop_requested).run()
                 tasks.cancel_scope.cancel()
     except BaseExceptionGroup as group:
-        _raise_first_error(group, (TransferError, ClusterError))
+        if group.subgroup(KeyboardInterrupt):
+            raise KeyboardInterrupt from None
+        _expected, unexpected = group.split((TransferError, ClusterError))
+        if unexpected:
+            raise
+        # The CLI prints a `SupervisorError` without a traceback.
+        first: BaseException = group
+        while isinstance(first, BaseExceptionGroup):
+            first = first.exceptions[0]
+        raise SupervisorError(str(first)) from first
     verdict = (
         "the target has all keys of the source, and kept its other keys"
         if plan.replace
@@ -251,7 +243,6 @@ async def _connect(side: str, seeds: list[tuple[str, int]], settings: dict[str, 
     """Connect to the source or target. Raises a TransferError that names `side` if it is unreachable."""
     from pycluster.client import AsyncCluster
     from pycluster.client.errors import NoNodeReachableError
-    from pycluster.transfer.errors import TransferError
 
     (host, port), *others = seeds
     with translate_tls_file_errors(side):
@@ -281,21 +272,3 @@ async def _watch_interrupts(stop_requested: Any, *, task_status: Any) -> None:
             if stop_requested.is_set():
                 raise KeyboardInterrupt
             stop_requested.set()
-
-
-def _raise_first_error(
-    group: BaseExceptionGroup[BaseException], kinds: tuple[type[Exception], ...]
-) -> NoReturn:
-    """Re-raise the group's first error of `kinds` as SupervisorError, which the CLI prints without a
-    traceback.
-    """
-    known, other = group.split(kinds)
-    if other is not None:
-        if other.subgroup(KeyboardInterrupt) is not None:
-            raise KeyboardInterrupt from None
-        raise group
-    assert known is not None
-    first: BaseException = known
-    while isinstance(first, BaseExceptionGroup):
-        first = first.exceptions[0]
-    raise SupervisorError(str(first)) from first
