@@ -1,12 +1,12 @@
-"""Shell completion: the setup script, and completers for node and setting names."""
+"""Shell completion: the supported shells, and completers for node and setting names."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+import click
+
+from pycluster.supervisor.configuration.settings import known_names
+from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import DIRECTORY_DEFAULT
-
-if TYPE_CHECKING:
-    import click
 
 SHELLS = ("bash", "zsh", "fish")
 COMPLETION_ENV_VAR = "_PYCLUSTER_COMPLETE"
@@ -15,19 +15,9 @@ name.
 """
 
 
-def completion_script(command: "click.Command", shell: str) -> str:
-    """Return the script that a shell sources to enable completion for `pycluster`."""
-    from click.shell_completion import get_completion_class
-
-    found = get_completion_class(shell)
-    assert found is not None
-    return found(command, {}, "pycluster", COMPLETION_ENV_VAR).source()
-
-
-def complete_node(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> list[str]:
+def complete_node(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Complete node names of the cluster selected by `--dir`, if there is one."""
     from pycluster.supervisor.directory.layout import ClusterDirectory
-    from pycluster.supervisor.errors import SupervisorError
 
     try:
         config = ClusterDirectory(Path(ctx.params.get("path") or DIRECTORY_DEFAULT)).load_config()
@@ -38,14 +28,12 @@ def complete_node(ctx: "click.Context", param: "click.Parameter", incomplete: st
     return [name for name in names if name.startswith(incomplete)]
 
 
-def complete_setting(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> list[str]:
+def complete_setting(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Complete setting names."""
-    from pycluster.supervisor.configuration.settings import known_names
-
     return [name for name in sorted(known_names()) if name.startswith(incomplete)]
 
 
-def complete_log(ctx: "click.Context", param: "click.Parameter", incomplete: str) -> list[str]:
+def complete_log(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Complete the names of processes that have a log."""
     others = [name for name in ("bus", "supervisor") if name.startswith(incomplete)]
     return [*complete_node(ctx, param, incomplete), *others]

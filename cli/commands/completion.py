@@ -1,8 +1,9 @@
 """`pycluster completion`: prints a shell completion script."""
 
 import click
+from click.shell_completion import get_completion_class
 
-from pycluster.cli.completion import SHELLS, completion_script
+from pycluster.cli.completion import COMPLETION_ENV_VAR, SHELLS
 
 
 @click.command()
@@ -20,4 +21,6 @@ def completion(ctx: click.Context, *, shell: str) -> None:
       eval "$(pycluster completion zsh)"
       pycluster completion fish > ~/.config/fish/completions/pycluster.fish
     """
-    click.echo(completion_script(ctx.find_root().command, shell), nl=False)
+    completer = get_completion_class(shell)
+    assert completer is not None
+    click.echo(completer(ctx.find_root().command, {}, "pycluster", COMPLETION_ENV_VAR).source(), nl=False)
