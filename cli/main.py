@@ -112,10 +112,7 @@ class LazyGroup(click.Group):
                 or f"; the commands are {', '.join(COMMANDS)}"
             )
             raise click.UsageError(f"unknown command {cmd_name!r}{hint}")
-        module, attribute = COMMANDS[cmd_name]
-        command = getattr(importlib.import_module(module), attribute)
-        assert isinstance(command, click.Command)
-        return command
+        return load_command(cmd_name)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the command list of the help page."""
@@ -141,6 +138,13 @@ class LazyGroup(click.Group):
         """Run the selected command."""
         with _exit_on_broken_pipe():
             return super().invoke(ctx)
+
+
+def load_command(name: str) -> click.Command:
+    """Import and return one of the `COMMANDS`."""
+    module, attribute = COMMANDS[name]
+    command: click.Command = getattr(importlib.import_module(module), attribute)
+    return command
 
 
 def _help_stub(name: str) -> click.Command:

@@ -1,7 +1,6 @@
 """`pycluster systemd`: prints a systemd unit."""
 
 import getpass
-import importlib
 import os
 import re
 import sys
@@ -10,6 +9,7 @@ from pathlib import Path
 
 import click
 
+from pycluster.cli.main import load_command
 from pycluster.cli.options.parser import parse_options, split_options
 from pycluster.runtime.redis_conf import quote
 from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS
@@ -93,7 +93,7 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
 
 def validate_options(name: str, options: list[str]) -> None:
     """Validate the command's options without running it. Invalid options raise the command's own errors."""
-    command = _command(name)
+    command = load_command(name)
     with command.make_context(name, list(options)) as context:
         if context.params.get("detach"):
             raise InputError("remove --detach: systemd runs the service in the foreground")
@@ -128,7 +128,7 @@ def password_warnings(name: str, options: list[str]) -> list[str]:
     notes = []
     flags = [
         word.lstrip("-")
-        for each in _command(name).params
+        for each in load_command(name).params
         if getattr(each, "is_flag", False)
         for word in each.opts
     ]
@@ -150,14 +150,6 @@ def program_args() -> list[str]:
     """Return the command line that runs this installation from any directory."""
     installed = Path(sys.executable).with_name("pycluster")
     return [str(installed)] if os.access(installed, os.X_OK) else [sys.executable, "-m", "pycluster"]
-
-
-def _command(name: str) -> click.Command:
-    from pycluster.cli.main import COMMANDS
-
-    module, attribute = COMMANDS[name]
-    command: click.Command = getattr(importlib.import_module(module), attribute)
-    return command
 
 
 def _directory_value(path: Path) -> str:
