@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 import attrs
 
 from pycluster.cli.slots.key_samples import sample_counts, sample_keys
-from pycluster.cli.slots.slot_costs import MemoryUsage, key_count
+from pycluster.cli.slots.slot_costs import MemoryUsage, incoming_sizes, key_count
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import ShardId
@@ -55,12 +55,9 @@ def required_memory(
     is_unevictable = _unevictable_predicate(target, own)
     by_id = {shard.shard_id: shard for shard in shards}
 
-    def key_share(shard: Shard, slots: Sequence[SlotRange]) -> float:
-        return key_count(slots, keys) / max(key_count(shard.slots, keys), 1)
-
     def sizes(shard: Shard, slots: Sequence[SlotRange]) -> tuple[int, int]:
         """Return the size of these slots in bytes, and the part that the target would never evict."""
-        usage, share = memory[shard.shard_id], key_share(shard, slots)
+        usage, share = memory[shard.shard_id], key_count(slots, keys) / max(key_count(shard.slots, keys), 1)
         size = usage.transfer_size(slots, share, own).stored
         fraction = _unevictable_fraction(shard, slots, keys, is_unevictable) if is_unevictable else 0
         # Only the engine recognises coordination keys, and it reports their total for the whole node.
@@ -69,13 +66,7 @@ def required_memory(
     incoming = [sizes(by_id[each.source], each.slots) for each in batches if each.target == target.shard_id]
     outgoing = [sizes(target, each.slots) for each in batches if each.source == target.shard_id]
     staying = max(sizes(target, target.slots)[1] - sum(kept for _size, kept in outgoing), 0)
-    replicated = sum(
-        memory[each.source]
-        .transfer_size(each.slots, key_share(by_id[each.source], each.slots), own)
-        .replicated
-        for each in batches
-        if each.target == target.shard_id
-    )
+    replicated = incoming_sizes(batches, shards, memory, keys)[target.shard_id].replicated
     return MemoryRequirement(
         unevictable=staying + sum(kept for _size, kept in incoming),
         importing=max((size - kept for size, kept in incoming), default=0),
