@@ -250,7 +250,7 @@ def _recreate(directory: ClusterDirectory, config: ClusterConfig, path: Path, re
 
 
 def _print_rebuild(directory: ClusterDirectory, path: Path) -> None:
-    from pycluster.cli.slots.replica_rebuild import describe_rebuild
+    from pycluster.cli.slots.auto_placement import describe_rebuild
     from pycluster.supervisor.monitoring.connections.placement_requests import local_client
 
     for line in describe_rebuild(local_client(directory)):

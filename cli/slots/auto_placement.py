@@ -1,4 +1,4 @@
-"""Previews and follows the plans of automatic placement, for `up`, `rebalance` and `remove-host`."""
+"""Previews and follows the plans of automatic placement."""
 
 import time
 from collections.abc import Callable
@@ -19,7 +19,7 @@ from pycluster.supervisor.diagnostics.auto_placement import report_of
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient
 from pycluster.supervisor.progress import LINE_INTERVAL_MS
-from pycluster.supervisor.wording import pluralize
+from pycluster.supervisor.wording import join_truncated, pluralize
 
 POLL_INTERVAL_S = 0.5
 READY_TIMEOUT_MS = 15_000
@@ -65,11 +65,36 @@ def describe_steps(preview: Preview, cluster_map: ClusterMap) -> list[str]:
 def describe_effect(layout: Layout) -> list[str]:
     """Describe the shards and the capacity before and after the next plan, and the remaining weaknesses."""
     preview = preview_plan(layout)
-    result = preview.result
-    lines = [f"the plan leads from {_describe_size(layout)} to {_describe_size(result)}"]
-    if preview.obstacle:
-        lines.append(f"warning: the plan will stop early: {preview.obstacle}")
-    return [*lines, *(f"after the plan, {line}" for line in describe_weaknesses(result))]
+    summary = f"the plan leads from {_describe_size(layout)} to {_describe_size(preview.result)}"
+    return [summary, *_describe_shortcomings(preview)]
+
+
+def describe_rebuild(client: PlacementClient) -> list[str]:
+    """Describe what the plan will do about the lost replicas. Blocks until the nodes have reported."""
+    try:
+        cluster_map = client.query().cluster_map
+        staying = {member.host_id for member in cluster_map.members} - cluster_map.draining_hosts
+        if down := [host for host in cluster_map.hosts if host.is_fenced and host.host_id in staying]:
+            return [
+                "warning: no replica is rebuilt, and the lost hosts remain members, while other hosts are "
+                f"down: {join_truncated([host.display_name for host in down])}; start them, or name "
+                "each with --lost"
+            ]
+        layout = complete_state(client).layout
+    except SupervisorError as exc:
+        return [f"warning: the rebuild of the lost replicas has not started: {exc}"]
+    preview = preview_plan(layout)
+    shards = [shard for shard in preview.result.shards if shard.holds_data]
+    if all(len(shard.staying_nodes) >= layout.copies for shard in shards):
+        summary = "the lost replicas are being rebuilt"
+    else:
+        summary = "warning: the remaining hosts lack the nodes or the memory to rebuild all lost replicas"
+    return [summary, *_describe_shortcomings(preview)]
+
+
+def _describe_shortcomings(preview: Preview) -> list[str]:
+    lines = [f"warning: the plan will stop early: {preview.obstacle}"] if preview.obstacle else []
+    return [*lines, *(f"after the plan, {line}" for line in describe_weaknesses(preview.result))]
 
 
 def _describe_size(layout: Layout) -> str:

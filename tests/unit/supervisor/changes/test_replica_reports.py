@@ -8,7 +8,7 @@ from unit.cluster.plans import planned_cluster_map
 from unit.cluster.test_recovery import LOST, two_host_cluster_map
 
 from pycluster.cli.commands.up_output import replicas_warnings
-from pycluster.cli.slots.replica_rebuild import describe_rebuild
+from pycluster.cli.slots.auto_placement import describe_rebuild
 from pycluster.cluster.map.changes import SetHostFenced, apply_changes
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.placement.messages import PlacementState
