@@ -26,6 +26,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command, program_name
 from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.convergence import wait_for_view
 from pycluster.supervisor.monitoring.report.report import SERVING
 from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.wording import join_with_and
@@ -81,8 +82,6 @@ def add_node(
       pycluster add-node && pycluster rebalance
       pycluster add-node --replica-of 7000
     """
-    from pycluster.supervisor.monitoring.convergence import wait_for_view
-
     ignore_hangup()
     directory, config = open_cluster(path)
     check_process_versions(directory, config)

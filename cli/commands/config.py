@@ -10,6 +10,7 @@ import click
 
 from pycluster.cli.completion import complete_setting
 from pycluster.cli.options.common import directory_option
+from pycluster.node.setting_facts import facts_by_name
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.setting_scopes import MULTI_VALUE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
@@ -76,8 +77,6 @@ def config(
 
 def _join_multi_value(args: tuple[str, ...]) -> tuple[str, ...]:
     """Join the arguments of a multi-value setting, such as `save 900 1`, into one value."""
-    from pycluster.node.setting_facts import facts_by_name
-
     name, *values = args
     is_multi_value = name.lower() in MULTI_VALUE_SETTINGS and not any(
         each.lower() in facts_by_name() for each in values
@@ -95,8 +94,6 @@ def _parse_setting_pairs(args: Sequence[str]) -> list[tuple[str, str]]:
 
 def _canonical_name(name: str) -> str:
     """Resolve an alias to the setting's current name. Raise `InputError` for an unknown setting."""
-    from pycluster.node.setting_facts import facts_by_name
-
     known = facts_by_name()
     if name.lower() not in known:
         raise InputError(f"unknown setting {name!r}{did_you_mean_suffix(name.lower(), known)}")
@@ -168,20 +165,18 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
 
 
 def _get(path: Path, patterns: Sequence[str], *, as_json: bool, explain: bool) -> None:
+    from pycluster.supervisor.diagnostics.cluster_settings import explain_settings, query_settings
+
     directory, config = open_running_cluster(path)
     cluster_map, lowered = load_cluster_map(directory), [each.lower() for each in patterns]
     found: dict[str, object]
     if explain:
-        from pycluster.supervisor.diagnostics.cluster_settings import explain_settings
-
         explained, unreachable = explain_settings(directory, config, cluster_map, lowered)
         found = {
             name: {node: each._asdict() for node, each in nodes.items()} for name, nodes in explained.items()
         }
         rows = [(name, text) for name, nodes in explained.items() for text in _format_sources(nodes)]
     else:
-        from pycluster.supervisor.diagnostics.cluster_settings import query_settings
-
         observed, unreachable = query_settings(config, cluster_map, lowered)
         found = {each.name: attrs.asdict(each, filter=attrs.filters.exclude("name")) for each in observed}
         rows = [(each.name, _format_setting(each)) for each in observed]

@@ -15,7 +15,9 @@ from click.core import ParameterSource
 from pycluster.cdc.errors import ConfigurationError, FollowerError
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
+from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.reporting import logs
+from pycluster.runtime.reporting.output import enable_output_dropping
 from pycluster.supervisor.errors import InputError, SupervisorError
 
 if TYPE_CHECKING:
@@ -115,8 +117,6 @@ def follow(
       pycluster follow postgresql://db/shop --table orders:id,user_id --check
       pycluster follow --forget shop
     """
-    from pycluster.runtime.lifecycle.process_title import set_process_title
-
     set_process_title("follow", short_name="pycluster-cdc")  # the arguments may contain passwords
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     logs.setup("follow", log_format=log_format, file=log_file, output=logs.STDOUT_STDERR_FDS)
@@ -159,8 +159,6 @@ def _log_and_exit(error: Exception, status: int) -> NoReturn:
 
 def _drop_unread_output(log_format: logs.LogFormat) -> None:
     """Keep a full pipe or a stopped terminal from blocking the follower."""
-    from pycluster.runtime.reporting.output import enable_output_dropping
-
     enable_output_dropping()
     logs.setup("follow", log_format=log_format)  # the previous handler writes to the replaced stream
 

@@ -5,24 +5,23 @@ import sys
 from collections.abc import Container
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 import click
+import trio
 
+from pycluster.cli.commands.until_signal import run_until_signal
 from pycluster.cli.options.common import directory_option
 from pycluster.cluster.history.record import FailoverRecord
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.shared_state.history import HISTORY_BYTES_MAX
 from pycluster.shared_state.history_text import describe_failover
+from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
+from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.diagnostics.history import collect_history
 from pycluster.supervisor.diagnostics.history_gaps import collect_gaps
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.duties.backup_schedule import Schedule
-
-if TYPE_CHECKING:
-    from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
-    from pycluster.supervisor.diagnostics.events import ClusterEvent
 
 FOLLOW_INTERVAL_S = 0.2
 
@@ -47,10 +46,6 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
     """
     directory, _config = open_cluster(path)
     if follow:
-        import trio
-
-        from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
-
         watcher = EventWatcher(directory)
         # The first poll sets the baseline; later polls return only new events.
         trio.run(watcher.poll)
@@ -72,11 +67,8 @@ def history(*, path: Path, as_json: bool, follow: bool) -> None:
         trio.run(_follow, watcher, {each.key for each in records.failovers}, as_json)
 
 
-async def _follow(watcher: "EventWatcher", shown: Container[object], as_json: bool) -> None:
+async def _follow(watcher: EventWatcher, shown: Container[object], as_json: bool) -> None:
     """Print new events until a signal arrives."""
-    import trio
-
-    from pycluster.cli.commands.until_signal import run_until_signal
 
     async def print_events() -> None:
         while True:
@@ -94,14 +86,14 @@ def is_new_spare(record: FailoverRecord) -> bool:
     return record.before is None and record.slots == "no slots"
 
 
-def _format_json(event: "ClusterEvent") -> str:
+def _format_json(event: ClusterEvent) -> str:
     """Format an event as JSON. A failover has the same format as without `--follow`."""
     if event.failover is not None:
         return json.dumps(attrs.asdict(event.failover), ensure_ascii=False)
     return json.dumps(event.to_plain(), ensure_ascii=False)
 
 
-def _format_text(event: "ClusterEvent") -> str:
+def _format_text(event: ClusterEvent) -> str:
     if event.failover is not None:
         return format_failover(event.failover)
     return f"{_format_time(event.unix_ms)}  {event}"

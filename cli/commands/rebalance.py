@@ -24,7 +24,9 @@ from pycluster.supervisor.directory.bus_state import has_auto_placement
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.monitoring.backfills import wait_for_backfills
 from pycluster.supervisor.monitoring.connections.placement_requests import local_client
+from pycluster.supervisor.monitoring.convergence import wait_for_view
 
 TOLERANCES = {"slots": 0.0, "keys": 0.02, "load": 0.1}
 """Relative imbalance that is tolerated before slots move, as measured values are never exactly even."""
@@ -65,8 +67,6 @@ def rebalance_command(
       pycluster rebalance --by keys --dry-run
       pycluster rebalance --weight 7000=2
     """
-    from pycluster.supervisor.monitoring.convergence import wait_for_view
-
     ignore_hangup()
     if has_auto_placement(directory := ClusterDirectory(path)):
         if by != "slots" or weights:
@@ -106,8 +106,6 @@ def rebalance_command(
 
 def _promote(directory: ClusterDirectory, replica: ShardNode) -> None:
     """Switch over to a replica as soon as it has its primary's search indexes."""
-    from pycluster.supervisor.monitoring.backfills import wait_for_backfills
-
     wait_for_backfills(
         directory,
         lambda each: each.node_id == replica.node_id and each.is_behind,

@@ -4,16 +4,30 @@ import time
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+import trio
 
+from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.cli.options.common import directory_option
+from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
+from pycluster.cluster.consensus.persistent_state import PersistentState
+from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.runtime import clock
 from pycluster.runtime.polling import poll
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.reporting.output import ignore_hangup
+from pycluster.shared_state.lease_page import read_page
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.diagnostics.host_loss import (
+    HostLoss,
+    assess_loss,
+    describe_partial_loss,
+    gaps_of,
+    lossy_failovers,
+    query_survivor,
+)
 from pycluster.supervisor.diagnostics.hosts import REMOVED_MESSAGE, is_removed
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.versions import check_process_versions
@@ -24,11 +38,6 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections import control
-
-if TYPE_CHECKING:
-    from pycluster.cluster.consensus.persistent_state import PersistentState
-    from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
-    from pycluster.supervisor.diagnostics.host_loss import HostLoss
 
 LEASE_POLL_INTERVAL_S = 0.02
 FAILOVER_TIMEOUT_S = 10.0
@@ -110,9 +119,7 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
         click.echo(f"fill only the lost data from a backup with `{restore}`")
 
 
-def _find_lost_hosts(
-    names: Sequence[str], state: "PersistentState", *, is_resumed: bool
-) -> list["HostRecord"]:
+def _find_lost_hosts(names: Sequence[str], state: PersistentState, *, is_resumed: bool) -> list[HostRecord]:
     """Return the named hosts and those that were declared lost earlier. Raises `InputError`.
 
     With `is_resumed`, an interrupted `recover` may have removed the named hosts already.
@@ -131,7 +138,7 @@ def _find_lost_hosts(
     return list(dict.fromkeys(lost))
 
 
-def _check_quorum(directory: ClusterDirectory, cluster_map: "ClusterMap", lost: set[str]) -> bool:
+def _check_quorum(directory: ClusterDirectory, cluster_map: ClusterMap, lost: set[str]) -> bool:
     """Return whether the cluster has a quorum. Raise `InputError` if the quorum is missing because of hosts
     that are not in `lost`.
     """
@@ -147,11 +154,8 @@ def _check_quorum(directory: ClusterDirectory, cluster_map: "ClusterMap", lost: 
 
 def _assess(
     directory: ClusterDirectory, config: ClusterConfig, lost: set[str], *, has_quorum: bool
-) -> tuple["ClusterMap", "HostLoss"]:
+) -> tuple[ClusterMap, HostLoss]:
     """Return the current map and the loss. With a quorum, regular failovers get time to finish first."""
-    from pycluster.bus.spec import spec_fields_from_settings
-    from pycluster.supervisor.diagnostics.host_loss import assess_loss, query_survivor
-
     rules = spec_fields_from_settings(config.settings)
     for _ in poll(FAILOVER_TIMEOUT_S + 2 * rules["node_timeout_ms"] / 1_000 if has_quorum else 0):
         cluster_map = load_cluster_map(directory)
@@ -171,7 +175,7 @@ def _assess(
 
 
 def _failover_losses(
-    directory: ClusterDirectory, cluster_map: "ClusterMap", lost: set[str], path: Path
+    directory: ClusterDirectory, cluster_map: ClusterMap, lost: set[str], path: Path
 ) -> tuple[KeyspaceGaps, list[str]]:
     """Return the slots and ports that failovers have already emptied, and a line for each lossy failover."""
     from pycluster.cluster.history.loss import is_promoted_empty
@@ -180,7 +184,6 @@ def _failover_losses(
         collect_history,
         describe_promotion,
     )
-    from pycluster.supervisor.diagnostics.host_loss import describe_partial_loss, gaps_of, lossy_failovers
 
     if not lost:
         return KeyspaceGaps(), []
@@ -266,9 +269,6 @@ def has_lease(path: Path, *, renewed: bool) -> bool:
         renewed: Wait up to a second for the lease to be renewed or to expire, as a lease outlives the voters
             that granted it.
     """
-    from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
-    from pycluster.shared_state.lease_page import read_page
-
     started_ms = clock.boottime_ms()
     while (until_ms := read_page(path)[0]) is not None:
         if until_ms <= clock.boottime_ms():
@@ -279,10 +279,8 @@ def has_lease(path: Path, *, renewed: bool) -> bool:
     return True
 
 
-def _remove_hosts(directory: ClusterDirectory, lost: Sequence["HostRecord"], loss: "HostLoss") -> None:
+def _remove_hosts(directory: ClusterDirectory, lost: Sequence[HostRecord], loss: HostLoss) -> None:
     """Request that the coordinator remove the lost hosts, giving up no more data than `loss`."""
-    import trio
-
     from pycluster.cluster.map.lost_hosts import AbandonNodes
     from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
     from pycluster.supervisor.monitoring.connections.bus_watchdog import request_bus
@@ -309,7 +307,7 @@ def _request(directory: ClusterDirectory, path: Path, request: dict[str, Any]) -
         ) from exc
 
 
-def _describe_consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> list[str]:
+def _describe_consequences(cluster_map: ClusterMap, lost: Sequence[HostRecord]) -> list[str]:
     lines = []
     for host in lost:
         nodes = [member.name for member in cluster_map.members if member.host_id == host.host_id]
@@ -318,7 +316,7 @@ def _describe_consequences(cluster_map: "ClusterMap", lost: Sequence["HostRecord
     return lines
 
 
-def describe_reachable_hosts(cluster_map: "ClusterMap", lost: Sequence["HostRecord"]) -> list[str]:
+def describe_reachable_hosts(cluster_map: ClusterMap, lost: Sequence[HostRecord]) -> list[str]:
     """Warn about the hosts that are not fenced. This is meaningful only while the cluster has a quorum."""
     remedy = "use `remove-host` for a running host" if cluster_map.placement.is_auto else "stop it first"
     return [
@@ -329,7 +327,7 @@ def describe_reachable_hosts(cluster_map: "ClusterMap", lost: Sequence["HostReco
     ]
 
 
-def _find_host(name: str, cluster_map: "ClusterMap", host_id: str) -> "HostRecord":
+def _find_host(name: str, cluster_map: ClusterMap, host_id: str) -> HostRecord:
     """Find a host by address or id prefix. Raise `InputError` unless exactly one other host matches."""
     found = find_host(name, cluster_map, label="--lost")
     if found.host_id == host_id:

@@ -19,6 +19,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.convergence import wait_for_view
 from pycluster.supervisor.processes.shutdown.nodes import disk_problem
 from pycluster.supervisor.wording import join_with_and
 
@@ -41,8 +42,6 @@ def remove_node(*, node: str, force: bool, yes: bool, path: Path, as_json: bool)
     Examples:
       pycluster remove-node 7006
     """
-    from pycluster.supervisor.monitoring.convergence import wait_for_view
-
     ignore_hangup()
     directory, config = open_cluster(path)
     check_process_versions(directory, config)

@@ -10,6 +10,8 @@ from pathlib import Path
 import click
 
 from pycluster.cli.options.parser import ParsedOption, join_values
+from pycluster.node._engine import read_setting
+from pycluster.node.setting_facts import facts_by_name
 from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text, expand_include
 from pycluster.runtime.redis_conf import ConfigFileError, Directive, parse
 from pycluster.runtime.secret_settings import SecretFileError, is_secret_file_option, read_secret_option
@@ -103,8 +105,6 @@ def _parse_directive(
     """Convert a directive to zero or one option. An invalid directive raises an error that `read_config_file`
     handles.
     """
-    from pycluster.node.setting_facts import facts_by_name
-
     name, values = line.name, [*line.values]
     if name in UNSUPPORTED_DIRECTIVES:
         raise InputError(UNSUPPORTED_DIRECTIVES[name])
@@ -133,9 +133,6 @@ def _parse_directive(
 
 def _check_setting(name: str, values: Sequence[str], names: Sequence[str]) -> None:
     """Validate a setting with the engine. Raise `InputError` or `ValueError` if it is invalid."""
-    from pycluster.node._engine import read_setting
-    from pycluster.node.setting_facts import facts_by_name
-
     if name not in facts_by_name():
         raise InputError(f"unknown setting{did_you_mean_suffix(name, [*names, *facts_by_name()])}")
     if name == USERS:

@@ -11,6 +11,8 @@ import click
 from click.core import ParameterSource
 
 from pycluster.cli.options.common import directory_option
+from pycluster.runtime.secret_settings import client_password
+from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 
 if TYPE_CHECKING:
@@ -163,7 +165,6 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
     This bypasses the client, which cannot connect while a node answers CLUSTER SLOTS with BUSY.
     """
-    from pycluster.supervisor.directory.opening import open_running_cluster
     from pycluster.supervisor.monitoring.connections import probe
 
     _directory, config = open_running_cluster(path)
@@ -187,7 +188,6 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
 def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str, int] | None]:
     """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
-    from pycluster.supervisor.directory.opening import open_running_cluster
     from pycluster.supervisor.monitoring.connections.probe import Target
     from pycluster.transfer.endpoints import endpoints_by_port
 
@@ -214,7 +214,6 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str
 
 def _proxy_password(directory: "ClusterDirectory", config: "ClusterConfig", port: int) -> str | None:
     """Return the password for a local proxy port: REDISCLI_AUTH if it is set, otherwise the stored one."""
-    from pycluster.runtime.secret_settings import client_password
     from pycluster.supervisor.configuration.users import accepts_password, find_default_user_line
     from pycluster.supervisor.directory.adoption import running_supervisor
 
@@ -238,7 +237,6 @@ def url_endpoint(url: str) -> "Endpoint":
     """Parse a `--url` value. Raises InputError."""
     from pycluster.client.errors import UsageError
     from pycluster.client.url import parse_url
-    from pycluster.runtime.secret_settings import client_password
 
     try:
         parsed = parse_url(url if "://" in url else f"redis://{url}")
