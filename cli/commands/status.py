@@ -197,8 +197,12 @@ def cluster_report(host: HostState) -> ClusterReport:
 
 
 def _proxy_process(host: HostState) -> ProcessReport:
-    pid = host.proxy.pid if host.proxy else None
-    state = SERVING if not host.unserved_proxy_ports else SILENT if pid else STOPPED
+    state = SERVING if not host.unserved_proxy_ports else SILENT if host.proxy else STOPPED
+    return _process_report(host.proxy, state)
+
+
+def _process_report(identity: ProcessIdentity | None, state: str) -> ProcessReport:
+    pid = identity.pid if identity else None
     return ProcessReport(pid=pid, state=state, usage=UsageMeter().read(pid) if pid else None)
 
 
@@ -306,12 +310,7 @@ def _was_promoted(node: NodeReport) -> bool:
 
 def _report_without_supervisor(host: HostState, *, hung_supervisor: ProcessIdentity | None) -> ClusterReport:
     """Build the report by querying the nodes directly."""
-    config, meter = host.config, UsageMeter()
-
-    def process_report(identity: ProcessIdentity | None, state: str) -> ProcessReport:
-        pid = identity.pid if identity else None
-        return ProcessReport(pid=pid, state=state, usage=meter.read(pid) if pid else None)
-
+    config = host.config
     hidden = adoption.processes_in_other_namespace(host.directory, config)
     plans = [plan for plan in config.nodes if plan.node_id in host.nodes or plan.name in hidden]
     answers = zip(plans, probe_nodes(config, plans), strict=True)
@@ -320,7 +319,7 @@ def _report_without_supervisor(host: HostState, *, hung_supervisor: ProcessIdent
     for plan in config.nodes:
         node, reply = host.nodes.get(plan.node_id), replies.get(plan.node_id)
         state = (SERVING if reply.state_ok else STARTING) if reply else SILENT if plan in plans else STOPPED
-        processes[plan.node_id] = process_report(node.identity if node else None, state)
+        processes[plan.node_id] = _process_report(node.identity if node else None, state)
     bus_state = STOPPED
     if host.bus is not None:
         bus_state = SILENT if host.bus.is_suspended() else SERVING
@@ -328,7 +327,7 @@ def _report_without_supervisor(host: HostState, *, hung_supervisor: ProcessIdent
         host.directory.path,
         config,
         supervisor_pid=hung_supervisor.pid if hung_supervisor else None,
-        bus=process_report(host.bus, bus_state),
+        bus=_process_report(host.bus, bus_state),
         processes=processes,
         node_replies=replies,
     )
