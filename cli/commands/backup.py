@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import click
 
-from pycluster.cli.options.common import directory_option
+from pycluster.cli.options.common import directory_option, password_file_option
 from pycluster.cli.options.endpoints import SingleEndpointCommand, reject_url
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.release import VERSION
@@ -47,11 +47,7 @@ STDOUT_ARG = "-"
     metavar="URL",
     help=f"Back up the cluster or server at this URL: redis://HOST:PORT, or {TLS_URL_EXAMPLE} for TLS.",
 )
-@click.option(
-    "--password-file",
-    type=click.Path(dir_okay=False),
-    help="Read the password for --from from this file.  [default: $REDISCLI_AUTH]",
-)
+@password_file_option("the password for --from")
 @click.option(
     "--require-sentinel", is_flag=True, help="Fail unless a Sentinel confirms the primary of --from."
 )

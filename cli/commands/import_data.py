@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import click
 
-from pycluster.cli.options.common import directory_option
+from pycluster.cli.options.common import directory_option, password_file_option
 from pycluster.cli.options.endpoints import SingleEndpointCommand
 from pycluster.cli.options.quantities import Seconds
 from pycluster.runtime.reporting.output import enable_output_dropping
@@ -38,11 +38,7 @@ PAUSE_S_MAX = 600.0
 
 @click.command("import", cls=SingleEndpointCommand)
 @click.argument("source", metavar="redis://[USER:PASSWORD@]HOST:PORT")
-@click.option(
-    "--password-file",
-    type=click.Path(dir_okay=False),
-    help="Read the source's password from this file.  [default: $REDISCLI_AUTH]",
-)
+@password_file_option("the source's password")
 @click.option(
     "--to",
     "target",

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pycluster.cli.options.common import directory_option
+from pycluster.cli.options.common import directory_option, password_file_option
 from pycluster.cli.options.endpoints import SingleEndpointCommand, reject_url
 from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
@@ -37,11 +37,7 @@ if TYPE_CHECKING:
     metavar="URL",
     help=f"Restore into the cluster or server at this URL: redis://HOST:PORT, or {TLS_URL_EXAMPLE} for TLS.",
 )
-@click.option(
-    "--password-file",
-    type=click.Path(dir_okay=False),
-    help="Read the password for --to from this file.  [default: $REDISCLI_AUTH]",
-)
+@password_file_option("the password for --to")
 @click.option(
     "--redis-port",
     "--plain-port",

@@ -79,6 +79,12 @@ def directory_option(command: F) -> F:
     )(command)
 
 
+def password_file_option(purpose: str) -> Callable[[F], F]:
+    """Return `--password-file`, for `client_password`. `purpose` names the password in the help."""
+    text = f"Read {purpose} from this file.  [default: $REDISCLI_AUTH]"
+    return click.option("--password-file", type=click.Path(dir_okay=False), help=text)
+
+
 def settings_from_options(named: Mapping[str, object]) -> dict[str, str]:
     """Convert the click parameters that stand for Redis settings to settings, without the omitted ones.
 
