@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import attrs
 import click
@@ -23,7 +23,6 @@ from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.wording import pluralize
 from pycluster.transfer.endpoints import (
     TLS_URL_EXAMPLE,
-    Endpoint,
     all_endpoints,
     current_primaries,
     endpoint_from_url,
@@ -31,6 +30,7 @@ from pycluster.transfer.endpoints import (
 )
 
 if TYPE_CHECKING:
+    from pycluster.supervisor.configuration.cluster_config import ClusterConfig
     from pycluster.transfer.backup.manifest import Manifest
     from pycluster.transfer.backup.source_client import SourceClient
     from pycluster.transfer.backup.writer import BackupWriter
@@ -79,25 +79,20 @@ def backup(
     if place == STDOUT_ARG and sys.stdout.isatty():
         raise InputError("cannot write a backup to a terminal: redirect standard output to a file or pipe")
     try:
-        port_fields: Mapping[int, Mapping[str, Any]] = {}
         if source is None:
-            endpoints, cluster_fields, port_fields = _cluster_sources(path)
+            _directory, config = open_running_cluster(path)
+            endpoints = all_endpoints(path)
         else:
-            endpoints, cluster_fields = {0: endpoint_from_url(source, client_password(password_file))}, {}
+            config, endpoints = None, {0: endpoint_from_url(source, client_password(password_file))}
         # Treat SIGTERM from a service manager like Ctrl-C, so that the partial backup is removed.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         with StreamWriter(1) if place == STDOUT_ARG else DirectoryWriter(Path(place)) as writer:
-            manifest = _write_backup(
-                {
-                    port: SourceClient(endpoint, tuple if source else partial(current_primaries, path, port))
-                    for port, endpoint in endpoints.items()
-                },
-                cluster_fields,
-                port_fields,
-                writer,
-                endpoint_name(endpoints[0]) if source else "",
-                require_sentinel,
-            )
+            clients = {
+                port: SourceClient(endpoint, tuple if source else partial(current_primaries, path, port))
+                for port, endpoint in endpoints.items()
+            }
+            name = f"cluster {config.cluster_id:.8}" if config else endpoint_name(endpoints[0])
+            manifest = _write_backup(clients, config, writer, name, require_sentinel)
             size_bytes = writer.bytes_count
     except UsageError as exc:
         raise InputError(str(exc)) from exc
@@ -119,41 +114,19 @@ def backup(
     click.echo(f"{done}, took {seconds:.1f} s", err=place == STDOUT_ARG)
 
 
-def _cluster_sources(
-    path: Path,
-) -> tuple[dict[int, Endpoint], dict[str, Any], Mapping[int, Mapping[str, Any]]]:
-    """Return the endpoints to back up, the cluster's manifest fields, and each plain port's manifest fields.
-
-    Endpoints are keyed by plain port. Port 0 stands for the sharded keyspace.
-    """
-    from pycluster.transfer.backup.saved_settings import port_settings_of, portable_settings
-
-    _directory, config = open_running_cluster(path)
-    cluster_fields = {
-        "settings": portable_settings(config),
-        "cache": config.cache,
-        "source": f"cluster {config.cluster_id:.8}",
-    }
-    port_fields = {
-        port: {
-            "settings": port_settings_of(config, port),
-            "is_memcached": port in config.port_numbers("memcached"),
-        }
-        for port in config.plain_ports
-    }
-    return all_endpoints(path), cluster_fields, port_fields
-
-
 def _write_backup(
     clients: Mapping[int, "SourceClient"],
-    cluster_fields: Mapping[str, Any],
-    port_fields: Mapping[int, Mapping[str, Any]],
+    config: "ClusterConfig | None",
     writer: "BackupWriter",
     source: str,
     requires_sentinel: bool,
 ) -> "Manifest":
-    """Write the backup and return its manifest."""
+    """Write the backup and return its manifest. `config` is None for a source that is given by its URL.
+
+    `clients` is keyed by plain port. Port 0 stands for the sharded keyspace.
+    """
     from pycluster.transfer.backup.manifest import Manifest
+    from pycluster.transfer.backup.saved_settings import port_settings_of, portable_settings
     from pycluster.transfer.backup.snapshotter import Snapshotter
     from pycluster.transfer.backup.sources import fetch_settings, fetch_users
 
@@ -162,29 +135,35 @@ def _write_backup(
         for client in clients.values():
             stack.enter_context(client)
         first = next(iter(clients.values()))
-        manifest_fields = {
-            "source": source,
-            "settings": cluster_fields.get("settings") or first.query(fetch_settings),
-            **cluster_fields,
-        }
+        settings = portable_settings(config) if config else first.query(fetch_settings)
 
         def show_progress(done_bytes: int, total_bytes: int) -> None:
             # The RDB size is not known in advance, so the data's memory usage serves as the estimate.
             progress.show(done_bytes >> 20, max(done_bytes, total_bytes) >> 20, "MiB, estimated")
 
         snapshotter = Snapshotter(writer, show_progress, requires_sentinel=requires_sentinel)
-        data = tuple(
-            attrs.evolve(snapshotter.take_snapshots(client, port), **port_fields.get(port, {}))
-            for port, client in clients.items()
+        data_sets = []
+        for port, client in clients.items():
+            data = snapshotter.take_snapshots(client, port)
+            if config and port in config.plain_ports:
+                is_memcached = port in config.port_numbers("memcached")
+                data = attrs.evolve(data, settings=port_settings_of(config, port), is_memcached=is_memcached)
+            data_sets.append(data)
+        manifest = Manifest(
+            release=VERSION,
+            unix_ms=started_ms,
+            source=source,
+            settings=settings,
+            cache=config.cache if config else "",
+            data=tuple(data_sets),
+            users=first.query(fetch_users),
         )
-        users = first.query(fetch_users)
-        manifest = Manifest(release=VERSION, unix_ms=started_ms, data=data, users=users, **manifest_fields)
         writer.finish(manifest)
     for warning in snapshotter.warnings:
         click.echo(f"warning: {warning}", err=True)
     if snapshotter.sentinel_result:
         click.echo(snapshotter.sentinel_result, err=True)
-    if source and snapshotter.is_pycluster_source:
+    if config is None and snapshotter.is_pycluster_source:
         click.echo(
             f"note: only the keyspace at {source} was copied; to include all other ports, run "
             "`backup` without --from on a host of that cluster",
