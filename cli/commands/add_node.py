@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-from collections.abc import Sequence
 from pathlib import Path
 
 import attrs
@@ -111,14 +110,15 @@ def add_node(
         raise
     wait_for_view(directory, directory.load_config() or config)
     joined = reply["joined"]
+    has, replicates = ("has", "replicates") if len(joined) == 1 else ("have", "replicate")
     if as_json:
         click.echo(json.dumps({"joined": joined}))
     elif has_auto_placement(directory):
-        click.echo(f"{join_with_and(joined)} {_conjugate_verb(joined, 'has')} joined; placement is automatic")
+        click.echo(f"{join_with_and(joined)} {has} joined; placement is automatic")
     elif replica_of is not None:
-        click.echo(f"{join_with_and(joined)} {_conjugate_verb(joined, 'replicates')} {reply['replicated']}")
+        click.echo(f"{join_with_and(joined)} {replicates} {reply['replicated']}")
     else:
-        click.echo(f"{join_with_and(joined)} {_conjugate_verb(joined, 'has')} joined")
+        click.echo(f"{join_with_and(joined)} {has} joined")
         click.echo(f"run `{format_command('rebalance', path)}` to move slots to the new primaries")
         if has_other_hosts(directory):
             command = f"{program_name()} add-node --replica-of {config.public_host}:{joined[0]}"
@@ -138,8 +138,3 @@ def _predict_memory_impact(
     new_notes = [note for note in memory_warnings(after) if note not in known]
     remote = predict_new_replicas(directory, after, plans, cluster_map)
     return Impact(notes=[*impact.notes, *new_notes], losses=[*impact.losses, *remote.losses])
-
-
-def _conjugate_verb(names: Sequence[str], singular: str) -> str:
-    plurals = {"has": "have", "replicates": "replicate"}
-    return singular if len(names) == 1 else plurals[singular]

@@ -113,7 +113,6 @@ def restore(
       pycluster restore dump.rdb --dry-run
     """
     from pycluster.client import ClusterError
-    from pycluster.client.errors import UsageError
     from pycluster.transfer.backup.manifest import BackupError
     from pycluster.transfer.backup.reader import open_backup
     from pycluster.transfer.backup.restore_plan import RestorePlan
@@ -165,7 +164,7 @@ def restore(
             _restore(backup, plan, assume_yes=yes)
     except BackupError as exc:
         raise SupervisorError(f"{where} cannot be restored: {exc}") from exc
-    except (UsageError, ValueError) as exc:
+    except ValueError as exc:
         raise InputError(str(exc)) from exc
     except ClusterError as exc:
         raise SupervisorError(str(exc)) from exc
@@ -227,16 +226,7 @@ def _restore(backup: "Backup", plan: "RestorePlan", *, assume_yes: bool) -> None
 
 def _describe_partial_restore(restored: int, *, is_intact: bool) -> str:
     if restored == 1:
-        done = (
-            "1 key was restored and remains in the target"
-            if is_intact
-            else "1 key was restored but may have been lost since"
-        )
-    else:
-        stay = (
-            "were restored and remain in the target"
-            if is_intact
-            else "were restored, but some may have been lost since"
-        )
-        done = f"{restored} keys {stay}"
-    return done
+        outcome = "and remains in the target" if is_intact else "but may have been lost since"
+        return f"1 key was restored {outcome}"
+    outcome = " and remain in the target" if is_intact else ", but some may have been lost since"
+    return f"{restored} keys were restored{outcome}"
