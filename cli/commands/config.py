@@ -72,7 +72,10 @@ def config(
     words = _join_multi_value(words)
     if len(words) % 2:
         raise InputError(f"`config set` takes NAME VALUE pairs, but {words[-1]!r} has no value")
-    _change_settings(path, dict(_parse_setting_pairs(words)), (), assume_yes=yes)
+    names = [_canonical_name(name) for name in words[::2]]
+    if duplicates := [name for name in names if names.count(name) > 1]:
+        raise InputError(f"{duplicates[0]} is specified more than once")
+    _change_settings(path, dict(zip(names, words[1::2], strict=True)), (), assume_yes=yes)
 
 
 def _join_multi_value(args: tuple[str, ...]) -> tuple[str, ...]:
@@ -82,14 +85,6 @@ def _join_multi_value(args: tuple[str, ...]) -> tuple[str, ...]:
         each.lower() in facts_by_name() for each in values
     )
     return (name, " ".join(values)) if is_multi_value and values else args
-
-
-def _parse_setting_pairs(args: Sequence[str]) -> list[tuple[str, str]]:
-    pairs = [(_canonical_name(name), value) for name, value in zip(args[::2], args[1::2], strict=True)]
-    names = [name for name, _value in pairs]
-    if duplicates := [name for name in names if names.count(name) > 1]:
-        raise InputError(f"{duplicates[0]} is specified more than once")
-    return pairs
 
 
 def _canonical_name(name: str) -> str:

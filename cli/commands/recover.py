@@ -133,8 +133,10 @@ def _find_lost_hosts(names: Sequence[str], state: PersistentState, *, is_resumed
     for name in names:
         if is_resumed and not matching_hosts(name, cluster_map):
             click.echo(f"--lost {name!r} matches no host; it may have been removed already", err=True)
+        elif (host := find_host(name, cluster_map, label="--lost")).host_id == state.host_id:
+            raise InputError(f"--lost {name!r} is this host, which cannot remove itself")
         else:
-            lost.append(_find_host(name, cluster_map, state.host_id))
+            lost.append(host)
     return list(dict.fromkeys(lost))
 
 
@@ -325,11 +327,3 @@ def describe_reachable_hosts(cluster_map: ClusterMap, lost: Sequence[HostRecord]
         for host in lost
         if not host.is_fenced
     ]
-
-
-def _find_host(name: str, cluster_map: ClusterMap, host_id: str) -> HostRecord:
-    """Find a host by address or id prefix. Raise `InputError` unless exactly one other host matches."""
-    found = find_host(name, cluster_map, label="--lost")
-    if found.host_id == host_id:
-        raise InputError(f"--lost {name!r} is this host, which cannot remove itself")
-    return found

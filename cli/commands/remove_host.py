@@ -8,8 +8,13 @@ import click
 
 from pycluster.cli.options.common import directory_option, settings_from_options
 from pycluster.cli.slots.auto_placement import complete_state, print_preview
-from pycluster.cli.slots.host_drain import balance_warning, drain_hosts, preview_drain, quorum_warning
-from pycluster.cli.slots.remote_placement import remote_client
+from pycluster.cli.slots.host_drain import (
+    balance_warning,
+    drain_hosts,
+    preview_drain,
+    quorum_warning,
+    remote_client,
+)
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.placement.messages import DrainHosts
 from pycluster.node.settings.layers import Source
@@ -17,9 +22,7 @@ from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.changes.joining import JoinTarget
 from pycluster.supervisor.changes.options.host_options import read_secret
-from pycluster.supervisor.diagnostics.versions import (
-    check_process_versions,
-)
+from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.duties import check_duties_continue
 from pycluster.supervisor.directory.host_names import find_host, matching_hosts

@@ -4,14 +4,19 @@ from collections.abc import Callable, Collection
 
 import attrs
 
+from pycluster.bus.peers.handshake import PeerIdentity
+from pycluster.bus.requests.forwarding import RequestOrigin
 from pycluster.cli.slots.auto_placement import follow_plan
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.voters import ZONES_MIN, desired_voter_count
+from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
 from pycluster.cluster.placement.assessment import lost_redundancy
 from pycluster.cluster.placement.messages import DrainHosts, PlacementState
 from pycluster.cluster.placement.preview import Preview, preview_plan, with_shared_port_replicas
+from pycluster.runtime import clock
+from pycluster.supervisor.changes.joining import JoinTarget, query_remote_bus
 from pycluster.supervisor.errors import InputError, SupervisorError
-from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient
+from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient, PlacementRequest
 
 
 def preview_drain(
@@ -89,3 +94,25 @@ def drain_hosts(
 
     client.change(DrainHosts(host_ids=tuple(host_ids)))
     follow_plan(client, is_done)
+
+
+def remote_client(target: JoinTarget) -> PlacementClient:
+    """Return a client that authenticates with the cluster's secret, and finds the coordinator through
+    `target`, which must not be a host that is being removed.
+
+    This works on a machine that is not a host of the cluster, such as in a Kubernetes Job.
+    """
+    stranger = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+
+    def send(request: PlacementRequest) -> object:
+        info, _secrets, _address = query_remote_bus(target, stranger, ClusterInfoRequest(), ClusterInfoReply)
+        record = info.cluster_map.hosts_by_id.get(info.coordinator)
+        peer = (
+            attrs.evolve(target, host=record.bus_host, port=record.bus_port)
+            if record and record.bus_port
+            else target
+        )
+        identity = attrs.evolve(stranger, cluster_id=info.cluster_map.cluster_id)
+        return query_remote_bus(peer, identity, request, object, preamble=RequestOrigin())[0]
+
+    return PlacementClient(send)
