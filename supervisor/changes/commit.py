@@ -63,8 +63,8 @@ def commit(directory: ClusterDirectory, plan: Plan) -> None:
 def check_can_commit(directory: ClusterDirectory, plan: Plan) -> bool:
     """Return whether the supervisor accepts plans. Raises `SupervisorError` if it cannot apply this one."""
     overrides = find_node_overrides(directory, plan.before, plan.options.settings_for)
-    if plan.placement is not None:
-        # The placement has its own commit, which must not be the first step to find that there is no quorum.
+    if plan.placement or (plan.seen.has_other_hosts and plan.config.nodes != plan.before.nodes):
+        # The placement and new nodes follow the swaps, and must not be the first to find the quorum missing.
         local_client(directory).query()
     if control.request(directory.control_socket, {"t": "Ping"}).get("applies_plans"):
         return True

@@ -268,3 +268,21 @@ def assert_healthy(cli: CommandLine, writer: Writer) -> None:
         for slot in range(first, last + 1)
     ]
     assert sorted(slots) == list(range(16_384))
+
+
+def test_revoked_password_stays_revoked_through_upgrades_and_a_rollback(before: Path, tmp_path: Path) -> None:
+    old, new = (VenvCommandLine(tmp_path / "data", (), each / ".venv") for each in (before, CHECKOUT))
+    shape = ("--nodes", "1", "--replicas", "0", "--port", str(find_free_port_range(1)))
+    script = ("up", "--detach", *shape, "--requirepass", "revoked")
+    old.succeed(*script)
+    try:
+        config, refused = new.config, new.run("up", "--hz", "20")
+        assert (refused.returncode, "older version" in refused.stderr, new.config) == (2, True, config)
+        assert "is already running" in new.run(*script).stderr
+        for number, (running, starting) in enumerate([(old, new), (new, old), (old, new)]):
+            running.succeed("up", "--requirepass", f"current {number}")
+            running.succeed("down")
+            assert "password  NOT changed" in starting.run(*script).stdout
+            assert new.config.settings["requirepass"] == f"current {number}"
+    finally:
+        new.run("down")

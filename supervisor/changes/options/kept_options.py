@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Collection
 
 from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT
+from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES, DATABASES_DEFAULT
 from pycluster.supervisor.changes.observation import Observation
@@ -57,7 +58,8 @@ def is_start_command(options: UpOptions, seen: Observation) -> bool:
     if options.nodes or options.has_auto_nodes or options.port:
         return True
     if not seen.is_running:
-        return bool(names)
+        # The environment also gives passwords to a bare `up`.
+        return bool({*names}.difference(PASSWORD_SETTINGS))
     flags = {name for name in seen.last_start.options if name.count(" ") < 2}
     repeated = len(flags.intersection(names))
     return repeated >= max(len(flags) / 2, 1 if options.is_detached else 2)
