@@ -1,9 +1,8 @@
 """Changes cluster-wide settings in two phases: every host validates the change, then it is committed."""
 
 import time
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-from functools import partial
 from itertools import takewhile
 from typing import TypeVar
 
@@ -39,6 +38,7 @@ from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnrespon
 from pycluster.supervisor.wording import group_by_problem, join_with_and
 
 T = TypeVar("T")
+_Replies = Mapping[HostId, SettingsReply]
 
 ATTEMPTS_MAX = 5
 ATTEMPT_INTERVAL_S = 0.1
@@ -153,10 +153,7 @@ async def unapplied_problems(directory: ClusterDirectory, since: int) -> list[st
     Fenced hosts are skipped, because their nodes do not serve.
     """
     cluster_map = await trio.to_thread.run_sync(load_cluster_map, directory)
-    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
-    replies = await _query_hosts(
-        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=since)
-    )
+    replies = await _await_hosts(directory, cluster_map.hosts, since)
     return _problem_lines(cluster_map, replies)
 
 
@@ -172,11 +169,7 @@ async def wait_for_hosts(
     while True:
         cluster_map = await trio.to_thread.run_sync(load_cluster_map, directory)
         hosts = takewhile(lambda host: host.host_id != before_host, cluster_map.hosts)
-        replies = await _query_hosts(
-            directory,
-            [host for host in hosts if not host.is_fenced],
-            lambda host: AwaitSettings(host_id=host.host_id, base_version=since),
-        )
+        replies = await _await_hosts(directory, hosts, since)
         waited_s = trio.current_time() - started_s
         is_settled = all(
             (each.is_failure and waited_s >= FAILURE_GRACE_S) or each.problem in ("", NO_SUPERVISOR_ERROR)
@@ -201,11 +194,10 @@ def _check_utf8(change: ChangeSettings) -> None:
 
 async def _validate(
     directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings, except_host: HostId = ""
-) -> dict[HostId, SettingsReply]:
+) -> _Replies:
     hosts = [host for host in cluster_map.hosts if not host.is_fenced and host.host_id != except_host]
-    validations = await _query_hosts(
-        directory, hosts, lambda host: ValidateSettings(host_id=host.host_id, change=change)
-    )
+    requests = (ValidateSettings(host_id=host.host_id, change=change) for host in hosts)
+    validations = await _query_hosts(directory, requests)
     if (error := validation_error(cluster_map, validations)) is not None:
         raise error
     return validations
@@ -242,10 +234,7 @@ async def _commit_and_wait(
 
 async def confirm_applied(directory: ClusterDirectory, cluster_map: ClusterMap, since: int) -> list[str]:
     """Return a message for each host that lacks a committed change. Raises `PartiallyAppliedError`."""
-    hosts = [host for host in cluster_map.hosts if not host.is_fenced]
-    applied = await _query_hosts(
-        directory, hosts, lambda host: AwaitSettings(host_id=host.host_id, base_version=since)
-    )
+    applied = await _await_hosts(directory, cluster_map.hosts, since)
     if any(each.is_failure for each in applied.values()):
         lines = "; ".join(_problem_lines(cluster_map, applied))
         raise PartiallyAppliedError(
@@ -262,9 +251,7 @@ def _fenced_notes(cluster_map: ClusterMap) -> list[str]:
     ]
 
 
-def validation_error(
-    cluster_map: ClusterMap, validations: Mapping[HostId, SettingsReply]
-) -> SupervisorError | None:
+def validation_error(cluster_map: ClusterMap, validations: _Replies) -> SupervisorError | None:
     """Return the error that the hosts' validation replies imply, or None if the change can proceed."""
     if refusals := {
         host: _decode_refusal(each)
@@ -302,31 +289,31 @@ def _decode_refusal(reply: SettingsReply) -> SettingsReply:
     )
 
 
-async def _query_hosts(
-    directory: ClusterDirectory,
-    hosts: Collection[HostRecord],
-    build_request: Callable[[HostRecord], SettingsRequest],
-) -> dict[HostId, SettingsReply]:
-    """Query the hosts concurrently."""
-    replies: dict[HostId, SettingsReply] = {}
+async def _await_hosts(directory: ClusterDirectory, hosts: Iterable[HostRecord], since: int) -> _Replies:
+    requests = (
+        AwaitSettings(host_id=host.host_id, base_version=since) for host in hosts if not host.is_fenced
+    )
+    return await _query_hosts(directory, requests)
 
-    async def query_one(host: HostRecord) -> None:
-        query = partial(
-            query_bus, directory.bus_socket, build_request(host), SettingsReply, timeout_s=REPLY_TIMEOUT_S
-        )
+
+async def _query_hosts(directory: ClusterDirectory, requests: Iterable[SettingsRequest]) -> _Replies:
+    """Query the hosts concurrently."""
+    replies = {}
+
+    async def query_one(request: SettingsRequest) -> None:
         try:
-            replies[host.host_id] = await query()
+            reply = await query_bus(directory.bus_socket, request, SettingsReply, timeout_s=REPLY_TIMEOUT_S)
         except BusUnresponsiveError as exc:
-            problem = f"this host's bus is not responding ({exc})"
-            replies[host.host_id] = SettingsReply(problem=problem, is_failure=True)
+            reply = SettingsReply(problem=f"this host's bus is not responding ({exc})", is_failure=True)
+        replies[request.host_id] = reply
 
     async with trio.open_nursery() as tasks:
-        for host in hosts:
-            tasks.start_soon(query_one, host)
+        for request in requests:
+            tasks.start_soon(query_one, request)
     return replies
 
 
-def _problem_lines(cluster_map: ClusterMap, replies: Mapping[HostId, SettingsReply]) -> list[str]:
+def _problem_lines(cluster_map: ClusterMap, replies: _Replies) -> list[str]:
     """Return one line per distinct problem, naming the affected hosts."""
     found = [
         (host.display_name, replies[host.host_id].problem)

@@ -113,12 +113,8 @@ def launch(
 
 def _create(claim: DirectoryClaim) -> DirectoryClaim:
     """Write the files of a new cluster, or add this host to a cluster that runs on other hosts."""
-    directory, config, options, joiner = (
-        claim.directory,
-        claim.config,
-        claim.plan.options,
-        claim.plan.seen.joiner,
-    )
+    directory, config = claim.directory, claim.config
+    options, joiner = claim.plan.options, claim.plan.seen.joiner
     ensure_certificate(directory, config)
     if joiner is None:
         write_initial_state(directory, config, has_slots=options.has_slots, is_auto=options.placement.is_auto)

@@ -21,6 +21,7 @@ from pycluster.supervisor.changes.options.up_options import (
 )
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.supplies import Supplies
+from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.versions import known_versions
 from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER
@@ -37,11 +38,9 @@ def observe(directory: ClusterDirectory, options: UpOptions, *, is_running: bool
     """Collect the planner's input. Blocks, and raises `SupervisorError`."""
     config = directory.load_config()
     if config is None:
-        return observe_new_host(directory, options)
-    bind, highest = (
-        options.bind or config.bind,
-        max((plan.port for plan in config.nodes), default=config.port),
-    )
+        return _observe_new_host(directory, options)
+    bind = options.bind or config.bind
+    highest = max((plan.port for plan in config.nodes), default=config.port)
     shards_count = len({*options.opened_shard_ports} - {*config.plain_ports})
     supplies = Supplies(
         free_ports=_free_ports(bind, highest, shards_count * (1 + config.replicas)),
@@ -51,7 +50,8 @@ def observe(directory: ClusterDirectory, options: UpOptions, *, is_running: bool
     seen = Observation(
         path=directory.path, supplies=supplies, config=config, is_running=is_running, last_start=record
     )
-    seen = _with_duties(directory, seen)
+    schedule, follower, unreadable = read_duties(directory)
+    seen = attrs.evolve(seen, schedule=schedule, follower=follower, unreadable=unreadable)
     try:
         state = load_persistent_state(directory)
     except SupervisorError:
@@ -74,7 +74,7 @@ def observe(directory: ClusterDirectory, options: UpOptions, *, is_running: bool
     )
 
 
-def observe_new_host(directory: ClusterDirectory, options: UpOptions) -> Observation:
+def _observe_new_host(directory: ClusterDirectory, options: UpOptions) -> Observation:
     """Like `observe`, for a directory without a cluster."""
     bind, port = options.bind or BIND_DEFAULT, options.port or PORT_DEFAULT
     joiner = options.hosts.contact_cluster(
@@ -102,19 +102,22 @@ def _older_processes(directory: ClusterDirectory, config: ClusterConfig) -> tupl
     return tuple(name for name, version in versions.items() if version.startswith("0.6."))
 
 
-def _with_duties(directory: ClusterDirectory, seen: Observation) -> Observation:
-    unreadable = {}
+def read_duties(
+    directory: ClusterDirectory,
+) -> tuple[Schedule, FollowerSettings | None, dict[str, SupervisorError]]:
+    """Return the backup schedule, the follower's settings, and the error of each unreadable file."""
+    schedule, follower, unreadable = Schedule(), None, {}
     try:
-        seen = attrs.evolve(seen, schedule=Schedule.load(directory.path))
+        schedule = Schedule.load(directory.path)
     except SupervisorError as exc:
         unreadable[BACKUPS] = exc
     except OSError as exc:
         unreadable[BACKUPS] = file_error("cannot read the backup schedule", exc)
     try:
-        seen = attrs.evolve(seen, follower=FollowerSettings.load(directory))
+        follower = FollowerSettings.load(directory)
     except SupervisorError as exc:
         unreadable[FOLLOWER] = exc
-    return attrs.evolve(seen, unreadable=unreadable)
+    return schedule, follower, unreadable
 
 
 def _settings_differing_by_host(
@@ -123,8 +126,6 @@ def _settings_differing_by_host(
     """Return the settings whose values differ between hosts."""
     if not names or len(cluster_map.hosts) == 1:
         return set()
-    from pycluster.supervisor.diagnostics.cluster_settings import query_settings
-
     reports, _unresponsive = query_settings(config, cluster_map, sorted(names))
     hosts = {
         member_display_name(member, config): member.host_id

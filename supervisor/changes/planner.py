@@ -1,6 +1,7 @@
 """Step 2 of `up`: compares the options with an observation, and returns the plan.
 
-The planner has no side effects, and uses no socket, clock or randomness.
+The planner has no side effects, and uses no socket, clock or randomness. It reads one file: the ACL file
+that `--user` replaces, to keep its default user.
 """
 
 from typing import TYPE_CHECKING

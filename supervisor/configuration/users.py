@@ -35,8 +35,8 @@ def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict
     elif (
         USERS not in up_options
         and password is not None
-        and find_default_user_line(before)
         and before.get(USERS)
+        and find_default_user_line(before)
     ):
         up_options[USERS] = with_password(before[USERS], password)
     return up_options

@@ -185,10 +185,8 @@ class Committer:
         if not has_description(self._tree.config):
             return await self.commit(settings)
         state = await trio.to_thread.run_sync(load_persistent_state, self._tree.directory)
-        config, record = (
-            self._tree.config.with_cluster_wide_settings(state.committed_map.settings),
-            self._record.value,
-        )
+        config = self._tree.config.with_cluster_wide_settings(state.committed_map.settings)
+        record = self._record.value
         own, cluster = self._host.describe(state.host_id), received_facts(config)
         facts = facts_to_commit(own, cluster, state.committed_map, state.host_id)
         if record.stated is None and len(state.committed_map.hosts) > 1:

@@ -8,10 +8,10 @@ import trio
 from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.supervisor.changes.change_messages import describe_config_changes
 from pycluster.supervisor.changes.checks.databases import check_databases, cluster_databases_count
-from pycluster.supervisor.changes.cluster_wide_change import wait_for_hosts
 from pycluster.supervisor.changes.description.duties import describe_duties, follower_with, schedule_with
 from pycluster.supervisor.changes.description.reconciliation import port_obstacles
 from pycluster.supervisor.changes.description.replicas import plan_replica, ports_needing_replicas
+from pycluster.supervisor.changes.observe import read_duties
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import DATABASES_COUNT, Facts, closed_nodes
 from pycluster.supervisor.configuration.port_facts import (
@@ -21,14 +21,14 @@ from pycluster.supervisor.configuration.port_facts import (
     without_ports,
 )
 from pycluster.supervisor.directory.adoption import bus_startup_settings
-from pycluster.supervisor.directory.bus_state import load_persistent_state, own_host_id
+from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
 from pycluster.supervisor.runner.membership import Membership
 from pycluster.supervisor.runner.process_tree import ProcessTree
-from pycluster.supervisor.runner.reconfiguration import TURN_TIMEOUT_S, Reconfiguration
+from pycluster.supervisor.runner.reconfiguration import Reconfiguration
 
 log = logging.getLogger(__name__)
 
@@ -84,17 +84,7 @@ class DescribedHost:
 
     def _duties(self) -> tuple[Schedule, FollowerSettings | None]:
         """Read the backup schedule and the follower's settings. `status` reports a corrupt file."""
-        directory = self._tree.directory
-        schedule, follower = Schedule(), None
-        try:
-            schedule = Schedule.load(directory.path)
-        except (SupervisorError, OSError) as exc:
-            log.debug("this host takes no backups: %s", exc)
-        try:
-            follower = FollowerSettings.load(directory)
-        except SupervisorError as exc:
-            log.debug("this host runs no follower: %s", exc)
-        return schedule, follower
+        return read_duties(self._tree.directory)[:2]
 
     async def _apply_ports(self, facts: Facts) -> list[str]:
         directory, config = self._tree.directory, self._tree.config
@@ -130,26 +120,18 @@ class DescribedHost:
 
     async def _wait_for_turn(self, after: ClusterConfig) -> None:
         """Wait for the preceding hosts if `after` restarts processes, to keep the quorum and the replicas."""
-        directory, config = self._tree.directory, self._tree.config
+        config = self._tree.config
         old, new = (
             (bus_startup_settings(each), cluster_databases_count(each.settings)) for each in (config, after)
         )
         if old != new:
             versions = (each.version for name, each in config.common.items() if name.startswith(FACT_PREFIX))
-            since, host_id = (
-                max(versions, default=1) - 1,
-                await trio.to_thread.run_sync(own_host_id, directory),
-            )
-            await wait_for_hosts(directory, since, timeout_s=TURN_TIMEOUT_S, before_host=host_id)
+            await self._reconfiguration.wait_for_turn(max(versions, default=1) - 1)
 
     async def _add_replica(self, port: int) -> None:
         """Start a replica of a port. Without one, this host still serves the port."""
-        directory = self._tree.directory
         try:
-            state = await trio.to_thread.run_sync(load_persistent_state, directory)
-            plans = await trio.to_thread.run_sync(
-                plan_replica, directory, self._tree.config, state.committed_map, port
-            )
+            plans = await trio.to_thread.run_sync(plan_replica, self._tree.directory, self._tree.config, port)
             await self._membership.add(plans)
         except SupervisorError as exc:
             log.warning("this host has no replica of port %d: %s; add one with `add-node`", port, exc)

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any
 
 import attrs
@@ -10,6 +9,7 @@ import trio
 
 from pycluster.runtime.user_lines import users_in_setting_names
 from pycluster.supervisor.changes.live_settings import drop_node_overrides
+from pycluster.supervisor.changes.observe import read_duties
 from pycluster.supervisor.changes.plan import PlanOutcome
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import facts_among
@@ -17,7 +17,6 @@ from pycluster.supervisor.configuration.port_facts import closed_shards
 from pycluster.supervisor.configuration.swaps import Swap, Swaps, outstanding, to_change, without_facts
 from pycluster.supervisor.directory import config_file
 from pycluster.supervisor.directory.bus_state import load_cluster_map
-from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
 from pycluster.supervisor.errors import HOST_CONFIG_NAME, ConflictError, InputError, SupervisorError
@@ -48,9 +47,8 @@ class PlanHandler:
 
     async def _apply_with_follower(self, request: Mapping[str, Any]) -> PlanOutcome:
         """Change the follower first, because only its start shows whether the database accepts it."""
-        directory, previous = self._tree.directory, None
-        with suppress(InputError):  # The plan replaces a corrupt file.
-            previous = FollowerSettings.load(directory)
+        directory = self._tree.directory
+        _schedule, previous, _unreadable = read_duties(directory)
         wanted = request["follower"] and FollowerSettings.from_plain(request["follower"])
         result = await self._tree.follower.change(wanted)
         is_reverted = FollowerSettings.load(directory) != wanted
@@ -79,7 +77,7 @@ class PlanHandler:
             since, warnings = await self._commit(before, swaps)
             self._record.record_command(request["options"], given)
             if "schedule" in request:
-                self._set_schedule(request["schedule"])
+                self._backups.set_schedule(attrs.evolve(read_duties(directory)[0], **request["schedule"]))
             dropped = await trio.to_thread.run_sync(
                 drop_node_overrides, directory, before, lambda plan: request["given"][plan.node_id]
             )
@@ -119,9 +117,3 @@ class PlanHandler:
             return attrs.evolve(config, common=current.common, common_version=current.common_version)
         cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._tree.directory)
         return config.with_cluster_wide_settings(cluster_map.settings)
-
-    def _set_schedule(self, fields: Mapping[str, Any]) -> None:
-        stored = Schedule()
-        with suppress(InputError):  # The plan replaces a corrupt file.
-            stored = Schedule.load(self._tree.directory.path)
-        self._backups.set_schedule(attrs.evolve(stored, **fields))

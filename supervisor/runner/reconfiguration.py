@@ -66,14 +66,14 @@ class Reconfiguration:
         result = await change(before, after) if ack_replicas_delta(before, after) > 0 else None
         failures = []
         if bus_startup_settings(before) != bus_startup_settings(after):
-            await self._wait_for_turn(turn_since)
+            await self.wait_for_turn(turn_since)
             failures += await self._tree.restart_bus_with_timeout()
         await self._change_nodes(wanted, new_shards, turn_since)
         failures += await self._tree.proxy.wait_applied_with_timeout()
         # Use the current config, whose memory shares include the new nodes.
         result = result or await change(before, self._tree.config)
         if result.to_restart:
-            await self._wait_for_turn(turn_since)
+            await self.wait_for_turn(turn_since)
             failures += await self._restarter.restart_each(result.to_restart)
         return PlanOutcome(
             problems=[*result.problems, *failures],
@@ -89,7 +89,7 @@ class Reconfiguration:
         leaving = [plan for plan in wanted.nodes if plan.is_leaving and plan not in current.nodes]
         if added := [plan for plan in wanted.nodes if plan.plain_port in new_shards]:
             restarts_bus = bus_startup_settings(current) != bus_startup_settings(wanted)
-            turn = partial(self._wait_for_turn, turn_since if restarts_bus else None)
+            turn = partial(self.wait_for_turn, turn_since if restarts_bus else None)
             try:
                 # Counting the new and the leaving nodes would evict more keys than the final shares require.
                 await self._membership.add(
@@ -102,10 +102,10 @@ class Reconfiguration:
                 log.info("another host has opened the same port, and this host will serve it too: %s", exc)
         if leaving:
             if any(current.node_listener_ports(plan.plain_port) for plan in leaving):
-                await self._wait_for_turn(turn_since)
+                await self.wait_for_turn(turn_since)
             await self._membership.remove(leaving, drops_data=True)
 
-    async def _wait_for_turn(self, since: int | None) -> None:
+    async def wait_for_turn(self, since: int | None) -> None:
         """Hosts restart their processes one at a time, so that the quorum and the replicas stay available."""
         if since is not None:
             host_id = await trio.to_thread.run_sync(own_host_id, self._tree.directory)

@@ -14,7 +14,6 @@ from pycluster.supervisor.changes.cluster_wide_change import validate_cluster_se
 from pycluster.supervisor.changes.compression_migration import has_compression_marker
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.eviction import EVICTION_SETTINGS
 from pycluster.supervisor.configuration.facts import facts_among
@@ -26,10 +25,8 @@ from pycluster.supervisor.diagnostics.decompression import (
     predict_decompression,
     starts_with_compression,
 )
-from pycluster.supervisor.diagnostics.versions import known_versions
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, InvalidChangeError, RefusedChangeError
-from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.wording import join_with_and
 
 
@@ -81,8 +78,11 @@ def _check_facts(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMa
     change = plan.change
     if not (plan.seen.has_other_hosts and facts_among(change.given)) or plan.options.has_only_duties:
         return []
-    if any(each.port and each.setting in EVICTION_SETTINGS for each in port_entries(change.taken_back)):
-        _check_same_release(directory, plan.before)
+    limits = [each for each in port_entries(change.taken_back) if each.setting in EVICTION_SETTINGS]
+    if plan.seen.older_processes and any(each.port for each in limits):
+        # Release 0.6.0 would apply the port's previous limit between the override and the new option.
+        reason = "a port's option cannot replace a limit from CONFIG SET while release 0.6.0 is running"
+        raise InvalidChangeError(reason, "finish the upgrade first")
     needs_room = any(name.endswith((" replica", " maxmemory")) for name in change.given)
     if cluster_map.placement.is_auto:
         given = {name: value for name, value in change.given.items() if not name.endswith(" replica")}
@@ -96,15 +96,6 @@ def _check_facts(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMa
             raise
         unknown = f"cannot check whether the other hosts evict keys to make room for the port: {exc.reason}"
         return [unknown] if needs_room else []
-
-
-def _check_same_release(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Release 0.6.0 would apply a port's previous limit between a discarded override and the new option."""
-    if len({*known_versions(HostState(directory, config)).values()}) > 1:
-        raise InvalidChangeError(
-            "a port's option cannot replace a limit from CONFIG SET while the hosts run different releases",
-            "finish the upgrade first",
-        )
 
 
 def _predict_decompression(directory: ClusterDirectory, plan: Plan) -> list[str]:

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Mapping
 
-from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.supervisor.changes.checks.data_loss import predict_impact
 from pycluster.supervisor.changes.checks.databases import check_databases
 from pycluster.supervisor.changes.checks.eviction_policies import (
@@ -20,6 +19,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig, Nod
 from pycluster.supervisor.configuration.facts import Facts, facts_among
 from pycluster.supervisor.configuration.port_entries import is_port_entry
 from pycluster.supervisor.configuration.port_facts import with_port_facts
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share, eviction_policy
 from pycluster.supervisor.errors import InputError
@@ -59,17 +59,17 @@ def predict_replica_losses(
     return [*predict_impact(directory, config, after).losses]
 
 
-def plan_replica(
-    directory: ClusterDirectory, config: ClusterConfig, cluster_map: ClusterMap, port: int
-) -> tuple[NodePlan, ...]:
+def plan_replica(directory: ClusterDirectory, config: ClusterConfig, port: int) -> tuple[NodePlan, ...]:
     """Plan a replica of a port's shard. Blocks. Raises `InputError` if this host cannot hold the replica."""
-    [primary_id] = (shard.primary_id for shard in cluster_map.shards if shard.plain_port == port)
+    cluster_map = load_cluster_map(directory)
+    primary_id = next((shard.primary_id for shard in cluster_map.shards if shard.plain_port == port), None)
+    if primary_id is None:
+        raise InputError("the port has been closed")
     plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
     after = config.with_nodes(plans)
     check_maxmemory_share(after)
     check_maxmemory_shares(directory, config, after)
-    if replica_ports_needing_noeviction(
-        after, query_policies(after, {port: cluster_map.members_by_id[primary_id]})
-    ):
+    policies = query_policies(after, {port: cluster_map.members_by_id[primary_id]})
+    if replica_ports_needing_noeviction(after, policies):
         raise InputError(f"it would evict keys under {eviction_policy(after, port)}, unlike its primary")
     return plans

@@ -1,4 +1,4 @@
-"""The options of `up`, and how they create or change a cluster config. No I/O."""
+"""The options of `up`, and how they create or change a cluster config."""
 
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,7 @@
 """The supervisor's control socket for the CLI, with one request and one reply per connection.
 
 A request is a frame `{"v": 2, "t": NAME, ...}`, where NAME is for example `Ping`, `Status`, `Restart`,
-`Configure`, `AddNodes`, `RemoveNode`, `Wait`, `Meet`, `GuestPassword`, `Recover` or `Down`. The reply's `"t"`
+`ApplyPlan`, `AddNodes`, `RemoveNode`, `Wait`, `Meet`, `GuestPassword`, `Recover` or `Down`. The reply's `"t"`
 is `Report`, `Done` or `Refused` (with a `reason`). Some requests take minutes while nodes save and load data,
 so the supervisor sends a `Working` heartbeat every second until it replies. Missing heartbeats therefore
 indicate a hung supervisor, regardless of the request.
