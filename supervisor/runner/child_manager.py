@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Awaitable, Callable
 
+import attrs
 import trio
 
 from pycluster.runtime import clock
@@ -11,6 +12,8 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.history import HistoryFile
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME, RestartRecord
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import add_members, check_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.monitoring.collector import probe_node
@@ -18,11 +21,12 @@ from pycluster.supervisor.monitoring.connections.bus_watchdog import watch_bus
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError
 from pycluster.supervisor.monitoring.connections.probe import Target
 from pycluster.supervisor.processes.crash_diagnosis import CrashDiagnoser
+from pycluster.supervisor.processes.fork_requests import bus_request, node_request
 from pycluster.supervisor.processes.forker import Forker
-from pycluster.supervisor.processes.process import describe_exit_status
+from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.processes.process import describe_exit_status, stop_all
 from pycluster.supervisor.runner.bus_link import BusLink
 from pycluster.supervisor.runner.children import Child, ChildEvent, Listener, State
-from pycluster.supervisor.runner.starter import ChildLauncher
 
 log = logging.getLogger(__name__)
 
@@ -40,42 +44,34 @@ REJOIN_HEAD_START_MS = 100
 """The delay before a crashed node is probed, if its shard's writes wait until it has rejoined."""
 
 
+@attrs.define
 class ChildManager:
     """Keeps the children of one process tree running.
 
     Args:
         directory: The cluster directory.
         config: The config that children are started with. The tree updates it.
-        forker: Provides exit statuses.
-        starter: Adopts and starts processes.
+        forker: Starts processes, and provides their exit statuses.
+        sockets: The listening sockets that children inherit.
         link: Reports starts and exits to the bus.
         listener: Receives each child's lifecycle events.
         wait_serving: Waits until all nodes serve.
     """
 
-    def __init__(
-        self,
-        directory: ClusterDirectory,
-        config: ClusterConfig,
-        forker: Forker,
-        starter: ChildLauncher,
-        link: BusLink,
-        listener: Listener,
-        wait_serving: Callable[[], Awaitable[None]],
-    ) -> None:
-        self._directory = directory
-        self.config = config
-        self.nodes_count = len(config.active_nodes)
-        self.is_stopping = False
-        """Once set, no child is restarted."""
-        self._forker = forker
-        self._starter = starter
-        self._link = link
-        self._listener = listener
-        self._wait_serving = wait_serving
-        self._crash_diagnoser = CrashDiagnoser()
-        self._restarts = HistoryFile(directory.path / RESTARTS_FILE_NAME)
-        self._changed = trio.Event()
+    _directory: ClusterDirectory
+    config: ClusterConfig
+    _forker: Forker
+    _sockets: PlainSockets
+    _link: BusLink
+    _listener: Listener
+    _wait_serving: Callable[[], Awaitable[None]]
+    is_stopping: bool = False
+    """Once set, no child is restarted."""
+    prepare_bus: Callable[[], None] | None = None
+    """Called once before the next bus starts, while no bus is running."""
+    _forks_count: int = 0
+    _crash_diagnoser: CrashDiagnoser = attrs.field(factory=CrashDiagnoser)
+    _changed: trio.Event = attrs.field(factory=trio.Event)
 
     async def supervise(self, child: Child) -> None:
         """Keep a process running for this child until it leaves the cluster or the tree stops."""
@@ -123,6 +119,11 @@ class ChildManager:
         """Wait for the next lifecycle event of any child."""
         await self._changed.wait()
 
+    async def wait_idle(self) -> None:
+        """Wait until no process is being started. Each attempt ends with an event."""
+        while self._forks_count:
+            await self.wait_changed()
+
     def _head_starts_ms(self, child: Child) -> tuple[int, int]:
         """Return the delays of a child's restart and first probe, which leave the CPU to a failover."""
         if child.plan is None or child.restart_requested:
@@ -137,7 +138,8 @@ class ChildManager:
             if child.restart_requested
             else child.crash_reason or describe_exit_status(child.exit_status)
         )
-        self._restarts.append(RestartRecord(unix_ms=clock.unix_ms(), process=child.name, reason=reason))
+        history = HistoryFile(self._directory.path / RESTARTS_FILE_NAME)
+        history.append(RestartRecord(unix_ms=clock.unix_ms(), process=child.name, reason=reason))
 
     def _diagnose_crash(self, child: Child) -> str:
         if child.plan is None or child.restart_requested:
@@ -150,17 +152,57 @@ class ChildManager:
         child.serving_since_ms = None
         child.state = State.STARTING
         child.exited = trio.Event()
-        if await self._starter.adopt(child, self.config):
+        if await self._adopt(child):
             event = ChildEvent.ADOPTED
         else:
             child.run_id = clock.new_node_id()
-            child.identity = await self._starter.fork(child, self.config, nodes_count=self.nodes_count)
+            self._forks_count += 1
+            try:
+                child.identity = await self._fork(child)
+            finally:
+                self._forks_count -= 1
             event = ChildEvent.STARTED
         pid = child.identity.pid if child.identity else 0
         if child.plan is not None and not child.removed.is_set():
             self._link.node_started(child.plan.node_id, child.run_id, pid)
         log.info("%s %s, pid %s", child.name, event.name.lower(), pid)
         self.emit(child, event)
+
+    async def _adopt(self, child: Child) -> bool:
+        """Adopt a child's running process, and return True if there is one. A bus with outdated settings is
+        stopped instead.
+        """
+        if child.plan is None:
+            child.identity = adoption.running_bus(self._directory)
+            if child.identity is None or adoption.bus_has_current_settings(self._directory, self.config):
+                return child.identity is not None
+            log.info("restarting the bus to apply its new settings")
+            await trio.to_thread.run_sync(stop_all, [child.identity])
+            return False
+        running = adoption.running_node(self._directory, child.plan)
+        child.identity = running.identity if running else None
+        child.run_id = running.run_id if running else ""
+        return running is not None
+
+    async def _fork(self, child: Child) -> ProcessIdentity:
+        """Start a process for a child. Raises `StartError` or `OSError`."""
+        directory, config = self._directory, self.config
+        if child.plan is None:
+            # The bus learns the membership only from its state file.
+            prepare, self.prepare_bus = self.prepare_bus, None
+            if prepare is not None:
+                await trio.to_thread.run_sync(prepare)
+            await trio.to_thread.run_sync(check_state, directory, config)
+            await trio.to_thread.run_sync(add_members, directory, config)
+            return await self._forker.fork(bus_request(directory, config), self._sockets.descriptors())
+        if directory.config_file.exists():
+            # The node's directory may have been deleted. The node then resyncs from its shard.
+            directory.node_directory(child.plan).mkdir(parents=True, exist_ok=True)
+        sockets = self._sockets.descriptors(config.node_listener_ports(child.plan.plain_port))
+        request = node_request(
+            directory, config, child.plan, child.run_id, nodes_count=len(config.active_nodes)
+        )
+        return await self._forker.fork(request, sockets)
 
     async def _watch(self, child: Child, probe_delay_ms: int) -> None:
         """Wait for the child's process to exit, and detect when it starts serving."""

@@ -34,7 +34,6 @@ from pycluster.supervisor.processes.shutdown.nodes import (
 from pycluster.supervisor.runner.bus_link import BusLink
 from pycluster.supervisor.runner.child_manager import ChildManager
 from pycluster.supervisor.runner.children import Child, ChildEvent, Listener, State
-from pycluster.supervisor.runner.starter import ChildLauncher
 
 log = logging.getLogger(__name__)
 
@@ -73,9 +72,8 @@ class ProcessTree:
             helper.apply_config(config)
         self._link = BusLink(directory.bus_socket, on_connect=self._on_bus_connected)
         self._added: list[Child] = []
-        self._starter = ChildLauncher(directory, forker, sockets)
         self._children = ChildManager(
-            directory, config, forker, self._starter, self._link, listener, self.wait_serving
+            directory, config, forker, sockets, self._link, listener, self.wait_serving
         )
 
     async def run(self) -> None:
@@ -127,7 +125,7 @@ class ProcessTree:
         self.config, self.nodes = config, (*self.nodes, *added)
         for helper in self._helpers:
             helper.apply_config(config)
-        self._children.config, self._children.nodes_count = config, len(self.nodes)
+        self._children.config = config
 
     async def remove(self, node_ids: Collection[str]) -> None:
         """Stop the processes of nodes that have left the cluster, without saving their data."""
@@ -145,7 +143,6 @@ class ProcessTree:
                 await trio.to_thread.run_sync(shutdown_nosave, target, each.identity)
                 await each.exited.wait()
         self.nodes = tuple(each for each in self.nodes if each not in leaving)
-        self._children.nodes_count = len(self.nodes)
 
     def open_ports(self, config: ClusterConfig) -> None:
         """Listen on the plain, memcached and proxy ports of this config. Raises `InputError`."""
@@ -187,7 +184,7 @@ class ProcessTree:
 
         `prepare` is called while no bus is running.
         """
-        before, self._starter.prepare_bus = self.bus.identity, prepare
+        before, self._children.prepare_bus = self.bus.identity, prepare
         had_lease = lease_end_ms(self.directory) is not None
         if before is not None:
             self.bus.restart_requested = True
@@ -229,7 +226,7 @@ class ProcessTree:
             create_shutdown_marker(self.directory.path)
         await self.follower.stop()
         await self.proxy.stop()
-        await self._starter.wait_idle()
+        await self._children.wait_idle()
         bus = [] if self.bus.identity is None else [self.bus.identity]
         if is_multi_host:
             problems = await self._stop_nodes(self.nodes)

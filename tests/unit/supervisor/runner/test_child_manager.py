@@ -59,9 +59,8 @@ async def test_restart_waits_for_the_failover_unless_writes_need_the_node(
         await trio.sleep_forever()
 
     monkeypatch.setattr(child_manager, "probe_node", probe_node)
-    forker = Mock(exit_status=AsyncMock(return_value=-9))
-    starter = Mock(adopt=AsyncMock(return_value=False), fork=fork)
-    manager = ChildManager(ClusterDirectory(tmp_path), config, forker, starter, Mock(), Mock(), AsyncMock())
+    forker = Mock(exit_status=AsyncMock(return_value=-9), fork=fork)
+    manager = ChildManager(ClusterDirectory(tmp_path), config, forker, Mock(), Mock(), Mock(), AsyncMock())
     with trio.move_on_after(1):
         await manager.supervise(child)
     assert forks_s == pytest.approx([0, fork_ms / 1_000])
