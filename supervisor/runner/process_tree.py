@@ -71,7 +71,6 @@ class ProcessTree:
         for helper in self._helpers:
             helper.apply_config(config)
         self._link = BusLink(directory.bus_socket, on_connect=self._on_bus_connected)
-        self._added: list[Child] = []
         self._children = ChildManager(
             directory, config, forker, sockets, self._link, listener, self.wait_serving
         )
@@ -116,13 +115,8 @@ class ProcessTree:
         return any(each.is_loading for each in self.nodes)
 
     def apply_config(self, config: ClusterConfig) -> None:
-        """Use this config for all processes started from now on. New nodes are started by
-        `start_added_nodes`.
-        """
-        known = {each.plan.node_id for each in self.nodes if each.plan}
-        plans = (plan for plan in config.active_nodes if plan.node_id not in known)
-        self._added += (added := [Child(name=plan.name, plan=plan) for plan in plans])
-        self.config, self.nodes = config, (*self.nodes, *added)
+        """Use this config for all processes started from now on."""
+        self.config = config
         for helper in self._helpers:
             helper.apply_config(config)
         self._children.config = config
@@ -149,8 +143,11 @@ class ProcessTree:
         self._sockets.open(self.directory, config)
 
     def start_added_nodes(self) -> None:
-        """Start the newly added nodes, which the bus must already know."""
-        added, self._added = self._added, []
+        """Start the new nodes of the config, which the bus must already know."""
+        known = {each.plan.node_id for each in self.nodes if each.plan}
+        plans = (plan for plan in self.config.active_nodes if plan.node_id not in known)
+        added = [Child(name=plan.name, plan=plan) for plan in plans]
+        self.nodes = (*self.nodes, *added)
         for each in added:
             self._tasks.start_soon(self._children.supervise, each)
 
