@@ -35,17 +35,12 @@ log = logging.getLogger(__name__)
 
 @attrs.frozen
 class DescribedHost:
-    """This host's ports, backup schedule and follower.
-
-    Args:
-        change_lock: The lock that is held while the config changes.
-    """
+    """This host's ports, backup schedule and follower."""
 
     _tree: ProcessTree
     _membership: Membership
     _backups: BackupScheduler
     _reconfiguration: Reconfiguration
-    _change_lock: trio.Lock
 
     def describe(self, host_id: str) -> Facts:
         """Return this host's facts."""
@@ -98,7 +93,7 @@ class DescribedHost:
         except InputError as exc:
             problems.append(str(exc))
             facts = {**facts, DATABASES_COUNT: ""}
-        async with self._change_lock:
+        async with self._tree.change_lock:
             before = self._tree.config
             if (after := with_port_facts(before, facts)) != before:
                 for line in describe_config_changes(before, after):
@@ -113,7 +108,7 @@ class DescribedHost:
     async def _remove_closed_nodes(self) -> None:
         if ports := {plan.plain_port for plan in closed_nodes(self._tree.config)}:
             await self._wait_for_turn(self._tree.config.without_shards(ports))
-            async with self._change_lock:
+            async with self._tree.change_lock:
                 if closed := closed_nodes(self._tree.config):
                     log.info("cluster-wide change: closing port %s", ", ".join(map(str, sorted(ports))))
                     await self._membership.remove(closed)

@@ -30,7 +30,7 @@ from pycluster.supervisor.changes.node_removal import node_names, plan_removal
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.facts import closed_nodes
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.bus_state import load_cluster_map, to_planned_nodes
+from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import StartError, SupervisorError, file_error
@@ -77,7 +77,7 @@ class Membership:
     async def handle_add(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle `add-node`: plan the nodes and add them."""
         new_nodes, config = AddNodesOptions.from_plain(request), self._tree.config
-        cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+        cluster_map = await self._tree.load_map()
         plans = await trio.to_thread.run_sync(new_nodes.plan_nodes, config, cluster_map)
         check_maxmemory_share(config.with_nodes(plans))
         await trio.to_thread.run_sync(
@@ -95,7 +95,7 @@ class Membership:
         """
         config = self._tree.config
         plan = config.find_node(str(request.get("node")))
-        cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+        cluster_map = await self._tree.load_map()
         removal = plan_removal(config, cluster_map, plan, is_forced=request.get("is_forced") is True)
         moved: dict[str, str] = {}
         try:
@@ -203,7 +203,7 @@ class Membership:
 
     async def _closed_nodes(self) -> list[NodePlan]:
         """Return the nodes of closed ports. The config may not have the map's newest settings yet."""
-        cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+        cluster_map = await self._tree.load_map()
         return closed_nodes(self._tree.config.with_cluster_wide_settings(cluster_map.settings))
 
     async def complete_joins(self) -> None:
@@ -265,7 +265,7 @@ class Membership:
         before = self._tree.config.with_nodes(attrs.evolve(plan, is_leaving=False) for plan in leaving)
         config = before.without_nodes(node_ids)
         if ports := {plan.plain_port for plan in leaving if plan.plain_port}:
-            cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._directory)
+            cluster_map = await self._tree.load_map()
             # A port that has been reopened meanwhile is added again, with its new options.
             kept = {shard.plain_port for shard in cluster_map.shards} - {*closed.values()}
             config = config.without_shards(ports.intersection(config.relayed_ports) - kept)

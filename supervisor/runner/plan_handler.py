@@ -16,7 +16,6 @@ from pycluster.supervisor.configuration.facts import facts_among
 from pycluster.supervisor.configuration.port_facts import closed_shards
 from pycluster.supervisor.configuration.swaps import Swap, Swaps, outstanding, to_change, without_facts
 from pycluster.supervisor.directory import config_file
-from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
 from pycluster.supervisor.errors import HOST_CONFIG_NAME, ConflictError, InputError, SupervisorError
@@ -35,7 +34,6 @@ class PlanHandler:
     _record: StartRecord
     _reconfiguration: Reconfiguration
     _backups: BackupScheduler
-    _change_lock: trio.Lock
 
     async def handle(self, request: Mapping[str, Any]) -> PlanOutcome:
         """Apply a plan, unless it conflicts with another change. Raises `SupervisorError`."""
@@ -67,7 +65,7 @@ class PlanHandler:
         )
         swaps = {name: Swap(*each) for name, each in request["swaps"].items()}
         given = {name for each in request["given"].values() for name in each}
-        async with self._change_lock:
+        async with self._tree.change_lock:
             # The swaps cover the cluster-wide entries.
             if attrs.evolve(directory.load_config() or before, common=before.common) != before:
                 raise ConflictError(HOST_CONFIG_NAME)
@@ -115,5 +113,5 @@ class PlanHandler:
         if since is None:
             current = self._tree.config
             return attrs.evolve(config, common=current.common, common_version=current.common_version)
-        cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._tree.directory)
+        cluster_map = await self._tree.load_map()
         return config.with_cluster_wide_settings(cluster_map.settings)

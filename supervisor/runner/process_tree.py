@@ -7,12 +7,13 @@ from functools import partial
 
 import trio
 
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.shutdown_marker import create_shutdown_marker, remove_shutdown_marker
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.directory.bus_state import has_other_hosts
+from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.duties.follower_manager import FollowerManager
 from pycluster.supervisor.errors import StartError
@@ -57,6 +58,8 @@ class ProcessTree:
         self._sockets = sockets
         self.directory = directory
         self.config = config
+        self.change_lock = trio.Lock()
+        """Held while `config` changes."""
         self.bus = Child(name=BUS_NAME, plan=None)
         self.nodes = tuple(Child(name=plan.name, plan=plan) for plan in config.active_nodes)
         self._forker = forker
@@ -113,6 +116,10 @@ class ProcessTree:
     def is_loading(self) -> bool:
         """True if any node is known to be loading its data, which can take arbitrarily long."""
         return any(each.is_loading for each in self.nodes)
+
+    async def load_map(self) -> ClusterMap:
+        """Read the committed cluster map from the bus's state file. Raises `SupervisorError`."""
+        return await trio.to_thread.run_sync(load_cluster_map, self.directory)
 
     def apply_config(self, config: ClusterConfig) -> None:
         """Use this config for all processes started from now on."""

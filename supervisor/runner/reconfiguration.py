@@ -12,7 +12,7 @@ from pycluster.supervisor.changes.live_settings import ack_replicas_delta
 from pycluster.supervisor.changes.plan import PlanOutcome
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.adoption import bus_startup_settings
-from pycluster.supervisor.directory.bus_state import load_cluster_map, own_host_id
+from pycluster.supervisor.directory.bus_state import own_host_id
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.runner.membership import Membership, RefusedError
@@ -96,7 +96,7 @@ class Reconfiguration:
                     added, ports_of=wanted, defers_shares=bool(leaving), on_joined=turn
                 )
             except RefusedError as exc:
-                cluster_map = await trio.to_thread.run_sync(load_cluster_map, self._tree.directory)
+                cluster_map = await self._tree.load_map()
                 if not {*new_shards} <= {shard.plain_port for shard in cluster_map.shards}:
                     raise
                 log.info("another host has opened the same port, and this host will serve it too: %s", exc)

@@ -7,7 +7,6 @@ import attrs
 import trio
 
 from pycluster.runtime import clock
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.collector import probe_node
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError
 from pycluster.supervisor.monitoring.connections.probe import Target
@@ -29,8 +28,7 @@ CRASH_REPORT_TTL_MS = 600_000
 class ClusterReporter:
     """Probes the nodes of a process tree and measures their resource usage."""
 
-    def __init__(self, directory: ClusterDirectory, tree: ProcessTree, settings: SettingsSync) -> None:
-        self._directory = directory
+    def __init__(self, tree: ProcessTree, settings: SettingsSync) -> None:
         self._tree = tree
         self._settings = settings
         self._meter = UsageMeter()
@@ -77,7 +75,7 @@ class ClusterReporter:
                     settings_problem=self._settings.progress_of(each).describe(),
                 )
         report = build_report(
-            self._directory.path,
+            self._tree.directory.path,
             self._tree.config,
             supervisor_pid=os.getpid(),
             bus=_process_report(self._tree.bus, str(self._tree.bus.state)),

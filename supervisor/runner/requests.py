@@ -17,6 +17,7 @@ from pycluster.supervisor.directory.bus_state import recover_state
 from pycluster.supervisor.errors import InputError, StartError
 from pycluster.supervisor.runner.cluster_meet import meet
 from pycluster.supervisor.runner.join_password import current_join_password
+from pycluster.supervisor.runner.secret_rotation import switch_secrets
 from pycluster.supervisor.runner.services import Services
 from pycluster.supervisor.runner.settings_sync import APPLY_TIMEOUT_S
 from pycluster.supervisor.runner.shard_recreation import recreate_shards
@@ -37,12 +38,12 @@ async def handle_request(services: Services, request: dict[str, Any]) -> dict[st
             )
             return {"t": "Done", "problem": problem}
         case "RestartBus":
-            async with services.change_lock:
+            async with services.tree.change_lock:
                 if problems := await services.tree.restart_bus_with_timeout():
                     raise StartError(problems[0])
             return {"t": "Done"}
         case "RestartProxy":
-            async with services.change_lock:
+            async with services.tree.change_lock:
                 if problems := await services.tree.proxy.restart():
                     raise StartError(problems[0])
             return {"t": "Done"}
@@ -73,10 +74,10 @@ async def handle_request(services: Services, request: dict[str, Any]) -> dict[st
             await services.port_changes.confirm(request)
             return {"t": "Done"}
         case "AddNodes":
-            async with services.change_lock:
+            async with services.tree.change_lock:
                 return await services.membership.handle_add(request)
         case "RemoveNode":
-            async with services.change_lock:
+            async with services.tree.change_lock:
                 return await services.membership.handle_remove(request)
         case "Meet":
             return await _meet(services, str(request["host"]), int(request["bus_port"]))
@@ -87,7 +88,7 @@ async def handle_request(services: Services, request: dict[str, Any]) -> dict[st
         case "Recover":
             return await _recover(services, [str(each) for each in request["lost"]])
         case "RecreateShards":
-            async with services.change_lock:
+            async with services.tree.change_lock:
                 await recreate_shards(services.tree, services.membership, str(request["restore_command"]))
             return {"t": "Done"}
         case other:
@@ -108,7 +109,7 @@ async def _await_settings(services: Services, since: int) -> dict[str, Any]:
 
 async def _meet(services: Services, host: str, bus_port: int) -> dict[str, Any]:
     """Join this host's nodes to the cluster whose bus is at this address."""
-    async with services.change_lock:
+    async with services.tree.change_lock:
         accepted = await trio.to_thread.run_sync(
             meet, services.directory, services.tree.config, host, bus_port
         )
@@ -118,13 +119,13 @@ async def _meet(services: Services, host: str, bus_port: int) -> dict[str, Any]:
             prepare = partial(
                 write_joined_state, services.directory, after, accepted.cluster_map, accepted.host_id
             )
-            await services.secrets.switch_to(after, prepare)
+            await switch_secrets(services.tree, after, prepare)
     return {"t": "Done"}
 
 
 async def _recover(services: Services, lost: Sequence[str]) -> dict[str, Any]:
     """Drop the `lost` hosts, so that this host has a quorum by itself."""
-    async with services.change_lock:
+    async with services.tree.change_lock:
         log.warning("forcing a quorum on this host alone, without %s", ", ".join(lost))
         if problems := await services.tree.restart_bus_with_timeout(
             partial(recover_state, services.directory, lost)

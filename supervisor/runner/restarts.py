@@ -9,7 +9,6 @@ import trio
 from pycluster.cluster.messages.readiness import Obstacle
 from pycluster.runtime import clock
 from pycluster.supervisor.configuration.cluster_config import NodePlan
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.monitoring.backfills import ProgressNotes, check_progress, query_status
 from pycluster.supervisor.monitoring.convergence import has_quorum
@@ -47,8 +46,7 @@ POLL_INTERVAL_S = 0.2
 class NodeRestarter:
     """Performs all planned restarts of one host's nodes."""
 
-    def __init__(self, directory: ClusterDirectory, tree: ProcessTree) -> None:
-        self._directory = directory
+    def __init__(self, tree: ProcessTree) -> None:
         self._tree = tree
         self._lock = trio.Lock()
 
@@ -108,7 +106,7 @@ class NodeRestarter:
     async def _check_quorum(self, node: Child) -> None:
         """Raise `StartError` unless a quorum is known to exist now."""
         try:
-            if await has_quorum(self._directory, timeout_s=QUORUM_TIMEOUT_S):
+            if await has_quorum(self._tree.directory, timeout_s=QUORUM_TIMEOUT_S):
                 return
         except OSError as exc:
             raise StartError(
@@ -143,7 +141,7 @@ class NodeRestarter:
         node_id, has_waited, last_progress_ms = node.plan.node_id, False, clock.monotonic_ms()
         notes = ProgressNotes(partial(log.info, "%s: %s", node.name))
         while True:
-            status = await trio.to_thread.run_sync(query_status, self._directory, abandon_on_cancel=True)
+            status = await trio.to_thread.run_sync(query_status, self._tree.directory, abandon_on_cancel=True)
             if status is None:
                 return has_waited
             outdated = [
@@ -201,7 +199,7 @@ class NodeRestarter:
         """Return the current cluster state, or None if it is unavailable, in which case callers do not
         wait.
         """
-        collect = partial(collect_cluster_state, self._directory, self._tree.config)
+        collect = partial(collect_cluster_state, self._tree.directory, self._tree.config)
         try:
             return await trio.to_thread.run_sync(collect, abandon_on_cancel=True)
         except SupervisorError as exc:

@@ -24,10 +24,12 @@ from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.runner.announcement import Announcement
 from pycluster.supervisor.runner.children import Child, ChildEvent
 from pycluster.supervisor.runner.display import Display
+from pycluster.supervisor.runner.placement_agent import apply_placement, start_port_replicas
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.replaced_hosts import remove_replaced_hosts
 from pycluster.supervisor.runner.requests import handle_request
 from pycluster.supervisor.runner.rolling_restart.reexec import ReexecCommand
+from pycluster.supervisor.runner.secret_rotation import rotate_weak_secrets
 from pycluster.supervisor.runner.services import Services
 from pycluster.supervisor.runner.startup_monitor import start_timeout_s
 
@@ -113,14 +115,14 @@ class SupervisorRun:
             if failure is None:
                 tasks.start_soon(self._resume_change, self._host.membership.complete_removals)
                 tasks.start_soon(self._host.restarter.restart_each, self._claimed.applied.to_restart)
-                tasks.start_soon(self._host.secrets.rotate_weak_secrets)
+                tasks.start_soon(rotate_weak_secrets, self._host.tree)
                 self._host.may_sync_settings.set()
                 tasks.start_soon(self._host.committer.run)
                 tasks.start_soon(self._host.backups.run)
-                tasks.start_soon(self._host.placement.start_port_replicas)
+                tasks.start_soon(start_port_replicas, self._host.tree, self._host.membership)
                 tasks.start_soon(remove_replaced_hosts, self._directory)
                 if self._claimed.plan.placement is not None:
-                    tasks.start_soon(self._host.placement.apply, self._claimed.plan.placement)
+                    tasks.start_soon(apply_placement, self._directory, self._claimed.plan.placement)
                 await self._stop_requested.wait()
             if self.replacement is not None:
                 # Until this returns, a `Down` request or a signal can still cancel the replacement.
@@ -151,7 +153,7 @@ class SupervisorRun:
 
     async def _resume_change(self, change: Callable[[], Awaitable[None]]) -> None:
         """Resume a change that a previous supervisor started."""
-        async with self._host.change_lock:
+        async with self._host.tree.change_lock:
             try:
                 await change()
             except SupervisorError as exc:
@@ -248,7 +250,7 @@ class SupervisorRun:
 
     async def _handle_replace(self, replacement: ReexecCommand) -> dict[str, Any]:
         """Exit so that `replacement` can replace this supervisor. The bus and the nodes keep running."""
-        async with self._host.change_lock:
+        async with self._host.tree.change_lock:
             if not self._host.is_serving or self._stop_requested.is_set():
                 raise StartError("cannot replace the supervisor while the cluster is starting or stopping")
             log.info("replacing this supervisor with %s", replacement.words[0])

@@ -28,54 +28,42 @@ old secret until it restarts.
 """
 
 
-class SecretRotation:
-    """Switches this host's bus and nodes to new secrets.
+async def switch_secrets(tree: ProcessTree, after: ClusterConfig, prepare: Callable[[], None]) -> None:
+    """Switch the bus and the nodes to new secrets. `prepare` writes the config while the bus is stopped.
 
-    Args:
-        tree: The cluster's processes.
-        change_lock: The lock that is held while the configuration changes.
+    The old secrets remain valid until the switch is complete.
+
+    Raises:
+        StartError: a node or the bus did not apply the change.
     """
+    before = tree.config
+    both = "\n".join(dict.fromkeys((*secrets_of(after.secret), *secrets_of(before.secret))))
+    await trio.to_thread.run_sync(set_node_secret, tree.directory, before, both)
+    tree.apply_config(after)
+    if problems := await tree.restart_bus_with_timeout(prepare):
+        raise StartError(problems[0])
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        try:
+            await trio.to_thread.run_sync(set_node_secret, tree.directory, after, after.secret)
+            return
+        except StartError:
+            # The node may be starting or busy.
+            if not attempts_left:
+                raise
+        await trio.sleep(1)
 
-    def __init__(self, tree: ProcessTree, change_lock: trio.Lock) -> None:
-        self._directory = tree.directory
-        self._tree = tree
-        self._change_lock = change_lock
 
-    async def switch_to(self, after: ClusterConfig, prepare: Callable[[], None]) -> None:
-        """Switch to a config with different secrets. `prepare` writes the config while the bus is stopped.
-
-        The old secrets remain valid until the switch is complete.
-
-        Raises:
-            StartError: a node or the bus did not apply the change.
-        """
-        before = self._tree.config
-        both = "\n".join(dict.fromkeys((*secrets_of(after.secret), *secrets_of(before.secret))))
-        await trio.to_thread.run_sync(set_node_secret, self._directory, before, both)
-        self._tree.apply_config(after)
-        if problems := await self._tree.restart_bus_with_timeout(prepare):
-            raise StartError(problems[0])
-        for attempts_left in reversed(range(ATTEMPTS_MAX)):
-            try:
-                await trio.to_thread.run_sync(set_node_secret, self._directory, after, after.secret)
-                return
-            except StartError:
-                # The node may be starting or busy.
-                if not attempts_left:
-                    raise
-            await trio.sleep(1)
-
-    async def rotate_weak_secrets(self) -> None:
-        """Rotate weak secrets together with the other hosts that share those secrets, retrying until done."""
-        backoff = ExponentialBackoff(INTERVAL_FIRST_S, INTERVAL_MAX_S)
-        while len(secrets_of((before := self._tree.config).secret)) > 1:
-            try:
-                after = await trio.to_thread.run_sync(next_rotation_step, self._directory, before)
-                async with self._change_lock:
-                    if after is not None and self._tree.config is before:
-                        await self.switch_to(after, partial(self._directory.write_config, after))
-                        log.info("rotated the cluster secret")
-                        backoff.reset()
-            except SupervisorError as exc:
-                log.debug("cannot rotate the cluster secret yet: %s", exc)
-            await trio.sleep(backoff.next_delay())
+async def rotate_weak_secrets(tree: ProcessTree) -> None:
+    """Rotate weak secrets together with the other hosts that share those secrets, retrying until done."""
+    backoff = ExponentialBackoff(INTERVAL_FIRST_S, INTERVAL_MAX_S)
+    while len(secrets_of((before := tree.config).secret)) > 1:
+        try:
+            after = await trio.to_thread.run_sync(next_rotation_step, tree.directory, before)
+            async with tree.change_lock:
+                if after is not None and tree.config is before:
+                    await switch_secrets(tree, after, partial(tree.directory.write_config, after))
+                    log.info("rotated the cluster secret")
+                    backoff.reset()
+        except SupervisorError as exc:
+            log.debug("cannot rotate the cluster secret yet: %s", exc)
+        await trio.sleep(backoff.next_delay())

@@ -36,7 +36,6 @@ from pycluster.supervisor.configuration.facts import received_facts
 from pycluster.supervisor.configuration.port_entries import names_at_port, port_entries
 from pycluster.supervisor.configuration.port_facts import setting_fact, with_port_facts
 from pycluster.supervisor.configuration.settings import describe_changes
-from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.runner.children import Child
 from pycluster.supervisor.runner.process_tree import ProcessTree
@@ -57,6 +56,7 @@ PROXY_TIMEOUT_S = 2.0
 """Timeout for the proxy to apply a setting; it may still apply it later."""
 
 
+@attrs.define
 class SettingsSync:
     """Applies the cluster map's settings, and retries the nodes that lag, while `run` is active.
 
@@ -64,35 +64,20 @@ class SettingsSync:
         tree: The cluster's processes.
         progress: The nodes' progress after the changes that `up` has made before this supervisor started.
         restart_each: Restarts nodes, for settings that are only read at startup.
-        change_lock: The lock that is held while settings change.
         on_change: Called with the old and the new config, before the new one is stored.
     """
 
-    def __init__(
-        self,
-        tree: ProcessTree,
-        progress: Mapping[ProcessIdentity, NodeProgress],
-        restart_each: Callable[[Sequence[NodePlan]], Awaitable[list[str]]],
-        change_lock: trio.Lock,
-        on_change: Callable[[ClusterConfig, ClusterConfig], None],
-    ) -> None:
-        self._directory = tree.directory
-        self._tree = tree
-        self._progress = dict(progress)
-        self._restart_each = restart_each
-        self._change_lock = change_lock
-        self._on_change = on_change
-        self._version = -1
-        self._applied = trio.Event()
-        self._is_due = trio.Event()
-        self._to_restart: list[NodePlan] = []
-        self.failure = ""
-        """Why this host cannot apply the newest settings at all; empty if it can."""
-
-    @property
-    def version(self) -> int:
-        """The version of the settings that were applied last, or -1."""
-        return self._version
+    _tree: ProcessTree
+    _progress: Mapping[ProcessIdentity, NodeProgress]
+    _restart_each: Callable[[Sequence[NodePlan]], Awaitable[list[str]]]
+    _on_change: Callable[[ClusterConfig, ClusterConfig], None]
+    _applied: trio.Event = attrs.field(factory=trio.Event)
+    _is_due: trio.Event = attrs.field(factory=trio.Event)
+    _to_restart: list[NodePlan] = attrs.field(factory=list)
+    version: int = -1
+    """The version of the settings that were applied last, or -1."""
+    failure: str = ""
+    """Why this host cannot apply the newest settings at all; empty if it can."""
 
     async def run(self) -> None:
         """Subscribe to settings changes from the bus until cancelled, reconnecting when it restarts."""
@@ -100,7 +85,7 @@ class SettingsSync:
             tasks.start_soon(self._retry_nodes)
             while True:
                 try:
-                    stream = await trio.open_unix_socket(self._directory.bus_socket)
+                    stream = await trio.open_unix_socket(self._tree.directory.bus_socket)
                     async with FrameStream(stream) as frames:
                         await self._listen(frames)
                 except (OSError, trio.BrokenResourceError, FrameError, MessageError) as exc:
@@ -111,12 +96,20 @@ class SettingsSync:
         self, before: ClusterConfig, after: ClusterConfig, dropped: Collection[str] = ()
     ) -> ApplyResult:
         """Run `apply_to_running_nodes`, and schedule the retries. The caller must hold the change lock."""
-        apply = partial(apply_to_running_nodes, self._directory, dropped=dropped, previous=self._progress)
-        outcome = await trio.to_thread.run_sync(apply, before, after)
+        apply = partial(apply_to_running_nodes, dropped=dropped, previous=self._progress)
+        outcome = await trio.to_thread.run_sync(apply, self._tree.directory, before, after)
         self._progress = dict(outcome.progress)
         if any(each.silence for each in self._progress.values()):
             self.schedule_retry()
         return outcome
+
+    async def rebalance_memory(self, before: ClusterConfig) -> None:
+        """Redistribute `--cache` after nodes were added or removed. `before` is the previous config."""
+        if not before.cache:
+            return
+        outcome = await self.apply_to_nodes(before, self._tree.config)
+        for problem in outcome.problems:
+            log.warning("%s", problem)
 
     async def prepare_entries(self, before: ClusterConfig, after: ClusterConfig) -> set[str]:
         """Log the changed cluster-wide entries, remove their per-node overrides, and return their names."""
@@ -143,7 +136,7 @@ class SettingsSync:
 
     async def wait_for_version(self, version: int) -> None:
         """Wait until settings of at least this version have been applied."""
-        while self._version < version:
+        while self.version < version:
             await self._applied.wait()
 
     async def wait_applied(self, since: int) -> tuple[str, bool]:
@@ -172,13 +165,13 @@ class SettingsSync:
             for node_id, each in progress.items()
         )
         problem = "; ".join(filter(None, (self.failure, other_problem)))
-        return HostSettingsReport(version=self._version, problem=problem, nodes=nodes)
+        return HostSettingsReport(version=self.version, problem=problem, nodes=nodes)
 
     async def _retry_nodes(self) -> None:
         while True:
             await self._is_due.wait()
             await trio.sleep(NODE_RETRY_DELAY_S)
-            async with self._change_lock:
+            async with self._tree.change_lock:
                 self._is_due = trio.Event()
                 lagging = {each: self.progress_of(each).describe() for each in self._tree.nodes}
                 outcome = await self.apply_to_nodes(self._tree.config, self._tree.config)
@@ -200,11 +193,11 @@ class SettingsSync:
 
     async def _apply_with_retry(self, common: ClusterSettings) -> None:
         while True:
-            async with self._change_lock:
+            async with self._tree.change_lock:
                 try:
                     if common.version < (self._tree.config.common_version or 0):
                         # A plan has applied newer entries while this update waited for the lock.
-                        common = (await trio.to_thread.run_sync(load_cluster_map, self._directory)).settings
+                        common = (await self._tree.load_map()).settings
                     await self._apply(self._tree.config.with_cluster_wide_settings(common))
                     break
                 except (SupervisorError, OSError) as exc:
@@ -212,7 +205,7 @@ class SettingsSync:
                     self.failure = str(exc)
             await trio.sleep(RETRY_DELAY_S)
         self.failure = ""
-        self._version = common.version
+        self.version = common.version
         self._applied.set()
         self._applied = trio.Event()
 
@@ -234,10 +227,10 @@ class SettingsSync:
                 self.schedule_retry()
             if not names:
                 return
-            start_files = partial(start_initial_files, self._directory, before, after, dropped=names)
+            start_files = partial(start_initial_files, self._tree.directory, before, after, dropped=names)
             await trio.to_thread.run_sync(start_files)
             self._on_change(before, after)
-            await trio.to_thread.run_sync(self._directory.write_config, after)
+            await trio.to_thread.run_sync(self._tree.directory.write_config, after)
         except BaseException:
             # Clear the version, so that restoring the old config does not revert the nodes' settings.
             self._tree.apply_config(attrs.evolve(before, common_version=None))
@@ -253,7 +246,9 @@ class SettingsSync:
 
         settings = [name for name in names if not name.startswith(USER_SETTING_PREFIX)]
         drop_node_overrides(
-            self._directory, after, lambda plan: dict.fromkeys(names_at_port(settings, plan.plain_port), "")
+            self._tree.directory,
+            after,
+            lambda plan: dict.fromkeys(names_at_port(settings, plan.plain_port), ""),
         )
         rules = {
             user: after.common[USER_SETTING_PREFIX + user].value
@@ -262,7 +257,7 @@ class SettingsSync:
             for user in users_in_setting_names(names)
         }
         for plan in after.nodes if rules else ():
-            folder = self._directory.node_directory(plan)
+            folder = self._tree.directory.node_directory(plan)
             try:
                 update_users(folder, rules)
             except ConfigFileError as exc:

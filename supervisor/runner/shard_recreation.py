@@ -11,7 +11,6 @@ from pycluster.cluster.placement.messages import ChangePlacement
 from pycluster.supervisor.changes.checks.settings_validation import check_maxmemory_shares
 from pycluster.supervisor.changes.new_nodes import plan_missing_shards
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
-from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.monitoring.connections.placement_requests import commit_request
 from pycluster.supervisor.monitoring.convergence import wait_for_first_sync
@@ -29,7 +28,7 @@ async def recreate_shards(tree: ProcessTree, membership: Membership, restore_com
     log.warning("recreating lost data as empty; to fill it, run `%s`", restore_command)
     # The slots come first, so that they are served even if this host has no memory for more nodes.
     await _assign_slots(tree)
-    config, cluster_map = tree.config, await trio.to_thread.run_sync(load_cluster_map, tree.directory)
+    config, cluster_map = tree.config, await tree.load_map()
     if plans := await trio.to_thread.run_sync(plan_missing_shards, config, cluster_map):
         after = config.with_nodes(plans)
         check_maxmemory_share(after)
@@ -39,7 +38,7 @@ async def recreate_shards(tree: ProcessTree, membership: Membership, restore_com
 
 
 async def _assign_slots(tree: ProcessTree) -> None:
-    cluster_map = await trio.to_thread.run_sync(load_cluster_map, tree.directory)
+    cluster_map = await tree.load_map()
     slots = KeyspaceGaps.find(tree.config, cluster_map.shards).slots
     if not (changes := spread_slots(slots, slot_recipients(cluster_map))):
         return

@@ -36,6 +36,8 @@ NO_IN_SYNC_REPLICA = attrs.evolve(
 class FakeTree:
     """A fake process tree that records each restarted node and whether the restart was forced."""
 
+    directory = ClusterDirectory(Path("/nowhere"))
+
     def __init__(self) -> None:
         self.nodes = [Child(name=plan.name, plan=plan) for plan in PLANS]
         self.config = SimpleNamespace(
@@ -70,7 +72,7 @@ def _state(**changes: Any) -> ClusterState:
 
 
 def _restarter(tree: FakeTree) -> NodeRestarter:
-    return NodeRestarter(ClusterDirectory(Path("/nowhere")), cast(ProcessTree, tree))
+    return NodeRestarter(cast(ProcessTree, tree))
 
 
 async def test_replicas_restart_first_and_failure_skips_remaining_nodes(
