@@ -5,6 +5,7 @@ import logging
 from collections.abc import AsyncIterator
 from math import inf
 
+import attrs
 import trio
 
 from pycluster.cluster.map.fact_names import FACT_PREFIX
@@ -41,6 +42,7 @@ COMPRESSION_TIMEOUT_S = 15.0
 """How long the restart of a node waits for the commit of `value-compression`."""
 
 
+@attrs.define
 class Committer:
     """Commits the swaps of plans, the pending swaps, and the entries that only this host has.
 
@@ -48,28 +50,20 @@ class Committer:
         stated: The facts that the start command has stated.
     """
 
-    def __init__(
-        self,
-        tree: ProcessTree,
-        settings: SettingsSync,
-        host: DescribedHost,
-        record: StartRecord,
-        stated: Facts,
-    ) -> None:
-        self._tree = tree
-        self._settings = settings
-        self._host = host
-        self._record = record
-        self._stated: Facts | None = stated
-        self._committed_version = 0
-        """The settings version that includes this host's last commit."""
-        self._lock = trio.Lock()
-        self._idle = trio.CancelScope()
-        self._is_committing_settings = False
-        self._is_applying = False
-        self._apply_error = ""
-        self.error = ""
-        """Why the last commit has failed; empty after a success."""
+    _tree: ProcessTree
+    _settings: SettingsSync
+    _host: DescribedHost
+    _record: StartRecord
+    _stated: Facts | None
+    _committed_version: int = 0
+    """The settings version that includes this host's last commit."""
+    _lock: trio.Lock = attrs.field(factory=trio.Lock)
+    _idle: trio.CancelScope = attrs.field(factory=trio.CancelScope)
+    _is_committing_settings: bool = False
+    _is_applying: bool = False
+    _apply_error: str = ""
+    error: str = ""
+    """Why the last commit has failed; empty after a success."""
 
     @property
     def problem(self) -> str:

@@ -59,6 +59,7 @@ class RefusedError(SupervisorError):
     """The cluster refused to add or remove a node. The message gives the reason."""
 
 
+@attrs.frozen
 class Membership:
     """Adds and removes nodes. The caller must serialize the changes.
 
@@ -67,12 +68,8 @@ class Membership:
         rebalance_memory: Redistributes the memory budget after a change. It receives the previous config.
     """
 
-    def __init__(
-        self, tree: ProcessTree, rebalance_memory: Callable[[ClusterConfig], Awaitable[None]]
-    ) -> None:
-        self._directory = tree.directory
-        self._tree = tree
-        self._rebalance_memory = rebalance_memory
+    _tree: ProcessTree
+    _rebalance_memory: Callable[[ClusterConfig], Awaitable[None]]
 
     async def handle_add(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle `add-node`: plan the nodes and add them."""
@@ -81,10 +78,10 @@ class Membership:
         plans = await trio.to_thread.run_sync(new_nodes.plan_nodes, config, cluster_map)
         check_maxmemory_share(config.with_nodes(plans))
         await trio.to_thread.run_sync(
-            check_maxmemory_shares, self._directory, config, config.with_nodes(plans)
+            check_maxmemory_shares, self._tree.directory, config, config.with_nodes(plans)
         )
         await self.add(plans)
-        await wait_for_first_sync(self._directory, self._tree.config, {plan.node_id for plan in plans})
+        await wait_for_first_sync(self._tree.directory, self._tree.config, {plan.node_id for plan in plans})
         primary = cluster_map.members_by_id.get(plans[0].replica_of or "")
         replicated = None if primary is None else member_display_name(primary, config)
         return {"t": "Done", "joined": node_names(plans), "replicated": replicated}
@@ -151,12 +148,12 @@ class Membership:
             after = after.with_ports(ports_of.ports.values())
         self._tree.open_ports(after)
         try:
-            self._directory.write_config(after)
+            self._tree.directory.write_config(after)
             await self._request_change(AddNodesRequest(nodes=tuple(to_planned_nodes(after, plans))))
         except SupervisorError:
             self._tree.open_ports(before)
-            self._directory.remove_empty_node_dirs(plans)
-            self._directory.write_config(before)
+            self._tree.directory.remove_empty_node_dirs(plans)
+            self._tree.directory.write_config(before)
             raise
         self._tree.apply_config(after)
         self._tree.start_added_nodes()
@@ -183,7 +180,7 @@ class Membership:
             SupervisorError: the bus does not respond. The next supervisor resumes the removal.
         """
         leaving = _as_leaving(plans)
-        self._directory.write_config(self._tree.config.with_nodes(leaving))
+        self._tree.directory.write_config(self._tree.config.with_nodes(leaving))
         await self._complete_removal(leaving, drops_data=drops_data)
 
     async def stop_closed_nodes(self) -> None:
@@ -216,7 +213,7 @@ class Membership:
         config = self._tree.config
         try:
             status = await query_bus_status(
-                self._directory.bus_socket, with_nodes=True, timeout_s=DECISION_TIMEOUT_S
+                self._tree.directory.bus_socket, with_nodes=True, timeout_s=DECISION_TIMEOUT_S
             )
         except BusUnresponsiveError as exc:
             # The next bus process will know the nodes from its state file.
@@ -250,7 +247,7 @@ class Membership:
         except RefusedError:
             restored = [attrs.evolve(plan, is_leaving=False) for plan in leaving]
             config = self._tree.config.with_nodes(restored)
-            self._directory.write_config(config)
+            self._tree.directory.write_config(config)
             self._tree.apply_config(config)
             self._tree.start_added_nodes()
             raise
@@ -269,7 +266,7 @@ class Membership:
             # A port that has been reopened meanwhile is added again, with its new options.
             kept = {shard.plain_port for shard in cluster_map.shards} - {*closed.values()}
             config = config.without_shards(ports.intersection(config.relayed_ports) - kept)
-        self._directory.write_config(config)
+        self._tree.directory.write_config(config)
         self._tree.apply_config(config)
         if before.ports != config.ports:
             # Close the sockets of the removed ports.
@@ -281,17 +278,17 @@ class Membership:
     def _delete_nodes(self, plans: Sequence[NodePlan]) -> None:
         """Stop any processes that a previous supervisor left running, and delete the nodes' files. Blocks."""
         for plan in plans:
-            if (running := adoption.running_node(self._directory, plan)) is not None:
+            if (running := adoption.running_node(self._tree.directory, plan)) is not None:
                 shutdown_nosave(Target.for_local_node(self._tree.config, plan), running.identity)
             try:
-                shutil.rmtree(self._directory.node_directory(plan))
+                shutil.rmtree(self._tree.directory.node_directory(plan))
             except FileNotFoundError:
                 # A previous supervisor already deleted them.
                 pass
             except OSError as exc:
                 # The node stays in the config, so that no later node with its port loads these files.
                 raise file_error(f"cannot delete the files of {plan.name}", exc) from exc
-            remove_stale_sockets(self._directory.path, [plan.port])
+            remove_stale_sockets(self._tree.directory.path, [plan.port])
 
     async def _request_change(self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica) -> None:
         """Send a membership change to the bus.
@@ -320,7 +317,7 @@ class Membership:
     async def _request_once(
         self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica
     ) -> MembershipReply:
-        socket = self._directory.bus_socket
+        socket = self._tree.directory.bus_socket
         # The watchdog ends this wait if the bus hangs.
         save_s = PERSIST_TIMEOUT_S if isinstance(request, RemoveNodesRequest) else 0
         return await query_bus(socket, request, MembershipReply, timeout_s=DECISION_TIMEOUT_S + save_s)
