@@ -1,43 +1,47 @@
 """Implements CLUSTER MEET, which merges this host's empty cluster into another cluster."""
 
-from collections.abc import Iterator
+import logging
+from functools import partial
 
 import attrs
+import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.join import NodeSlots
-from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
+from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget, write_joined_state
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.monitoring.connections.probe import Target, execute
 from pycluster.supervisor.runner.join_password import current_join_password
+from pycluster.supervisor.runner.process_tree import ProcessTree
+from pycluster.supervisor.runner.secret_rotation import switch_secrets
+
+log = logging.getLogger(__name__)
 
 JOIN_TIMEOUT_MS = 15_000
 """Shorter than for `up --join`, because a client waits for the reply."""
 
 
-@attrs.frozen
-class JoinResult:
-    """The other cluster has added this host to its cluster map, but the local bus has not been updated yet.
-
-    `config` is the host's config as a member of that cluster.
-    """
-
-    cluster_map: ClusterMap
-    host_id: str
-    config: ClusterConfig
-
-
-def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port: int) -> JoinResult | None:
-    """Join the cluster whose bus is at this address, with this host's nodes and their slots. Blocks.
-
-    Returns None if the host is already a member.
+async def meet(tree: ProcessTree, host: str, bus_port: int) -> None:
+    """Join the cluster whose bus is at this address, with this host's nodes and their slots.
 
     Raises:
         InputError: this host has keys, or the clusters' slots overlap. Nothing was changed.
     """
+    async with tree.change_lock:
+        if joined := await trio.to_thread.run_sync(_join, tree.directory, tree.config, host, bus_port):
+            config, cluster_map, host_id = joined
+            log.info("joining cluster %.8s at %s:%d", config.cluster_id, host, bus_port)
+            prepare = partial(write_joined_state, tree.directory, config, cluster_map, host_id)
+            await switch_secrets(tree, config, prepare)
+
+
+def _join(
+    directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port: int
+) -> tuple[ClusterConfig, ClusterMap, str] | None:
+    """Return this host's config, map and id in the other cluster; None if it already was a member. Blocks."""
     if not config.bus_port:
         raise InputError("this cluster has no --bus-port, so other hosts could not reach it")
     uses_password = config.takes_guests
@@ -70,11 +74,6 @@ def meet(directory: ClusterDirectory, config: ClusterConfig, host: str, bus_port
             f"cluster-databases must be the same on all hosts, and the other cluster uses {databases}"
         )
     with_secret = attrs.evolve(config, secret=joiner.cluster.secret or config.secret)
-    cluster_map, joined = joiner.join(with_secret, _owned_slots(own_map), timeout_ms=JOIN_TIMEOUT_MS)
-    return JoinResult(cluster_map, joiner.identity.host_id, joined)
-
-
-def _owned_slots(cluster_map: ClusterMap) -> Iterator[NodeSlots]:
-    for shard in cluster_map.shards:
-        if shard.slots:
-            yield NodeSlots(node_id=shard.primary_id, slots=shard.slots)
+    slots = (NodeSlots(node_id=each.primary_id, slots=each.slots) for each in own_map.shards if each.slots)
+    cluster_map, joined = joiner.join(with_secret, slots, timeout_ms=JOIN_TIMEOUT_MS)
+    return joined, cluster_map, joiner.identity.host_id

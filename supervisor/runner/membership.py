@@ -84,7 +84,7 @@ class Membership:
         await wait_for_first_sync(self._tree.directory, self._tree.config, {plan.node_id for plan in plans})
         primary = cluster_map.members_by_id.get(plans[0].replica_of or "")
         replicated = None if primary is None else member_display_name(primary, config)
-        return {"t": "Done", "joined": node_names(plans), "replicated": replicated}
+        return {"joined": node_names(plans), "replicated": replicated}
 
     async def handle_remove(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle `remove-node` for a node without slots. Its replicas move to other shards or are removed
@@ -109,7 +109,7 @@ class Membership:
                 [f"{replica} now replicates {primary}" for replica, primary in moved.items()]
             )
             raise SupervisorError(f"{exc}; already applied: {done}") from exc
-        return {"t": "Done", "left": node_names(removal.leaving), "moved": moved}
+        return {"left": node_names(removal.leaving), "moved": moved}
 
     async def _move_replica(
         self, replica: MemberRecord, primary: MemberRecord, *, is_host_fenced: bool

@@ -1,7 +1,7 @@
 """Handles the control requests that change a host's processes, settings and membership."""
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
@@ -11,13 +11,12 @@ import trio
 from pycluster.cluster.wire import to_plain
 from pycluster.supervisor.changes.checks.settings_validation import check_change
 from pycluster.supervisor.changes.description.replicas import predict_replica_losses
-from pycluster.supervisor.changes.joining import write_joined_state
 from pycluster.supervisor.configuration.facts import facts_among
 from pycluster.supervisor.directory.bus_state import recover_state
 from pycluster.supervisor.errors import InputError, StartError
 from pycluster.supervisor.runner.cluster_meet import meet
 from pycluster.supervisor.runner.join_password import current_join_password
-from pycluster.supervisor.runner.secret_rotation import switch_secrets
+from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.services import Services
 from pycluster.supervisor.runner.settings_sync import APPLY_TIMEOUT_S
 from pycluster.supervisor.runner.shard_recreation import recreate_shards
@@ -26,7 +25,7 @@ log = logging.getLogger(__name__)
 
 
 async def handle_request(services: Services, request: dict[str, Any]) -> dict[str, Any]:
-    """Return the reply to a request. Raises `SupervisorError`."""
+    """Return the fields of the `Done` reply to a request. Raises `SupervisorError`."""
     match request.get("t"):
         case "Restart":
             if not request.get("force"):
@@ -36,43 +35,34 @@ async def handle_request(services: Services, request: dict[str, Any]) -> dict[st
                 is_forced=bool(request.get("force")),
                 needs_quorum=bool(request.get("needs_quorum")),
             )
-            return {"t": "Done", "problem": problem}
+            return {"problem": problem}
         case "RestartBus":
-            async with services.tree.change_lock:
-                if problems := await services.tree.restart_bus_with_timeout():
-                    raise StartError(problems[0])
-            return {"t": "Done"}
+            await _restart_bus(services.tree)
         case "RestartProxy":
             async with services.tree.change_lock:
                 if problems := await services.tree.proxy.restart():
                     raise StartError(problems[0])
-            return {"t": "Done"}
         case "ReloadFollower":
             result = await services.tree.follower.reload(restarts=bool(request.get("restarts")))
-            return {"t": "Done", **attrs.asdict(result)}
+            return attrs.asdict(result)
         case "ApplyPlan":
-            return {"t": "Done", "outcome": attrs.asdict(await services.plans.handle(request))}
+            return {"outcome": attrs.asdict(await services.plans.handle(request))}
         case "Configure" | "ScheduleBackups" | "ChangeFollower" | "ChangeDescription":
             raise InputError(
                 "the running supervisor is a newer version than this command; run `pycluster restart "
                 "--rolling`, and repeat the command"
             )
         case "TrySettings":
-            return {"t": "Done", "losses": await trio.to_thread.run_sync(_check_entries, services, request)}
+            return {"losses": await trio.to_thread.run_sync(_check_entries, services, request)}
         case "AwaitSettings" if request.get("wants_report"):
             report = await services.settings_sync.report(request["since"], services.committer.problem)
-            return {
-                "t": "Done",
-                "report": to_plain(report),
-                "is_refused": bool(services.settings_sync.failure),
-            }
+            return {"report": to_plain(report), "is_refused": bool(services.settings_sync.failure)}
         case "AwaitSettings":
             return await _await_settings(services, request["since"])
         case "SetPortSettings" | "SetUser" | "DeleteUsers":
-            return {"t": "Done", **await services.port_changes.commit(request)}
+            return await services.port_changes.commit(request)
         case "ConfirmPortChange":
             await services.port_changes.confirm(request)
-            return {"t": "Done"}
         case "AddNodes":
             async with services.tree.change_lock:
                 return await services.membership.handle_add(request)
@@ -80,19 +70,21 @@ async def handle_request(services: Services, request: dict[str, Any]) -> dict[st
             async with services.tree.change_lock:
                 return await services.membership.handle_remove(request)
         case "Meet":
-            return await _meet(services, str(request["host"]), int(request["bus_port"]))
+            await meet(services.tree, str(request["host"]), int(request["bus_port"]))
         case "GuestPassword":
             address = str(request["address"])
             password = await trio.to_thread.run_sync(current_join_password, services.tree.config, address)
-            return {"t": "Done", "password": password}
+            return {"password": password}
         case "Recover":
-            return await _recover(services, [str(each) for each in request["lost"]])
+            lost = [str(each) for each in request["lost"]]
+            log.warning("forcing a quorum on this host alone, without %s", ", ".join(lost))
+            await _restart_bus(services.tree, partial(recover_state, services.directory, lost))
         case "RecreateShards":
             async with services.tree.change_lock:
                 await recreate_shards(services.tree, services.membership, str(request["restore_command"]))
-            return {"t": "Done"}
         case other:
             raise InputError(f"unknown request {other!r}")
+    return {}
 
 
 async def _await_settings(services: Services, since: int) -> dict[str, Any]:
@@ -104,34 +96,13 @@ async def _await_settings(services: Services, since: int) -> dict[str, Any]:
         with trio.move_on_at(deadline_s):
             problem = await services.committer.wait_applied(since)
             is_refused = bool(problem)
-    return {"t": "Done", "problem": problem, "is_refused": is_refused}
+    return {"problem": problem, "is_refused": is_refused}
 
 
-async def _meet(services: Services, host: str, bus_port: int) -> dict[str, Any]:
-    """Join this host's nodes to the cluster whose bus is at this address."""
-    async with services.tree.change_lock:
-        accepted = await trio.to_thread.run_sync(
-            meet, services.directory, services.tree.config, host, bus_port
-        )
-        if accepted is not None:
-            after = accepted.config
-            log.info("joining cluster %.8s at %s:%d", after.cluster_id, host, bus_port)
-            prepare = partial(
-                write_joined_state, services.directory, after, accepted.cluster_map, accepted.host_id
-            )
-            await switch_secrets(services.tree, after, prepare)
-    return {"t": "Done"}
-
-
-async def _recover(services: Services, lost: Sequence[str]) -> dict[str, Any]:
-    """Drop the `lost` hosts, so that this host has a quorum by itself."""
-    async with services.tree.change_lock:
-        log.warning("forcing a quorum on this host alone, without %s", ", ".join(lost))
-        if problems := await services.tree.restart_bus_with_timeout(
-            partial(recover_state, services.directory, lost)
-        ):
+async def _restart_bus(tree: ProcessTree, prepare: Callable[[], None] | None = None) -> None:
+    async with tree.change_lock:
+        if problems := await tree.restart_bus_with_timeout(prepare):
             raise StartError(problems[0])
-    return {"t": "Done"}
 
 
 def _check_entries(services: Services, request: Mapping[str, Any]) -> list[str]:

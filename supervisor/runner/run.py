@@ -246,7 +246,7 @@ class SupervisorRun:
                 await self._stopped.wait()
                 return {"t": "Done", "problems": self._problems}
             case _:
-                return await handle_request(self._host, request)
+                return {"t": "Done", **await handle_request(self._host, request)}
 
     async def _handle_replace(self, replacement: ReexecCommand) -> dict[str, Any]:
         """Exit so that `replacement` can replace this supervisor. The bus and the nodes keep running."""
