@@ -36,8 +36,8 @@ from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import StartError, SupervisorError, file_error
 from pycluster.supervisor.monitoring.connections.bus_watchdog import (
     BusUnresponsiveError,
-    query_bus,
     query_bus_status,
+    request_bus,
 )
 from pycluster.supervisor.monitoring.connections.probe import Target, execute
 from pycluster.supervisor.monitoring.convergence import wait_for_first_sync
@@ -97,9 +97,12 @@ class Membership:
         moved: dict[str, str] = {}
         try:
             for replica, primary in removal.moves:
-                await self._move_replica(
-                    replica, primary, is_host_fenced=cluster_map.hosts_by_id[replica.host_id].is_fenced
-                )
+                if cluster_map.hosts_by_id[replica.host_id].is_fenced:
+                    # The move takes effect when the host returns.
+                    move = MoveReplica(node_id=replica.node_id, shard_id=primary.shard_id)
+                    await self._request_change(move)
+                else:
+                    await trio.to_thread.run_sync(reassign_replica, config, replica, primary)
                 moved[member_display_name(replica, config)] = member_display_name(primary, config)
             await self.remove(removal.leaving)
         except SupervisorError as exc:
@@ -110,20 +113,6 @@ class Membership:
             )
             raise SupervisorError(f"{exc}; already applied: {done}") from exc
         return {"left": node_names(removal.leaving), "moved": moved}
-
-    async def _move_replica(
-        self, replica: MemberRecord, primary: MemberRecord, *, is_host_fenced: bool
-    ) -> None:
-        """Assign a replica to another primary. With `is_host_fenced`, this takes effect when its host
-        returns.
-
-        Raises:
-            SupervisorError: the replica cannot be moved.
-        """
-        if is_host_fenced:
-            await self._request_change(MoveReplica(node_id=replica.node_id, shard_id=primary.shard_id))
-        else:
-            await trio.to_thread.run_sync(reassign_replica, self._tree.config, replica, primary)
 
     async def add(
         self,
@@ -299,28 +288,19 @@ class Membership:
             RefusedError: the bus rejected the change.
             SupervisorError: the restarted bus does not reply either.
         """
+        # The watchdog ends this wait if the bus hangs.
+        timeout_s = DECISION_TIMEOUT_S + (PERSIST_TIMEOUT_S if isinstance(request, RemoveNodesRequest) else 0)
         try:
-            reply = await self._request_once(request)
-        except BusUnresponsiveError as exc:
-            log.warning("restarting the bus, which is not responding: %s", exc)
+            reply = await request_bus(self._tree.directory, request, MembershipReply, timeout_s)
+        except SupervisorError as exc:
+            log.warning("restarting the bus, which is not responding: %s", exc.__cause__)
             await self._tree.restart_bus()
-            try:
-                reply = await self._request_once(request)
-            except BusUnresponsiveError as retry_error:
-                raise SupervisorError(f"the bus is not responding: {retry_error}") from retry_error
+            reply = await request_bus(self._tree.directory, request, MembershipReply, timeout_s)
         if classify_failure(reply.problem) is Failure.NOT_APPLIED:
             # The cluster map has changed, so `cluster.json` must not be rolled back.
             log.warning("%s", reply.problem)
         elif reply.problem:
             raise RefusedError(reply.problem)
-
-    async def _request_once(
-        self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica
-    ) -> MembershipReply:
-        socket = self._tree.directory.bus_socket
-        # The watchdog ends this wait if the bus hangs.
-        save_s = PERSIST_TIMEOUT_S if isinstance(request, RemoveNodesRequest) else 0
-        return await query_bus(socket, request, MembershipReply, timeout_s=DECISION_TIMEOUT_S + save_s)
 
 
 def _as_leaving(plans: Sequence[NodePlan]) -> list[NodePlan]:
