@@ -177,7 +177,7 @@ class Membership:
         await self._tree.bus.serving.wait()
         while self._tree.config.bus_port and self._tree.config.plain_ports:
             try:
-                closed = await self._closed_nodes()
+                closed = [plan for plan in await self._closed_nodes() if not plan.is_leaving]
             except SupervisorError as exc:
                 log.warning("cannot check for closed ports: %s", exc)
                 return
