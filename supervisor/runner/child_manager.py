@@ -165,7 +165,7 @@ class ChildManager:
         pid = child.identity.pid if child.identity else 0
         if child.plan is not None and not child.removed.is_set():
             self._link.node_started(child.plan.node_id, child.run_id, pid)
-        log.info("%s %s, pid %s", child.name, event.name.lower(), pid)
+        log.info("%s %s, pid %s", child.name, event.value, pid)
         self.emit(child, event)
 
     async def _adopt(self, child: Child) -> bool:

@@ -74,15 +74,15 @@ class Child:
 
 
 class ChildEvent(enum.Enum):
-    """A lifecycle event of a child."""
+    """A lifecycle event of a child. The value describes the event to the user."""
 
-    STARTED = enum.auto()
-    ADOPTED = enum.auto()
-    LOADING = enum.auto()
-    SERVING = enum.auto()
-    EXITED = enum.auto()
-    FAILED = enum.auto()
-    LEFT = enum.auto()
+    STARTED = "started"
+    ADOPTED = "adopted"
+    LOADING = "is loading its data"
+    SERVING = "is serving"
+    EXITED = "exited"
+    FAILED = "could not be started"
+    LEFT = "has left the cluster"
 
 
 Listener = Callable[[Child, ChildEvent], None]

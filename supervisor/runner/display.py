@@ -229,21 +229,9 @@ def make_display(options: DisplayOptions) -> Display:
 
 def describe_event(child: "Child", event: "ChildEvent") -> str:
     """Describe a child's lifecycle event in one line."""
-    match event.name:
-        case "STARTED":
-            text = f"started, pid {child.identity.pid}" if child.identity else "started"
-        case "ADOPTED":
-            text = f"adopted, pid {child.identity.pid}" if child.identity else "adopted"
-        case "LOADING":
-            text = "is loading its data"
-        case "SERVING":
-            text = "is serving"
-        case "LEFT":
-            text = "has left the cluster"
-        case "EXITED":
-            text = child.exit_description
-        case _:
-            text = "could not be started"
+    text = child.exit_description if event.name == "EXITED" else event.value
+    if event.name in ("STARTED", "ADOPTED") and child.identity:
+        text += f", pid {child.identity.pid}"
     return f"{child.name} {text}"
 
 
