@@ -21,7 +21,7 @@ from pycluster.supervisor.monitoring.connections.control import ControlServer
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.processes.forker import Forker, ForkServerProcess
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
-from pycluster.supervisor.runner.announcement import Announcement
+from pycluster.supervisor.runner.announcement import announce
 from pycluster.supervisor.runner.children import Child, ChildEvent
 from pycluster.supervisor.runner.display import Display
 from pycluster.supervisor.runner.placement_agent import apply_placement, start_port_replicas
@@ -68,7 +68,7 @@ class SupervisorRun:
         self._keep_on_failure = bool(running_nodes(directory, config))
         forker = Forker(directory.supervisor_log, fork_server)
         self._host = Services(claimed, ProcessTree(directory, config, forker, self._on_child_event, sockets))
-        self._stop_requested = trio.Event()
+        self._stop_requested = self._host.startup.stop_requested
         self._check_threads = trio.CapacityLimiter(CHECK_THREADS_MAX)
         self._stopped = trio.Event()
         self._problems: list[str] = []
@@ -162,8 +162,8 @@ class SupervisorRun:
     async def _wait_for_startup(self) -> StartError | None:
         """Wait until the cluster serves or a stop is requested. Return the error if startup fails."""
         try:
-            problem = await self._host.startup.wait(self._stop_requested)
-            await self._host.startup.wait_for_proxy(self._stop_requested)
+            problem = await self._host.startup.wait()
+            await self._host.startup.wait_for_proxy()
             if self._host.tree.is_serving or problem or self._host.startup.awaited_hosts:
                 self._host.is_serving = True
                 await self._announce_startup(problem)
@@ -172,8 +172,9 @@ class SupervisorRun:
         return None
 
     async def _announce_startup(self, problem: str) -> None:
-        announcement = Announcement(self._claimed, self._host, self._display, self._stop_requested)
-        report, is_complete = await announcement.show(problem, has_adopted=self._keep_on_failure)
+        report, is_complete = await announce(
+            self._claimed, self._host, self._display, problem, has_adopted=self._keep_on_failure
+        )
         if self._lifeline is not None:
             line = json.dumps({"report": report.to_plain()}) + "\n"
             with contextlib.suppress(OSError):
@@ -265,5 +266,5 @@ class SupervisorRun:
             await self._host.tree.wait_serving(without_pids=without_pids)
         if scope.cancelled_caught:
             raise self._host.startup.startup_error()
-        await self._host.startup.wait_for_replicas(self._stop_requested)
+        await self._host.startup.wait_for_replicas()
         return {"t": "Done"}

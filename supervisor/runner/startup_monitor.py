@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from math import inf
 from pathlib import Path
+from typing import TypeVar
 
 import attrs
 import trio
@@ -24,6 +25,8 @@ from pycluster.supervisor.processes.shutdown.nodes import disk_problem
 from pycluster.supervisor.runner.children import Child, ChildEvent, State
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated
+
+T = TypeVar("T")
 
 # The fork server may take long to load on a busy machine, so the startup timeout only begins with the first
 # process.
@@ -61,16 +64,18 @@ class StartupMonitor:
         """The initial size of each log. Content before that offset comes from earlier processes."""
         self._first_event = trio.Event()
         self._crash_looping = trio.Event()
+        self.stop_requested = trio.Event()
+        """Set when the supervisor must stop, which ends all waits."""
         self.awaited_hosts = ""
         """Describes the other hosts that the nodes are waiting for, if that is what blocks startup."""
 
     def handle(self, each: Child, event: ChildEvent) -> None:
         """Handle a child's lifecycle event during startup."""
         self._first_event.set()
-        if event in _FAILURE_EVENTS and each.restarts + 1 >= STARTUP_CRASHES_MAX:
+        if event in (ChildEvent.EXITED, ChildEvent.FAILED) and each.restarts + 1 >= STARTUP_CRASHES_MAX:
             self._crash_looping.set()
 
-    async def wait(self, stop_requested: trio.Event) -> str:
+    async def wait(self) -> str:
         """Wait until the cluster serves, is only waiting for other hosts, or a stop is requested.
 
         Returns:
@@ -79,48 +84,35 @@ class StartupMonitor:
         Raises:
             StartError: the cluster failed to start.
         """
-        await _wait_any(FIRST_PROCESS_TIMEOUT_S, stop_requested.wait, self._first_event.wait)
-        conditions = (
-            stop_requested.wait,
-            self._crash_looping.wait,
-            self._tree.wait_serving,
-            self._wait_blocked_on_hosts,
-        )
+        await self.wait_any(FIRST_PROCESS_TIMEOUT_S, self._first_event.wait)
+        conditions = (self._crash_looping.wait, self._tree.wait_serving, self._wait_blocked_on_hosts)
         remaining_s = start_timeout_s(len(self._tree.nodes))
         while remaining_s > 0 and not (
-            self._tree.is_serving or stop_requested.is_set() or self._crash_looping.is_set()
+            self._tree.is_serving or self.stop_requested.is_set() or self._crash_looping.is_set()
         ):
-            await _wait_any(remaining_s, *conditions)
+            await self.wait_any(remaining_s, *conditions)
             remaining_s = 0 if self.awaited_hosts else self._timeout_extension_s()
-        if self._tree.is_serving or self.awaited_hosts or stop_requested.is_set():
+        if self._tree.is_serving or self.awaited_hosts or self.stop_requested.is_set():
             return ""
         error = self.startup_error()
-        if (
-            self._was_up_before
-            and self._crash_looping.is_set()
-            and await self._wait_for_failover(stop_requested)
-        ):
+        if self._was_up_before and self._crash_looping.is_set() and await self._wait_for_failover():
             return str(error)
         raise error
 
-    async def wait_for_proxy(self, stop_requested: trio.Event) -> None:
+    async def wait_for_proxy(self) -> None:
         """Wait until the proxy, if any, accepts clients or a stop is requested. Raises `StartError`."""
         proxy = self._tree.proxy
         if proxy.problems:
-            await _wait_any(START_TIMEOUT_S, stop_requested.wait, proxy.wait_applied)
-        if proxy.problems and not stop_requested.is_set():
+            await self.wait_any(START_TIMEOUT_S, proxy.wait_applied)
+        if proxy.problems and not self.stop_requested.is_set():
             raise StartError(proxy.problems[0])
 
-    async def wait_for_replicas(self, stop_requested: trio.Event) -> None:
+    async def wait_for_replicas(self) -> None:
         """Wait for a limited time until this host's replicas can be promoted, or a stop is requested."""
         node_ids = {plan.node_id for plan in self._tree.config.active_nodes}
-        await _wait_any(
-            inf,
-            stop_requested.wait,
-            partial(wait_for_first_sync, self._directory, self._tree.config, node_ids),
-        )
+        await self.wait_any(inf, partial(wait_for_first_sync, self._directory, self._tree.config, node_ids))
 
-    async def wait_for_lease(self, stop_requested: trio.Event) -> None:
+    async def wait_for_lease(self) -> None:
         """Wait for a limited time until this host has a lease, and otherwise set `awaited_hosts`.
 
         Raises:
@@ -133,10 +125,26 @@ class StartupMonitor:
         while outage := await trio.to_thread.run_sync(find):
             if outage is REMOVAL:
                 raise StartError(outage.reason)
-            if stop_requested.is_set() or trio.current_time() >= deadline_s:
+            if self.stop_requested.is_set() or trio.current_time() >= deadline_s:
                 self.awaited_hosts = outage.reason
                 return
-            await _wait_any(POLL_INTERVAL_S, stop_requested.wait)
+            await self.wait_any(POLL_INTERVAL_S)
+
+    async def wait_any(self, timeout_s: float, *waits: Callable[[], Awaitable[T]]) -> T | None:
+        """Return the result of the first of `waits` to finish; None after the timeout or a stop request."""
+        results: list[T] = []
+
+        async def cancel_after(wait: Callable[[], Awaitable[T]]) -> None:
+            results.append(await wait())
+            tasks.cancel_scope.cancel()
+
+        with trio.move_on_after(timeout_s):
+            async with trio.open_nursery() as tasks:
+                for wait in waits:
+                    tasks.start_soon(cancel_after, wait)
+                await self.stop_requested.wait()
+                tasks.cancel_scope.cancel()
+        return results[0] if results else None
 
     def progress_report(self, report: ClusterReport) -> ClusterReport:
         """Return the report to display during startup: nodes serve only once the host has a lease."""
@@ -175,7 +183,8 @@ class StartupMonitor:
 
     def startup_error(self) -> StartError:
         """Build the error that names the processes that are not serving, with the cause if it is known."""
-        not_serving = self._children_not_serving()
+        children = (self._tree.bus, *self._tree.nodes)
+        not_serving = [each for each in children if each.state is not State.SERVING]
         problem = next((each.problem for each in not_serving if each.problem), None)
         if problem is not None:
             return StartError(f"cannot start processes: {problem} (see {self._directory.supervisor_log})")
@@ -191,9 +200,6 @@ class StartupMonitor:
             f"{reason}{self._failure_detail(not_serving)}"
         )
 
-    def _children_not_serving(self) -> list[Child]:
-        return [each for each in (self._tree.bus, *self._tree.nodes) if each.state is not State.SERVING]
-
     def _timeout_extension_s(self) -> float:
         """Return how much longer to wait after the startup timeout has expired; 0 gives up."""
         if self._tree.is_loading:
@@ -202,21 +208,20 @@ class StartupMonitor:
         newest_ms = max((each.serving_since_ms or 0 for each in self._tree.nodes), default=0)
         return max(PROGRESS_TIMEOUT_S - (clock.monotonic_ms() - newest_ms) / 1_000, 0)
 
-    async def _wait_for_failover(self, stop_requested: trio.Event) -> bool:
+    async def _wait_for_failover(self) -> bool:
         """Wait for the running nodes to take over from the failed nodes. Return True if they do."""
         timeout_s = (
             spec_fields_from_settings(self._tree.config.settings)["node_timeout_ms"] / 1_000
             + FAILOVER_GRACE_S
         )
         deadline_s = trio.current_time() + timeout_s
-        while any(each.serving.is_set() for each in self._tree.nodes) and not stop_requested.is_set():
+        while any(each.serving.is_set() for each in self._tree.nodes) and not self.stop_requested.is_set():
             if (await self._get_report()).is_fully_served:
                 return True
             if trio.current_time() >= deadline_s and not self._tree.is_loading:
                 return False
-            with trio.move_on_after(POLL_INTERVAL_S):
-                await stop_requested.wait()
-        return stop_requested.is_set()
+            await self.wait_any(POLL_INTERVAL_S)
+        return self.stop_requested.is_set()
 
     def _failure_detail(self, not_serving: Sequence[Child]) -> str:
         # A process that cannot write to disk cannot have logged its error.
@@ -232,22 +237,6 @@ class StartupMonitor:
         return self._directory.bus_log if each.plan is None else self._directory.node_log(each.plan)
 
 
-async def _wait_any(timeout_s: float, *waits: Callable[[], Awaitable[None]]) -> None:
-    """Wait until the first of `waits` returns or the timeout expires."""
-
-    async def cancel_after(wait: Callable[[], Awaitable[None]]) -> None:
-        await wait()
-        tasks.cancel_scope.cancel()
-
-    with trio.move_on_after(timeout_s):
-        async with trio.open_nursery() as tasks:
-            for wait in waits:
-                tasks.start_soon(cancel_after, wait)
-
-
 def start_timeout_s(nodes: int) -> float:
     """Return the startup timeout for this many nodes."""
     return START_TIMEOUT_S + START_TIMEOUT_PER_NODE_S * nodes
-
-
-_FAILURE_EVENTS = (ChildEvent.EXITED, ChildEvent.FAILED)

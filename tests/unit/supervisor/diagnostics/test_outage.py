@@ -132,7 +132,7 @@ def test_start_waits_for_a_lease(tmp_path, monkeypatch, expired_lease, is_grante
     monkeypatch.setattr(startup_monitor, "find_outage", find_and_renew)
     monkeypatch.setattr(startup_monitor, "HOST_DISCOVERY_GRACE_S", 600 if is_granted else 0)
     monitor = startup_monitor_of(tmp_path)
-    trio.run(monitor.wait_for_lease, trio.Event())
+    trio.run(monitor.wait_for_lease)
     assert monitor.awaited_hosts == awaited
 
 
@@ -151,4 +151,4 @@ def test_removed_host_does_not_start(tmp_path: Path, monkeypatch: pytest.MonkeyP
     with pytest.raises(SupervisorError, match="has been removed from the cluster and serves no data; delete"):
         check_membership(ClusterDirectory(tmp_path), CONFIG)
     with pytest.raises(StartError, match="has been removed"):
-        trio.run(startup_monitor_of(tmp_path).wait_for_lease, trio.Event())
+        trio.run(startup_monitor_of(tmp_path).wait_for_lease)

@@ -79,7 +79,7 @@ async def test_settings_are_applied_while_startup_waits_for_the_replicas(monkeyp
     monkeypatch.setattr(announcement, "exposure_warnings", lambda *_args: [])
     is_waiting = trio.Event()
 
-    async def wait_for_replicas(_stop_requested):
+    async def wait_for_replicas():
         is_waiting.set()
         await trio.sleep_forever()
 
