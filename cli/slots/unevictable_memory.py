@@ -18,7 +18,7 @@ from pycluster.cluster.view import ShardId
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.runtime.redis_conf import split_args
-from pycluster.supervisor.configuration.eviction import PROTECT_SETTING
+from pycluster.supervisor.configuration.memory import PROTECT_SETTING
 from pycluster.supervisor.diagnostics.shards import Shard, query_primary
 from pycluster.supervisor.monitoring.connections.probe import reply_to_dict
 

@@ -23,7 +23,7 @@ from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, users_in_setting_names
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
-from pycluster.supervisor.configuration.eviction import EVICTION_SETTINGS
+from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS
 from pycluster.supervisor.configuration.port_entries import names_at_port
 from pycluster.supervisor.configuration.settings import setting_default
 from pycluster.supervisor.configuration.user_rules import apply_user_rules

@@ -7,6 +7,9 @@ from pycluster.supervisor.configuration.settings import normalize_units
 from pycluster.supervisor.errors import InputError
 
 POLICY_SETTING = "maxmemory-policy"
+PROTECT_SETTING = "eviction-protect"
+EVICTION_SETTINGS = ("maxmemory", POLICY_SETTING, PROTECT_SETTING)
+"""The settings that together decide which keys a node evicts."""
 NOEVICTION = "noeviction"
 CACHE_POLICY_DEFAULT = "allkeys-s3fifo"
 """The default eviction policy with `--cache`."""

@@ -16,9 +16,22 @@ from pycluster.supervisor.configuration.settings import MAXCLIENTS_DEFAULT
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
-from pycluster.supervisor.runner.deferred_modules import DEFERRED_MODULES
 from pycluster.supervisor.runner.display import DisplayOptions, make_display
 from pycluster.supervisor.wording import join_truncated
+
+DEFERRED_MODULES = (
+    "bus.peers.stream",
+    "cluster.consensus.recovery",
+    "cluster.controller.replica_placement",
+    "node.acl_file",
+    "node.settings.override_file",
+    "node.settings.units",
+    "runtime.own_certificate",
+    "supervisor.changes.checks.plan_impact",
+    "supervisor.changes.commit",
+    "supervisor.terminal",
+)
+"""The modules that a supervisor preloads, because a lazy import could happen after an upgrade."""
 
 
 def supervise(

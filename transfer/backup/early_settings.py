@@ -7,8 +7,7 @@ import attrs
 
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
-from pycluster.supervisor.configuration.eviction import PROTECT_SETTING
-from pycluster.supervisor.configuration.memory import POLICY_SETTING
+from pycluster.supervisor.configuration.memory import POLICY_SETTING, PROTECT_SETTING
 from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes
 from pycluster.transfer.backup.saved_settings import Settings
 from pycluster.transfer.backup.target_state import TargetState

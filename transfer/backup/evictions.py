@@ -1,8 +1,12 @@
 """Checks whether a backup's settings would expose the target's keys to eviction. No I/O."""
 
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.eviction import EVICTION_SETTINGS, PROTECT_SETTING
-from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
+from pycluster.supervisor.configuration.memory import (
+    EVICTION_SETTINGS,
+    NOEVICTION,
+    POLICY_SETTING,
+    PROTECT_SETTING,
+)
 from pycluster.supervisor.directory.node_settings import eviction_policy, shard_settings
 
 

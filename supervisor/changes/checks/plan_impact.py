@@ -15,8 +15,8 @@ from pycluster.supervisor.changes.compression_migration import has_compression_m
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
-from pycluster.supervisor.configuration.eviction import EVICTION_SETTINGS
 from pycluster.supervisor.configuration.facts import facts_among
+from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS
 from pycluster.supervisor.configuration.port_entries import port_entries
 from pycluster.supervisor.configuration.swaps import outstanding, without_facts
 from pycluster.supervisor.confirmation import Impact
