@@ -24,9 +24,9 @@ def fork_request(
 
 
 def node_request(
-    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, run_id: str, *, nodes_count: int
+    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, run_id: str
 ) -> dict[str, Any]:
-    """Build the request to start a node incarnation on a host with `nodes_count` nodes."""
+    """Build the request to start a node incarnation."""
     fields = {"node_id": plan.node_id, "port": plan.port, "run_id": run_id}
     spec = {
         **fields,
@@ -55,7 +55,7 @@ def node_request(
         name=f"node:{plan.name}",
     )
     if core_claims_are_shared():
-        request["cores"] = candidate_cores(nodes_count, sorted(os.sched_getaffinity(0)))
+        request["cores"] = candidate_cores(len(config.active_nodes), sorted(os.sched_getaffinity(0)))
     return request
 
 

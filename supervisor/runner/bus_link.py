@@ -31,15 +31,11 @@ class BusLink:
         self._unsent: dict[str, None] = {}
         self._wake = trio.Event()
 
-    def node_started(self, node_id: str, run_id: str, pid: int) -> None:
-        """Report that this incarnation of the node has started."""
-        self._enqueue(node_id, NodeStarted(node_id=node_id, run_id=run_id, pid=pid))
-
-    def node_exited(self, node_id: str, run_id: str, exit_status: int | None) -> None:
-        """Report that this incarnation of the node has exited. `exit_status` is as from `waitpid`, or None if
-        unknown.
-        """
-        self._enqueue(node_id, NodeExited(node_id=node_id, run_id=run_id, exit_status=exit_status))
+    def report(self, message: NodeStarted | NodeExited) -> None:
+        """Report that an incarnation of a node has started or exited."""
+        self._latest[message.node_id] = message
+        self._unsent[message.node_id] = None
+        self._wake.set()
 
     def forget(self, node_id: str) -> None:
         """Stop reporting a node that has left the cluster and is no longer known to the bus."""
@@ -61,11 +57,6 @@ class BusLink:
             async with stream, trio.open_nursery() as tasks:
                 tasks.start_soon(self._read_until_closed, stream, tasks.cancel_scope)
                 tasks.start_soon(self._write, stream, tasks.cancel_scope)
-
-    def _enqueue(self, node_id: str, message: NodeStarted | NodeExited) -> None:
-        self._latest[node_id] = message
-        self._unsent[node_id] = None
-        self._wake.set()
 
     async def _write(self, stream: FrameStream, scope: trio.CancelScope) -> None:
         try:

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 import attrs
 import trio
 
+from pycluster.cluster.messages.local import NodeExited, NodeStarted
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -164,7 +165,7 @@ class ChildManager:
             event = ChildEvent.STARTED
         pid = child.identity.pid if child.identity else 0
         if child.plan is not None and not child.removed.is_set():
-            self._link.node_started(child.plan.node_id, child.run_id, pid)
+            self._link.report(NodeStarted(node_id=child.plan.node_id, run_id=child.run_id, pid=pid))
         log.info("%s %s, pid %s", child.name, event.value, pid)
         self.emit(child, event)
 
@@ -199,9 +200,7 @@ class ChildManager:
             # The node's directory may have been deleted. The node then resyncs from its shard.
             directory.node_directory(child.plan).mkdir(parents=True, exist_ok=True)
         sockets = self._sockets.descriptors(config.node_listener_ports(child.plan.plain_port))
-        request = node_request(
-            directory, config, child.plan, child.run_id, nodes_count=len(config.active_nodes)
-        )
+        request = node_request(directory, config, child.plan, child.run_id)
         return await self._forker.fork(request, sockets)
 
     async def _watch(self, child: Child, probe_delay_ms: int) -> None:
@@ -229,7 +228,9 @@ class ChildManager:
         if child.removed.is_set():
             return
         if child.plan is not None:
-            self._link.node_exited(child.plan.node_id, child.run_id, child.exit_status)
+            self._link.report(
+                NodeExited(node_id=child.plan.node_id, run_id=child.run_id, exit_status=child.exit_status)
+            )
         if not self.is_stopping:
             self.emit(child, ChildEvent.EXITED)
 

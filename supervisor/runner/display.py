@@ -102,17 +102,17 @@ class Display(ABC):
                 state = f"this host is up and will serve once the other hosts are reachable\n{awaited_hosts}"
             origin = [f"cluster   {self._options.origin}"] if self._options.origin else []
             summary = [*origin, *describe_memory(report), connect]
-            self._print("\n".join(["", state, "", *summary]))
+            self.show_note("\n".join(["", state, "", *summary]))
         else:
-            self._print("this host has no nodes; it only acts as a voter when needed\n")
+            self.show_note("this host has no nodes; it only acts as a voter when needed\n")
         ctrl_c_hint = ", or Ctrl-C" if self._options.is_foreground else ""
         console = f"          {self._options.console}\n" if self._options.console else ""
-        self._print(
+        self.show_note(
             f"status    {self._options.status_command}\n{console}stop      "
             f"{self._options.stop_command}{ctrl_c_hint}"
         )
         for line in unwritten:
-            self._print(line)
+            self.show_note(line)
         wanted = self._options.maxclients
         clients = min((node.maxclients for node in report.nodes if node.maxclients), default=wanted)
         restrictions = [
@@ -123,12 +123,12 @@ class Display(ABC):
             if each.clients < wanted * each.ports_count
         ]
         if restrictions:
-            self._print("\n".join(["", *restrictions]))
-            self._print("(raise it with ulimit -n before the next start)")
+            self.show_note("\n".join(["", *restrictions]))
+            self.show_note("(raise it with ulimit -n before the next start)")
 
     def show_note(self, text: str) -> None:
-        """Print a result of the startup that follows `show_ready`."""
-        self._print(text)
+        """Print a message, such as a result of the startup."""
+        print(text, flush=True)
 
     def show_stopping(self, *, saves: bool, notes: Sequence[str] = ()) -> None:
         """Announce the shutdown. With `saves`, the nodes write their data to disk first."""
@@ -151,12 +151,9 @@ class Display(ABC):
     @abstractmethod
     def _finish_table(self, report: ClusterReport) -> None: ...
 
-    def _print(self, text: str) -> None:
-        print(text, flush=True)
-
     def _print_unless_detached(self, text: str) -> None:
         if self._options.is_foreground or not self._is_ready:
-            self._print(text)
+            self.show_note(text)
 
 
 class PlainDisplay(Display):
@@ -172,7 +169,7 @@ class PlainDisplay(Display):
         if child.plan is None:
             return
         if event.name in ("EXITED", "FAILED", "LOADING"):
-            self._print(describe_event(child, event))
+            self.show_note(describe_event(child, event))
         elif event.name == "SERVING":
             self._serving.add(child.name)
             rows = takewhile(lambda node: node.name in self._serving and node.state == SERVING, report.nodes)
@@ -193,9 +190,9 @@ class PlainDisplay(Display):
                 for width, column in zip(self._widths, COLUMNS, strict=True)
             ]
             if not self._shown:
-                self._print(format_row([column.title for column in COLUMNS], self._widths))
+                self.show_note(format_row([column.title for column in COLUMNS], self._widths))
             self._shown.add(node.name)
-            self._print(format_row([column.cell(node) for column in COLUMNS], self._widths))
+            self.show_note(format_row([column.cell(node) for column in COLUMNS], self._widths))
 
 
 class LiveDisplay(Display):

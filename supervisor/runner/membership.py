@@ -152,7 +152,7 @@ class Membership:
             await self._tree.wait_serving(plans)
             if adoption.bus_startup_settings(before) != adoption.bus_startup_settings(after):
                 # The bus must also hold the sockets of new plain ports.
-                await self._tree.wait_fork_server_ready()
+                await self._tree.forker.wait_ready()
                 await self._tree.restart_bus()
             if not defers_shares:
                 await self._rebalance_memory(before)

@@ -62,7 +62,7 @@ class ProcessTree:
         """Held while `config` changes."""
         self.bus = Child(name=BUS_NAME, plan=None)
         self.nodes = tuple(Child(name=plan.name, plan=plan) for plan in config.active_nodes)
-        self._forker = forker
+        self.forker = forker
         self.proxy = ProxyManager(directory, forker, sockets)
         self.follower = FollowerManager(directory, forker)
         self._helpers = (
@@ -82,7 +82,7 @@ class ProcessTree:
         """Keep every child running until cancelled. Cancellation does not stop the processes."""
         async with trio.open_nursery() as tasks:
             self._tasks = tasks
-            tasks.start_soon(self._forker.run)
+            tasks.start_soon(self.forker.run)
             tasks.start_soon(self._link.run)
             for helper in self._helpers:
                 tasks.start_soon(helper.run)
@@ -179,10 +179,6 @@ class ProcessTree:
             await self._stop_nodes([node])
         await self._wait_replaced(node, before)
 
-    async def wait_fork_server_ready(self) -> None:
-        """Wait until the fork server is ready. Raises `StartError` if processes cannot be started at all."""
-        await self._forker.wait_ready()
-
     async def restart_bus(self, prepare: Callable[[], None] | None = None) -> None:
         """Restart the bus with the current settings. The nodes keep serving.
 
@@ -200,7 +196,7 @@ class ProcessTree:
     async def restart_bus_with_timeout(self, prepare: Callable[[], None] | None = None) -> list[str]:
         """Restart the bus to apply settings that it only reads at startup. Return the errors."""
         # Wait for the fork server first: in a multi-host cluster, nodes cannot do without a bus for long.
-        await self.wait_fork_server_ready()
+        await self.forker.wait_ready()
         log.info("restarting the bus")
         with trio.move_on_after(BUS_RESTART_TIMEOUT_S):
             await self.restart_bus(prepare)
