@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Self
 
 import attrs
 
@@ -42,17 +42,6 @@ class ClusterWideValue:
 
     value: str = attrs.field(repr=False)
     version: int
-
-
-def _cluster_wide_values(common: Mapping[str, Any]) -> dict[str, ClusterWideValue]:
-    return {
-        name: each if isinstance(each, ClusterWideValue) else ClusterWideValue(**each)
-        for name, each in common.items()
-    }
-
-
-def _to_name_tuple(names: Iterable[str]) -> tuple[str, ...]:
-    return tuple(names)
 
 
 @attrs.frozen(kw_only=True)
@@ -105,10 +94,10 @@ class ClusterConfig(Topology):
     console_port: int = 0
     console_bind: str = ""
     cache: str = ""
-    common: dict[str, ClusterWideValue] = attrs.field(factory=dict, converter=_cluster_wide_values)
+    common: dict[str, ClusterWideValue] = attrs.field(factory=dict)
     common_version: int | None = attrs.field(default=None, eq=False)
     makes_certificates: bool = False
-    tls_names: tuple[str, ...] = attrs.field(default=(), converter=_to_name_tuple)
+    tls_names: tuple[str, ...] = ()
     supervisor_pid: int | None = attrs.field(default=None, eq=False)
     proxy_workers: int = 0
 
@@ -200,7 +189,7 @@ class ClusterConfig(Topology):
 
         Client certificates are optional unless the settings require them.
         """
-        names = self.tls_names if names is None else names
+        names = self.tls_names if names is None else tuple(names)
         if self.makes_certificates:
             return attrs.evolve(self, tls_names=names)
         given, defaulted = dict(self.given), self.defaulted

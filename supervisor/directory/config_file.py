@@ -5,7 +5,7 @@ from typing import Any
 import attrs
 
 from pycluster.node.proxy.spec import ProxyPort
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, ClusterWideValue, NodePlan
 from pycluster.supervisor.configuration.port_records import memcached_records, proxy_records, read_ports
 from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 from pycluster.supervisor.wording import join_truncated
@@ -59,4 +59,6 @@ def from_plain(fields: Any) -> ClusterConfig:
     nodes = tuple(NodePlan(**plan) for plan in fields.pop("nodes"))
     plain_ports = (*(plan.plain_port for plan in nodes if plan.plain_port), *relayed)
     ports = read_ports(plain_ports, memcached, proxied)
-    return ClusterConfig(nodes=nodes, ports=ports, defaulted=tuple(fields.pop("defaulted", ())), **fields)
+    common = {name: ClusterWideValue(**each) for name, each in fields.pop("common", {}).items()}
+    fields |= {name: tuple(fields.get(name, ())) for name in ("defaulted", "tls_names")}
+    return ClusterConfig(nodes=nodes, ports=ports, common=common, **fields)
