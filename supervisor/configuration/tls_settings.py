@@ -60,18 +60,23 @@ def check_tls(
             "--tls-ca-cert-file is required to verify client certificates; to accept clients "
             "without one, pass --tls-auth-clients no"
         )
-    if not has_files:
-        return []
+    return _check_certificate(settings, between_hosts=uses_cluster_tls, is_new=is_new) if has_files else []
+
+
+def _check_certificate(settings: Mapping[str, str], *, between_hosts: bool, is_new: bool) -> list[str]:
     # Imported lazily to keep startup fast; most commands do not need it.
-    from pycluster.runtime.certificates import CertificateError
+    from pycluster.runtime.certificates import CertificateError, TlsFiles
 
     try:
-        warning, is_valid = _inspect_certificate(settings, between_hosts=uses_cluster_tls)
+        files, now_s = TlsFiles.of(settings), clock.unix_ms() / 1_000
+        assert files is not None, "the caller checked that a certificate is configured"
+        validity = files.examine(between_hosts=between_hosts)
     except CertificateError as exc:
         raise InputError(f"cannot enable TLS: {exc}") from exc
-    if is_new and not is_valid:
+    warning = f"the certificate {files.pair.cert_file} {validity.warning(now_s)}"
+    if is_new and validity.problem(now_s):
         raise InputError(f"cannot enable TLS: {warning}")
-    return [warning] if warning else []
+    return [warning] if validity.warning(now_s) else []
 
 
 def client_files(settings: Mapping[str, str]) -> dict[str, str] | None:
@@ -92,16 +97,3 @@ def certificate_warnings(settings: Mapping[str, str], *, has_hosts: bool) -> lis
         return check_tls(settings, has_hosts=has_hosts, is_new=False)
     except InputError as exc:
         return [str(exc)]
-
-
-def _inspect_certificate(settings: Mapping[str, str], *, between_hosts: bool) -> tuple[str, bool]:
-    """Return a warning about the certificate, and whether it is currently valid. Raises
-    `CertificateError`.
-    """
-    from pycluster.runtime.certificates import TlsFiles
-
-    files, now_s = TlsFiles.of(settings), clock.unix_ms() / 1_000
-    assert files is not None, "the caller checked that a certificate is configured"
-    validity = files.examine(between_hosts=between_hosts)
-    warning = validity.warning(now_s)
-    return f"the certificate {files.pair.cert_file} {warning}" if warning else "", not validity.problem(now_s)
