@@ -66,7 +66,8 @@ class NodeRestarter:
                 missing, or the node does not come back.
         """
         async with self._lock:
-            node = self._child_of(self._tree.config.find_node(name))
+            node = self._tree.config.find_node(name)
+            child = self._child_of(node)
             await self._wait_for_replicas(node, is_forced=is_forced)
             while not is_forced and await self._wait_until_promotable(node):
                 await self._wait_for_replicas(node, is_forced=False)
@@ -75,10 +76,11 @@ class NodeRestarter:
             # The node may have to save its data and then load it again.
             timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
             with trio.move_on_after(timeout_s) as scope:
-                await self._tree.restart(node, is_forced=is_forced)
+                await self._tree.restart(child, is_forced=is_forced)
             if scope.cancelled_caught:
                 raise StartError(f"{node.name} is still not serving {timeout_s} s after its restart")
-        return await self._wait_in_sync(node)
+        _state, lagging = await self._wait_for_catch_up(node, unsynced_self, "to finish syncing")
+        return f"{node.name} has not finished syncing; check its progress with `status`" if lagging else ""
 
     async def restart_each(self, plans: Sequence[NodePlan]) -> list[str]:
         """Restart nodes, replicas first, to apply settings that are only read at startup.
@@ -103,7 +105,7 @@ class NodeRestarter:
                 return node
         raise InputError(f"node {plan.name} is being removed from the cluster")
 
-    async def _check_quorum(self, node: Child) -> None:
+    async def _check_quorum(self, node: NodePlan) -> None:
         """Raise `StartError` unless a quorum is known to exist now."""
         try:
             if await has_quorum(self._tree.directory, timeout_s=QUORUM_TIMEOUT_S):
@@ -117,7 +119,7 @@ class NodeRestarter:
             "unreachable hosts that `status` shows, and repeat the command"
         )
 
-    async def _wait_for_replicas(self, node: Child, *, is_forced: bool) -> None:
+    async def _wait_for_replicas(self, node: NodePlan, *, is_forced: bool) -> None:
         """Wait until the other replicas of the node's shard are up to date or have stalled."""
         timeout_ms = FORCED_TIMEOUT_MS if is_forced else SYNC_TIMEOUT_MS
         state, lagging = await self._wait_for_catch_up(
@@ -132,13 +134,12 @@ class NodeRestarter:
         if lagging:
             log.warning("restarting %s without waiting any longer for %s", node.name, join_truncated(lagging))
 
-    async def _wait_until_promotable(self, node: Child) -> bool:
+    async def _wait_until_promotable(self, node: NodePlan) -> bool:
         """Wait until a replica has the indexes and settings to take over. Return whether a wait was needed.
 
         If the replicas only refuse writes, the node does not switch over, and restarts from its files.
         """
-        assert node.plan is not None, "the child is a node, not the bus"
-        node_id, has_waited, last_progress_ms = node.plan.node_id, False, clock.monotonic_ms()
+        node_id, has_waited, last_progress_ms = node.node_id, False, clock.monotonic_ms()
         notes = ProgressNotes(partial(log.info, "%s: %s", node.name))
         while True:
             status = await trio.to_thread.run_sync(query_status, self._tree.directory, abandon_on_cancel=True)
@@ -163,28 +164,20 @@ class NodeRestarter:
             has_waited = True
             await trio.sleep(POLL_INTERVAL_S)
 
-    async def _wait_in_sync(self, node: Child) -> str:
-        """Wait until a restarted node is in sync. Return a warning if it stops making progress."""
-        _cluster_state, lagging = await self._wait_for_catch_up(
-            node, unsynced_self, "to finish syncing", timeout_ms=SYNC_TIMEOUT_MS
-        )
-        return f"{node.name} has not finished syncing; check its progress with `status`" if lagging else ""
-
     async def _wait_for_catch_up(
         self,
-        node: Child,
+        node: NodePlan,
         missing: Callable[[ClusterState, str], Mapping[str, bool]],
         purpose: str,
         *,
-        timeout_ms: int,
+        timeout_ms: int = SYNC_TIMEOUT_MS,
     ) -> tuple[ClusterState | None, list[str]]:
         """Wait until no replica is lagging, or the lagging replicas stall. Return the last cluster state and
         the names of the lagging replicas.
         """
-        assert node.plan is not None, "the child is a node, not the bus"
         started_ms = last_progress_ms = clock.monotonic_ms()
         last_logged = ""
-        while (state := await self._cluster_state()) and (lagging := missing(state, node.plan.node_id)):
+        while (state := await self._cluster_state()) and (lagging := missing(state, node.node_id)):
             now_ms = clock.monotonic_ms()
             if any(lagging.values()):
                 last_progress_ms = now_ms
