@@ -76,12 +76,7 @@ class Membership:
         new_nodes, config = AddNodesOptions.from_plain(request), self._tree.config
         cluster_map = await self._tree.load_map()
         plans = await trio.to_thread.run_sync(new_nodes.plan_nodes, config, cluster_map)
-        check_maxmemory_share(config.with_nodes(plans))
-        await trio.to_thread.run_sync(
-            check_maxmemory_shares, self._tree.directory, config, config.with_nodes(plans)
-        )
-        await self.add(plans)
-        await wait_for_first_sync(self._tree.directory, self._tree.config, {plan.node_id for plan in plans})
+        await self.add_and_sync(plans)
         primary = cluster_map.members_by_id.get(plans[0].replica_of or "")
         replicated = None if primary is None else member_display_name(primary, config)
         return {"joined": node_names(plans), "replicated": replicated}
@@ -113,6 +108,16 @@ class Membership:
             )
             raise SupervisorError(f"{exc}; already applied: {done}") from exc
         return {"left": node_names(removal.leaving), "moved": moved}
+
+    async def add_and_sync(
+        self, plans: Sequence[NodePlan], on_joined: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
+        """Check that the memory suffices for these nodes, `add` them, and wait for their first sync."""
+        directory, config = self._tree.directory, self._tree.config
+        check_maxmemory_share(config.with_nodes(plans))
+        await trio.to_thread.run_sync(check_maxmemory_shares, directory, config, config.with_nodes(plans))
+        await self.add(plans, on_joined=on_joined)
+        await wait_for_first_sync(directory, self._tree.config, {plan.node_id for plan in plans})
 
     async def add(
         self,

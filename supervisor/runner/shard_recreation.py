@@ -8,12 +8,9 @@ import trio
 from pycluster.cluster.map.lost_hosts import slot_recipients, spread_slots
 from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.cluster.placement.messages import ChangePlacement
-from pycluster.supervisor.changes.checks.settings_validation import check_maxmemory_shares
 from pycluster.supervisor.changes.new_nodes import plan_missing_shards
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
-from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.monitoring.connections.placement_requests import commit_request
-from pycluster.supervisor.monitoring.convergence import wait_for_first_sync
 from pycluster.supervisor.runner.membership import Membership
 from pycluster.supervisor.runner.process_tree import ProcessTree
 
@@ -30,11 +27,7 @@ async def recreate_shards(tree: ProcessTree, membership: Membership, restore_com
     await _assign_slots(tree)
     config, cluster_map = tree.config, await tree.load_map()
     if plans := await trio.to_thread.run_sync(plan_missing_shards, config, cluster_map):
-        after = config.with_nodes(plans)
-        check_maxmemory_share(after)
-        await trio.to_thread.run_sync(check_maxmemory_shares, tree.directory, config, after)
-        await membership.add(plans, on_joined=partial(_assign_slots, tree))
-        await wait_for_first_sync(tree.directory, tree.config, {plan.node_id for plan in plans})
+        await membership.add_and_sync(plans, on_joined=partial(_assign_slots, tree))
 
 
 async def _assign_slots(tree: ProcessTree) -> None:
