@@ -83,7 +83,7 @@ class ChildManager:
             except (StartError, OSError) as exc:
                 log.error("cannot start %s: %s", child.name, exc)
                 child.problem = str(exc)
-                self.emit(child, ChildEvent.FAILED)
+                self._emit(child, ChildEvent.FAILED)
             else:
                 child.spawned.set()
                 await self._watch(child, probe_delay_ms)
@@ -108,9 +108,16 @@ class ChildManager:
                 await child.removed.wait()
         child.state = State.STOPPED
         if child.removed.is_set():
-            self.emit(child, ChildEvent.LEFT)
+            self._emit(child, ChildEvent.LEFT)
 
-    def emit(self, child: Child, event: ChildEvent) -> None:
+    def set_serving(self, child: Child) -> None:
+        """Record that a child's process has begun to serve."""
+        child.state = State.SERVING
+        child.serving_since_ms = clock.monotonic_ms()
+        child.serving.set()
+        self._emit(child, ChildEvent.SERVING)
+
+    def _emit(self, child: Child, event: ChildEvent) -> None:
         """Send an event to the listener and wake all tasks in `wait_changed`."""
         self._changed.set()
         self._changed = trio.Event()
@@ -167,7 +174,7 @@ class ChildManager:
         if child.plan is not None and not child.removed.is_set():
             self._link.report(NodeStarted(node_id=child.plan.node_id, run_id=child.run_id, pid=pid))
         log.info("%s %s, pid %s", child.name, event.value, pid)
-        self.emit(child, event)
+        self._emit(child, event)
 
     async def _adopt(self, child: Child) -> bool:
         """Adopt a child's running process, and return True if there is one. A bus with outdated settings is
@@ -232,7 +239,7 @@ class ChildManager:
                 NodeExited(node_id=child.plan.node_id, run_id=child.run_id, exit_status=child.exit_status)
             )
         if not self.is_stopping:
-            self.emit(child, ChildEvent.EXITED)
+            self._emit(child, ChildEvent.EXITED)
 
     async def _watch_bus(self, identity: ProcessIdentity) -> None:
         """Run the bus watchdog. The watchdog first waits for startup to finish, as the bus may take seconds
@@ -258,13 +265,10 @@ class ChildManager:
                 child.is_loading = is_node and node_reply.is_loading
                 if began_loading:
                     child.state = State.LOADING
-                    self.emit(child, ChildEvent.LOADING)
+                    self._emit(child, ChildEvent.LOADING)
                 if is_node and node_reply.state_ok and not node_reply.is_loading:
                     break
             await trio.sleep(backoff.next_delay())
         log.info("%s is serving as %s", child.name, node_reply.roles[plan.node_id].role)
-        child.state = State.SERVING
-        child.serving_since_ms = clock.monotonic_ms()
         child.node_reply = node_reply
-        child.serving.set()
-        self.emit(child, ChildEvent.SERVING)
+        self.set_serving(child)

@@ -9,7 +9,6 @@ import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.node.file_names import RESTART_FILE_NAME
-from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.shutdown_marker import create_shutdown_marker, remove_shutdown_marker
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
@@ -34,7 +33,7 @@ from pycluster.supervisor.processes.shutdown.nodes import (
 )
 from pycluster.supervisor.runner.bus_link import BusLink
 from pycluster.supervisor.runner.child_manager import ChildManager
-from pycluster.supervisor.runner.children import Child, ChildEvent, Listener, State
+from pycluster.supervisor.runner.children import Child, Listener, State
 
 log = logging.getLogger(__name__)
 
@@ -73,8 +72,8 @@ class ProcessTree:
         )
         for helper in self._helpers:
             helper.apply_config(config)
-        self._link = BusLink(directory.bus_socket, on_connect=self._on_bus_connected)
-        self._children = ChildManager(
+        self._link = BusLink(directory.bus_socket, on_connect=lambda: self._children.set_serving(self.bus))
+        self._children: ChildManager = ChildManager(
             directory, config, forker, sockets, self._link, listener, self.wait_serving
         )
 
@@ -272,9 +271,3 @@ class ProcessTree:
         for problem in problems:
             log.error("%s", problem)
         return problems
-
-    def _on_bus_connected(self) -> None:
-        self.bus.state = State.SERVING
-        self.bus.serving_since_ms = clock.monotonic_ms()
-        self.bus.serving.set()
-        self._children.emit(self.bus, ChildEvent.SERVING)
