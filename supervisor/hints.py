@@ -45,7 +45,7 @@ def memcached_address(host: str, memcached_port: "MemcachedPort") -> str:
     """Describe the address of a memcached port and, if it shares a plain port's data, the database."""
     detail = (
         ""
-        if memcached_port.has_own_shard
+        if memcached_port.port == memcached_port.plain_port
         else f" (database {memcached_port.database} of port {memcached_port.plain_port})"
     )
     return f"memcached {url_host(host)}:{memcached_port.port}{detail}"

@@ -21,11 +21,6 @@ class MemcachedPort:
     plain_port: int
     database: int = 0
 
-    @property
-    def has_own_shard(self) -> bool:
-        """True if the port has its own shard."""
-        return self.port == self.plain_port
-
 
 def memcached_records(ports: Iterable[Port]) -> tuple[MemcachedPort, ...]:
     """Return the records of the memcached ports that the proxy does not serve."""
