@@ -250,12 +250,8 @@ class SettingsSync:
             after,
             lambda plan: dict.fromkeys(names_at_port(settings, plan.plain_port), ""),
         )
-        rules = {
-            user: after.common[USER_SETTING_PREFIX + user].value
-            if USER_SETTING_PREFIX + user in after.common
-            else ""
-            for user in users_in_setting_names(names)
-        }
+        values = {name: each.value for name, each in after.common.items()}
+        rules = {user: values.get(USER_SETTING_PREFIX + user, "") for user in users_in_setting_names(names)}
         for plan in after.nodes if rules else ():
             folder = self._tree.directory.node_directory(plan)
             try:
