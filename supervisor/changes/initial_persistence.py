@@ -5,7 +5,6 @@ write.
 import abc
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import ClassVar
 
 import attrs
@@ -15,7 +14,7 @@ from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.monitoring.connections.probe import CONCURRENT_PROBES_MAX, Target, execute
+from pycluster.supervisor.monitoring.connections.probe import Target, execute, map_concurrently
 from pycluster.supervisor.processes.shutdown.nodes import disk_problem
 from pycluster.supervisor.progress import create_progress
 
@@ -87,8 +86,7 @@ def _retry_incomplete(
     if kind is None or kind.SETTING not in given:
         return {}
     files = _files_of_running_nodes(directory, config, kind)
-    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        retried = list(pool.map(InitialFile.retry, files.values()))
+    retried = map_concurrently(InitialFile.retry, files.values())
     return {
         plan: file for (plan, file), was_retried in zip(files.items(), retried, strict=True) if was_retried
     }
@@ -271,5 +269,4 @@ def pending_files(files: Iterable[InitialFile]) -> list[InitialFile]:
 
 def poll_all(files: Sequence[InitialFile]) -> None:
     """Poll all nodes concurrently, because some may hang. Blocks briefly."""
-    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        list(pool.map(InitialFile.poll, files))
+    map_concurrently(InitialFile.poll, files)

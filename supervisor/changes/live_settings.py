@@ -8,7 +8,6 @@ import json
 import socket
 import time
 from collections.abc import Callable, Collection, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -34,10 +33,10 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import InputError, file_error
 from pycluster.supervisor.monitoring.connections.probe import (
-    CONCURRENT_PROBES_MAX,
     PROBE_TIMEOUT_S,
     Target,
     execute,
+    map_concurrently,
     reply_to_dict,
 )
 from pycluster.supervisor.wording import group_by_problem, join_truncated
@@ -138,8 +137,7 @@ def apply_to_running_nodes(
         _with_changes((previous or {}).get(identity, NodeProgress()), before, after, plan, dropped)
         for plan, identity in zip(plans, identities, strict=True)
     ]
-    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        results = list(pool.map(partial(_reconcile, directory, after), plans, known))
+    results = map_concurrently(partial(_reconcile, directory, after), plans, known)
     for plan, old, new in zip(plans, known, results, strict=True):
         failed = new.errors.keys() - old.errors.keys()
         rejected = [text for name, text in new.rejections().items() if name in failed]

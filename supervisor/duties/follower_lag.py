@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import attrs
@@ -16,7 +15,7 @@ from pycluster.supervisor.duties.follower_reports import (
 from pycluster.supervisor.duties.follower_settings import FollowerSettings, configuration_error
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError
-from pycluster.supervisor.monitoring.connections.probe import CONCURRENT_PROBES_MAX
+from pycluster.supervisor.monitoring.connections.probe import map_concurrently
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.monitoring.sample import NodeState
 from pycluster.supervisor.wording import pluralize
@@ -114,8 +113,7 @@ def followed_databases(host: HostState, silent: Collection[str] = ()) -> list[Fo
 
     holders = report_holders(host.config, host.saved.committed_map) if host.saved else []
     holders = [each for each in holders if each.plan.node_id not in silent]
-    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        found = [database for databases in pool.map(read, holders) for database in databases]
+    found = [database for databases in map_concurrently(read, holders) for database in databases]
     return [
         attrs.evolve(each, is_supervised=True, configuration_error=error)
         if (each.name, each.port) == (supervised, 0)

@@ -1,7 +1,6 @@
 """Queries nodes concurrently: once over new connections, or repeatedly over persistent connections."""
 
 from collections.abc import Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, Generic, TypeVar
 
@@ -18,9 +17,9 @@ from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnrespon
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError, Query
 from pycluster.supervisor.monitoring.connections.node_connection import NodeConnection
 from pycluster.supervisor.monitoring.connections.probe import (
-    CONCURRENT_PROBES_MAX,
     PROBE_TIMEOUT_S,
     Target,
+    map_concurrently,
     query_blocking,
 )
 from pycluster.supervisor.monitoring.connections.proxy_control import query_proxy_stats
@@ -45,8 +44,7 @@ def query_nodes(
         except ProbeError as exc:
             return attrs.evolve(node, reply=None, problem=str(exc))
 
-    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        return tuple(pool.map(query_node, nodes))
+    return tuple(map_concurrently(query_node, nodes))
 
 
 def probe_nodes(config: ClusterConfig, plans: Iterable[NodePlan]) -> list[NodeInfo | None]:

@@ -1,7 +1,6 @@
 """Validates a cluster-wide settings change against this host's nodes before any node applies it."""
 
 from collections.abc import Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 
 import hiredis
 
@@ -14,11 +13,7 @@ from pycluster.supervisor.changes.checks.open_files import max_clients_for_fd_li
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING, check_node_limit
-from pycluster.supervisor.configuration.port_entries import (
-    is_port_entry,
-    names_of_settings,
-    port_entries,
-)
+from pycluster.supervisor.configuration.port_entries import is_port_entry, names_of_settings, port_entries
 from pycluster.supervisor.configuration.settings import (
     MAXCLIENTS_DEFAULT,
     check_combination,
@@ -40,12 +35,7 @@ from pycluster.supervisor.directory.node_settings import (
 )
 from pycluster.supervisor.errors import InputError, InvalidChangeError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.monitoring.connections.probe import (
-    CONCURRENT_PROBES_MAX,
-    Target,
-    execute,
-    reply_to_dict,
-)
+from pycluster.supervisor.monitoring.connections.probe import Target, execute, map_concurrently, reply_to_dict
 from pycluster.supervisor.wording import group_by_problem
 
 MAXCLIENTS = "maxclients"
@@ -166,9 +156,7 @@ def check_nodes(
     def check(plan: NodePlan) -> tuple[str, str]:
         return plan.name, _node_problem(after, plan, alive[plan.node_id].identity.pid, names)
 
-    # Concurrent, so that the timeouts of several hung nodes do not add up to the requester's timeout.
-    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        found = list(pool.map(check, plans))
+    found = map_concurrently(check, plans)
     problems = group_by_problem([each for each in found if each[1]], ": ")
     if problems:
         raise InputError("; ".join(problems))

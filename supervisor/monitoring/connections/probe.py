@@ -1,7 +1,8 @@
 """The address and credentials of a node, and blocking requests on its client port."""
 
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 import attrs
@@ -121,6 +122,12 @@ def execute(
         b"".join(map(pack_command, commands)), len(commands), bytes_max=COMMAND_REPLIES_BYTES_MAX
     )
     return _run(target, exchange, timeout_s)
+
+
+def map_concurrently(request: Callable[..., T], *arguments: Iterable[Any]) -> list[T]:
+    """Like `map`, but in threads, so that the timeouts of several hung nodes do not add up. Blocks."""
+    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
+        return list(pool.map(request, *arguments))
 
 
 def _run(target: Target, exchange: Exchange[T], timeout_s: float) -> T:
