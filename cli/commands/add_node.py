@@ -136,5 +136,5 @@ def _predict_memory_impact(
     check_maxmemory_shares(directory, config, after)
     impact, known = predict_impact(directory, config, after), memory_warnings(config)
     new_notes = [note for note in memory_warnings(after) if note not in known]
-    remote = predict_new_replicas(directory, after, plans, cluster_map)
+    remote = predict_new_replicas(after, plans, cluster_map)
     return Impact(notes=[*impact.notes, *new_notes], losses=[*impact.losses, *remote.losses])

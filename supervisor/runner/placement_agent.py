@@ -102,7 +102,7 @@ def _plan_replica(tree: ProcessTree, plain_port: int) -> tuple[NodePlan, ...]:
     except InputError as exc:
         raise SupervisorError(f"{exc}; {CACHE_HINT}") from exc
     primary = cluster_map.members_by_id[primary_id]
-    if overflow := describe_replica_overflow(tree.directory, after, primary, plain_port):
+    if overflow := describe_replica_overflow(after, primary, plain_port):
         raise SupervisorError(f"{overflow}; {CACHE_HINT if after.cache else 'raise maxmemory there'}")
     if losses := predict_impact(tree.directory, config, after).losses:
         raise SupervisorError(f"another node would lower the shares of --cache: {losses[0]}; {CACHE_HINT}")

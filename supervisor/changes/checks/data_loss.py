@@ -3,13 +3,11 @@
 import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 
 import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
-from pycluster.cluster.view import WILDCARD_HOSTS
-from pycluster.runtime.parsing.info import PARSE_ERRORS, parse_info_fields
+from pycluster.runtime.parsing.info import PARSE_ERRORS, keys_by_database, parse_info_fields
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.memory import NOEVICTION
 from pycluster.supervisor.confirmation import Impact
@@ -17,25 +15,16 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes, port_overrides
-from pycluster.supervisor.monitoring.connections.probe import CONCURRENT_PROBES_MAX, Target, execute
+from pycluster.supervisor.monitoring.connections.probe import execute, map_concurrently
 from pycluster.supervisor.monitoring.report.limits import describe_limit, describe_ports
+from pycluster.supervisor.monitoring.sample import NodeState, local_nodes, locate_node
 from pycluster.supervisor.wording import format_mib, join_truncated, pluralize
 
-QUERY_TIMEOUT_S = 2.0
 _RDB_HEADER_BYTES = 512
 # The `used-mem` field of an RDB header: an integer of 1, 2 or 4 bytes, or a length and decimal digits.
 _RDB_USED_MEM_PATTERN = re.compile(
     rb"\xfa\x08used-mem(?:\xc0(.)|\xc1(..)|\xc2(....)|[\x01-\x14]([0-9]+))", re.DOTALL
 )
-
-
-@attrs.frozen(kw_only=True)
-class _Node:
-    """A node that the change affects; `target` is None if the node is stopped."""
-
-    name: str
-    plan: NodePlan
-    target: Target | None
 
 
 @attrs.frozen(kw_only=True)
@@ -83,16 +72,16 @@ def predict_impact(
     if closed and has_other_hosts(directory):
         # This host's replicas may lag, so `predict_deletions` reports these ports.
         closed = set()
-    nodes = [
-        _local_node(directory, before, plan) for plan in plans if plan.plain_port in changed | closed
-    ] + ([] if all_hosts is None else _remote_nodes(after, all_hosts))
+    nodes = local_nodes(before, (plan for plan in plans if plan.plain_port in changed | closed))
+    nodes += _remote_nodes(after, all_hosts) if all_hosts else []
+
+    def measure(node: NodeState[None]) -> _MemoryUsage | None:
+        is_stopped = node.plan in plans and adoption.running_node(directory, node.plan) is None
+        return _memory_from_snapshot(directory, before, node.plan) if is_stopped else _query_memory(node)
+
     if not nodes:
         return Impact()
-    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        usage = dict(
-            zip(nodes, pool.map(lambda node: _measure_memory(directory, before, node), nodes), strict=True)
-        )
-
+    usage = dict(zip(nodes, map_concurrently(measure, nodes), strict=True))
     notes, losses = [], []
     for port in sorted({node.plan.plain_port for node in nodes}):
         port_usage = {node: usage[node] for node in nodes if node.plan.plain_port == port}
@@ -124,20 +113,16 @@ def predict_impact(
     return Impact(notes=notes, losses=losses)
 
 
-def predict_deletions(
-    directory: ClusterDirectory, config: ClusterConfig, ports: Sequence[int], cluster_map: ClusterMap
-) -> list[str]:
+def predict_deletions(config: ClusterConfig, ports: Sequence[int], cluster_map: ClusterMap) -> list[str]:
     """Describe the data that closing `ports` deletes on all hosts. Blocks while it queries the primaries."""
     losses = []
     for shard in (each for each in cluster_map.shards if each.plain_port in ports):
-        node = _remote_node(config, cluster_map.members_by_id[shard.primary_id], shard.plain_port)
-        losses += _describe_deletion(f"port {shard.plain_port}", [_measure_memory(directory, config, node)])
+        node = locate_node(config, cluster_map.members_by_id[shard.primary_id], shard.plain_port)
+        losses += _describe_deletion(f"port {shard.plain_port}", [_query_memory(node)])
     return losses
 
 
-def predict_new_replicas(
-    directory: ClusterDirectory, config: ClusterConfig, plans: Iterable[NodePlan], cluster_map: ClusterMap
-) -> Impact:
+def predict_new_replicas(config: ClusterConfig, plans: Iterable[NodePlan], cluster_map: ClusterMap) -> Impact:
     """Describe the effect on other hosts' shards of adding `plans`, which `config` already includes.
 
     A replica with a smaller limit lowers that of its shard. Blocks while it queries the primaries.
@@ -150,10 +135,8 @@ def predict_new_replicas(
         limit = maxmemory_bytes(config, plan.plain_port)
         if primary.node_id not in local and 0 < limit < (primary.maxmemory_bytes or math.inf):
             limits[_remote_node(config, primary, plan.plain_port)] = limit
-    with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
-        usages = list(pool.map(lambda node: _measure_memory(directory, config, node), limits))
     losses = []
-    for (node, limit), usage in zip(limits.items(), usages, strict=True):
+    for (node, limit), usage in zip(limits.items(), map_concurrently(_query_memory, limits), strict=True):
         shard = f"port {node.plan.plain_port}" if node.plan.plain_port else f"the shard of {node.name}"
         label = f"{shard} will be limited to {describe_limit(limit)}, the maxmemory of its new replica"
         if usage is None:
@@ -167,15 +150,13 @@ def predict_new_replicas(
     return Impact(losses=losses, remedy="To avoid that, give this host a larger --cache or --maxmemory.")
 
 
-def describe_replica_overflow(
-    directory: ClusterDirectory, config: ClusterConfig, primary: MemberRecord, plain_port: int
-) -> str:
+def describe_replica_overflow(config: ClusterConfig, primary: MemberRecord, plain_port: int) -> str:
     """Describe why a port's data would not fit a new replica in `config`; blocks while it queries `primary`.
 
     The result is empty if the data fits, if the primary can evict it, or if the primary does not respond.
     """
     limit_bytes = maxmemory_bytes(config, plain_port)
-    usage = _measure_memory(directory, config, _remote_node(config, primary, plain_port))
+    usage = _query_memory(locate_node(config, primary, plain_port))
     if usage is None or usage.evicts or not 0 < limit_bytes < min(usage.used_bytes, usage.limit_bytes):
         return ""
     return (
@@ -218,51 +199,30 @@ def _describe_deletion(label: str, usage: Sequence[_MemoryUsage | None]) -> list
     return []
 
 
-def _local_node(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> _Node:
-    is_running = adoption.running_node(directory, plan) is not None
-    return _Node(
-        name=plan.name, plan=plan, target=Target.for_local_node(config, plan) if is_running else None
-    )
-
-
-def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[_Node]:
+def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[NodeState[None]]:
     """Return the primaries on other hosts to which the cluster-wide `maxmemory` applies."""
     local = {plan.node_id for plan in config.nodes}
     nodes = []
     for shard in cluster_map.shards:
-        primary = cluster_map.members_by_id.get(shard.primary_id)
-        if (
-            primary is None
-            or primary.node_id in local
-            or shard.plain_port in config.port_numbers("memcached")
-        ):
+        if shard.primary_id in local or shard.plain_port in config.port_numbers("memcached"):
             continue
-        node = _remote_node(config, primary, shard.plain_port)
+        node = _remote_node(config, cluster_map.members_by_id[shard.primary_id], shard.plain_port)
         if "maxmemory" not in port_overrides(config, node.plan) and maxmemory_bytes(config, shard.plain_port):
             nodes.append(node)
     return nodes
 
 
-def _remote_node(config: ClusterConfig, member: MemberRecord, plain_port: int) -> _Node:
-    host = member.bus_host if member.host in WILDCARD_HOSTS else member.host
-    return _Node(
-        name=f"{host}:{member.port}",
-        plan=NodePlan(node_id=member.node_id, port=member.port, plain_port=plain_port),
-        target=Target.for_node(config, host, member.port, is_plain=bool(plain_port)),
-    )
+def _remote_node(config: ClusterConfig, member: MemberRecord, plain_port: int) -> NodeState[None]:
+    node = locate_node(config, member, plain_port)
+    return attrs.evolve(node, name=f"{node.target.host}:{member.port}")
 
 
-def _measure_memory(directory: ClusterDirectory, config: ClusterConfig, node: _Node) -> _MemoryUsage | None:
-    """Measure a node's memory use. Return None if that is not possible, for example while it is busy or
-    loading.
-    """
-    if node.target is None:
-        return _memory_from_snapshot(directory, config, node.plan)
+def _query_memory(node: NodeState[None]) -> _MemoryUsage | None:
+    """Return a running node's memory use; None if it is busy, loading or unreachable."""
     command = ("INFO", "memory", "persistence", "replication", "keyspace")
     try:
-        [reply] = execute(node.target, [command], timeout_s=QUERY_TIMEOUT_S)
+        [reply] = execute(node.target, [command])
         info = parse_info_fields(str(reply))
-        databases = (value for name, value in info.items() if re.fullmatch(r"db[0-9]+", name))
         # Values that are still compressed after the setting was switched off are about to grow.
         is_growing = info.get("value_compression") == "no"
         growth_bytes = int(info["value_compression_saved_bytes"]) if is_growing else 0
@@ -272,7 +232,7 @@ def _measure_memory(directory: ClusterDirectory, config: ClusterConfig, node: _N
             used_bytes=int(info["used_memory"]) - int(info["mem_not_counted_for_evict"]) + growth_bytes,
             allowance_bytes=int(info.get("value_compression_allowance_bytes", 0)),
             data_bytes=int(info["used_memory_dataset"]) + growth_bytes,
-            keys=sum(int(value.partition(",")[0].removeprefix("keys=")) for value in databases),
+            keys=sum(keys_by_database(info).values()),
             evicts=info["maxmemory_policy"] != NOEVICTION,
             limit_bytes=int(info["maxmemory"]) or math.inf,
         )

@@ -34,7 +34,7 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
     """Return the plan that the hosts accept, and its impact. Blocks; raises `SupervisorError`."""
     cluster_map = plan.seen.cluster_map
     if plan.seen.joiner and cluster_map:
-        return plan, predict_new_replicas(directory, plan.config, plan.config.nodes, cluster_map)
+        return plan, predict_new_replicas(plan.config, plan.config.nodes, cluster_map)
     losses, decompression = [], []
     if plan.seen.is_running and cluster_map:
         try:
@@ -43,7 +43,7 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
             plan = _with_local_settings(directory, plan, refusal)
         losses = _check_facts(directory, plan, cluster_map)
         if plan.seen.has_other_hosts:
-            losses += predict_deletions(directory, plan.before, plan.closed_shards, cluster_map)
+            losses += predict_deletions(plan.before, plan.closed_shards, cluster_map)
     all_hosts = cluster_map if "maxmemory" in plan.change.given else None
     impact = predict_impact(directory, plan.before, plan.result, all_hosts=all_hosts, warns_of_oom=True)
     impact = attrs.evolve(impact, losses=[*impact.losses, *losses])
