@@ -41,6 +41,7 @@ from pycluster.supervisor.monitoring.connections.bus_watchdog import (
 )
 from pycluster.supervisor.monitoring.connections.probe import Target, execute
 from pycluster.supervisor.monitoring.convergence import wait_for_first_sync
+from pycluster.supervisor.monitoring.sample import locate_node
 from pycluster.supervisor.processes.shutdown.nodes import shutdown_nosave
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated, join_with_and
@@ -318,7 +319,7 @@ def reassign_replica(config: ClusterConfig, replica: MemberRecord, primary: Memb
     """
     name = member_display_name(replica, config)
     command = ("CLUSTER", "REPLICATE", primary.node_id)
-    target = Target.for_node(config, replica.host, replica.port)
+    target = locate_node(config, replica, 0).target
     try:
         [reply] = execute(target, [command], timeout_s=DECISION_TIMEOUT_S)
     except OSError as exc:

@@ -13,7 +13,8 @@ from pycluster.supervisor.configuration.facts import CACHE_POLICY, as_entries
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
+from pycluster.supervisor.monitoring.connections.probe import execute, reply_to_dict
+from pycluster.supervisor.monitoring.sample import locate_node
 
 
 def ports_needing_noeviction(before: ClusterConfig, after: ClusterConfig) -> list[int]:
@@ -109,9 +110,8 @@ def query_policies(config: ClusterConfig, primaries: Mapping[int, MemberRecord])
     """Return the eviction policy of each port's primary; empty if the primary does not respond. Blocks."""
     policies = {}
     for port, primary in primaries.items():
-        target = Target.for_node(config, primary.host, primary.port, is_plain=True)
         try:
-            [reply] = execute(target, [("CONFIG", "GET", POLICY_SETTING)])
+            [reply] = execute(locate_node(config, primary, port).target, [("CONFIG", "GET", POLICY_SETTING)])
         except OSError:
             reply = None
         policies[port] = str(reply_to_dict(reply).get(POLICY_SETTING, ""))

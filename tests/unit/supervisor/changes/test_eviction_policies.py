@@ -95,6 +95,14 @@ def test_host_joining_without_cache_keeps_noeviction(settings: dict[str, str]) -
     assert adopt_description(remote, reply) == (remote, [])
 
 
+def test_primary_with_a_wildcard_address_is_queried_at_its_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    remote = cluster_map_of(make_config(None, LRU)).members[0]
+    primary = attrs.evolve(remote, host="0.0.0.0", bus_host="127.0.0.2")
+    monkeypatch.setattr(eviction_policies, "execute", lambda target, _: [[POLICY_SETTING, target.host]])
+    queried = eviction_policies.query_policies(make_config(None, LRU), {QUEUE_PORT: primary})
+    assert queried == {QUEUE_PORT: "127.0.0.2"}
+
+
 @pytest.mark.parametrize(("policy", "kept"), [("noeviction", [QUEUE_PORT]), ("allkeys-lru", [])])
 def test_new_replica_inherits_noeviction_from_its_primary(
     policy: str, kept: list[int], monkeypatch: pytest.MonkeyPatch
