@@ -20,7 +20,6 @@ from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
 from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.bus_state import has_auto_placement, has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command, program_name
@@ -132,7 +131,6 @@ def _predict_memory_impact(
     cluster_map = load_cluster_map(directory)
     plans = new_nodes.plan_nodes(config, cluster_map)
     after = config.with_nodes(plans)
-    check_maxmemory_share(after)
     check_maxmemory_shares(directory, config, after)
     impact, known = predict_impact(directory, config, after), memory_warnings(config)
     new_notes = [note for note in memory_warnings(after) if note not in known]

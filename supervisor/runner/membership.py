@@ -32,7 +32,6 @@ from pycluster.supervisor.configuration.facts import closed_nodes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.member_names import member_display_name
-from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import StartError, SupervisorError, file_error
 from pycluster.supervisor.monitoring.connections.bus_watchdog import (
     BusUnresponsiveError,
@@ -115,7 +114,6 @@ class Membership:
     ) -> None:
         """Check that the memory suffices for these nodes, `add` them, and wait for their first sync."""
         directory, config = self._tree.directory, self._tree.config
-        check_maxmemory_share(config.with_nodes(plans))
         await trio.to_thread.run_sync(check_maxmemory_shares, directory, config, config.with_nodes(plans))
         await self.add(plans, on_joined=on_joined)
         await wait_for_first_sync(directory, self._tree.config, {plan.node_id for plan in plans})

@@ -20,7 +20,6 @@ from pycluster.supervisor.changes.options.placement_options import PlacementOpti
 from pycluster.supervisor.configuration.cluster_config import NodePlan
 from pycluster.supervisor.directory.bus_state import load_cluster_map, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import check_maxmemory_share
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.monitoring.connections.placement_requests import commit_request
@@ -97,7 +96,6 @@ def _plan_replica(tree: ProcessTree, plain_port: int) -> tuple[NodePlan, ...]:
     plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
     after = config.with_nodes(plans)
     try:
-        check_maxmemory_share(after)
         check_maxmemory_shares(tree.directory, config, after)
     except InputError as exc:
         raise SupervisorError(f"{exc}; {CACHE_HINT}") from exc

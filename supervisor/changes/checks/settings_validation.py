@@ -163,7 +163,9 @@ def check_nodes(
 
 
 def check_maxmemory_shares(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
-    """Raise `InputError` if `--cache` would give a running `noeviction` node less memory than it uses."""
+    """Raise `InputError` if `--cache` is too small for new nodes, or for a running `noeviction` node."""
+    if len(after.nodes) > len(before.nodes):
+        check_maxmemory_share(after)
     if not (before.cache or after.cache):
         return
     plans = [

@@ -67,7 +67,6 @@ def plan_replica(directory: ClusterDirectory, config: ClusterConfig, port: int) 
         raise InputError("the port has been closed")
     plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
     after = config.with_nodes(plans)
-    check_maxmemory_share(after)
     check_maxmemory_shares(directory, config, after)
     policies = query_policies(after, {port: cluster_map.members_by_id[primary_id]})
     if replica_ports_needing_noeviction(after, policies):
