@@ -6,18 +6,13 @@ import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.cluster.map.lost_hosts import slot_recipients
-from pycluster.cluster.view import NODE_COUNT_MAX
 from pycluster.runtime import clock
 from pycluster.supervisor.changes.checks.eviction_policies import (
     query_policies,
     replica_ports_needing_noeviction,
 )
-from pycluster.supervisor.changes.checks.ports import (
-    bind_errno,
-    check_port_range,
-    describe_ports_in_use,
-    find_free_ports,
-)
+from pycluster.supervisor.changes.checks.ports import bind_errno, check_port_range, describe_ports_in_use
+from pycluster.supervisor.changes.options.port_requests import check_node_count, choose_node_ports
 from pycluster.supervisor.changes.options.up_options import PORT_DEFAULT
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
@@ -97,13 +92,11 @@ class AddNodesOptions:
         return (*primaries, *replica_plans)
 
     def _choose_ports(self, config: ClusterConfig, count: int) -> list[int]:
-        if len(config.nodes) + count > NODE_COUNT_MAX:
-            raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
-        taken = {*(plan.port for plan in config.nodes), *config.ports}
         if self.port is None:
-            first = config.port or PORT_DEFAULT
-            after = max((plan.port for plan in config.nodes), default=first - 1)
-            return find_free_ports(count, config.bind, after=after, taken=taken)
+            config = attrs.evolve(config, port=config.port or PORT_DEFAULT)
+            return choose_node_ports(config, count, lambda port: bind_errno(config.bind, port) is None)
+        check_node_count(config, count)
+        taken = {*(plan.port for plan in config.nodes), *config.ports}
         check_port_range(self.port, count)
         ports = list(range(self.port, self.port + count))
         if in_use := [str(port) for port in ports if port in taken or bind_errno(config.bind, port)]:

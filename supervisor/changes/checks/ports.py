@@ -4,7 +4,7 @@ import errno
 import os
 import socket
 import threading
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 import attrs
 
@@ -166,17 +166,6 @@ def _listen_error(bind: str, port: int, problem: int) -> SupervisorError:
             "; ports below 1024 require root and a cluster directory that root owns; or use a higher port"
         )
     return port_error(f"cannot listen on {bind} port {port}: {os.strerror(problem)}{advice}", problem)
-
-
-def find_free_ports(count: int, bind: str, *, after: int, taken: Collection[int]) -> list[int]:
-    """Return the next `count` free ports above `after`, skipping `taken`. Raises `InputError`."""
-    free: list[int] = []
-    for port in range(after + 1, PORT_MAX + 1):
-        if port not in taken and bind_errno(bind, port) is None:
-            free.append(port)
-            if len(free) == count:
-                return free
-    raise InputError(f"cannot find {count} free ports above {after}")
 
 
 def find_free_port_range(count: int, host: str = "127.0.0.1") -> int:

@@ -50,7 +50,7 @@ def apply_ports(
     new_shards = [each for each in added if each.has_own_shard]
     for port in sorted(new_shards, key=lambda each: _NODE_ORDER.index(each.kind)):
         primary_id = remote_primaries.get(port.number)
-        node_ports = _node_ports(config, 1 if primary_id else 1 + replicas, is_free)
+        node_ports = choose_node_ports(config, 1 if primary_id else 1 + replicas, is_free)
         config = config.with_plain_port(port.number, node_ports, primary_id=primary_id, new_id=new_id)
     return config.with_closing_shards({each.number for each in closed if each.has_own_shard})
 
@@ -137,11 +137,16 @@ def _check_target(config: ClusterConfig, port: Port, closed: Collection[Port]) -
         )
 
 
-def _node_ports(config: ClusterConfig, count: int, is_free: Callable[[int], bool]) -> list[int]:
-    """Return the ports of `count` new nodes, above those of the existing nodes."""
-    if len(config.nodes) + count > NODE_COUNT_MAX:
+def check_node_count(config: ClusterConfig, added_count: int) -> None:
+    """Raise `InputError` if new nodes would exceed the maximum size of a cluster."""
+    if len(config.nodes) + added_count > NODE_COUNT_MAX:
         raise InputError(f"a cluster can have at most {NODE_COUNT_MAX} nodes")
-    highest = max((plan.port for plan in config.nodes), default=config.port)
+
+
+def choose_node_ports(config: ClusterConfig, count: int, is_free: Callable[[int], bool]) -> list[int]:
+    """Return the ports of `count` new nodes, above those of the existing nodes. Raises `InputError`."""
+    check_node_count(config, count)
+    highest = max((plan.port for plan in config.nodes), default=config.port - 1)
     unassigned = (port for port in range(highest + 1, PORT_MAX + 1) if port not in config.ports)
     ports = [*islice(filter(is_free, unassigned), count)]
     if len(ports) < count:
