@@ -5,6 +5,7 @@ write.
 import abc
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import compress
 from typing import ClassVar
 
 import attrs
@@ -39,9 +40,7 @@ def write_initial_files(
 
     Returns a message for each node without a complete file, or None if no node had to write one.
     """
-    files = start_initial_files(directory, before, after, dropped=dropped)
-    if not files:
-        files = _retry_incomplete(directory, after, given)
+    files = start_initial_files(directory, before, after, given=given, dropped=dropped)
     if not files:
         return None
     _wait(list(files.values()))
@@ -65,42 +64,25 @@ def start_initial_files(
     before: ClusterConfig,
     after: ClusterConfig,
     *,
+    given: Collection[str] = (),
     dropped: Collection[str] = (),
 ) -> Mapping[NodePlan, "InitialFile"]:
-    """Start the writes. Blocks until each node has replied or timed out."""
+    """Start the writes, or retry the failed ones. Blocks until each node has replied or timed out."""
     kind = _required_file_kind(after)
-    if kind is None or (
-        kind is _required_file_kind(before) and not {"appendonly", "save"}.intersection(dropped)
-    ):
+    is_new = kind is not _required_file_kind(before) or {"appendonly", "save"}.intersection(dropped)
+    if kind is None or not (is_new or kind.SETTING in given):
         return {}
-    files = _files_of_running_nodes(directory, after, kind)
-    poll_all(list(files.values()))
-    return files
-
-
-def _retry_incomplete(
-    directory: ClusterDirectory, config: ClusterConfig, given: Collection[str]
-) -> Mapping[NodePlan, "InitialFile"]:
-    """Retry on the nodes whose files are incomplete. Blocks until each node has replied or timed out."""
-    kind = _required_file_kind(config)
-    if kind is None or kind.SETTING not in given:
-        return {}
-    files = _files_of_running_nodes(directory, config, kind)
-    retried = map_concurrently(InitialFile.retry, files.values())
-    return {
-        plan: file for (plan, file), was_retried in zip(files.items(), retried, strict=True) if was_retried
-    }
-
-
-def _files_of_running_nodes(
-    directory: ClusterDirectory, config: ClusterConfig, kind: "type[InitialFile]"
-) -> Mapping[NodePlan, "InitialFile"]:
-    alive = adoption.running_nodes(directory, config)
-    return {
-        plan: kind(target=Target.for_local_node(config, plan), last_active_ms=clock.monotonic_ms())
-        for plan in config.active_nodes
+    alive = adoption.running_nodes(directory, after)
+    files = {
+        plan: kind(target=Target.for_local_node(after, plan), last_active_ms=clock.monotonic_ms())
+        for plan in after.active_nodes
         if plan.node_id in alive
     }
+    if is_new:
+        poll_all(list(files.values()))
+        return files
+    retried = map_concurrently(InitialFile.retry, files.values())
+    return dict(compress(files.items(), retried))
 
 
 def _required_file_kind(config: ClusterConfig) -> "type[InitialFile] | None":
