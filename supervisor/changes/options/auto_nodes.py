@@ -1,9 +1,8 @@
 """Applies `--nodes auto` to this machine, and reports the result."""
 
-from typing import TYPE_CHECKING
-
 import attrs
 
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.node.settings.layers import Source
 from pycluster.supervisor.changes.joining import JoiningHost
 from pycluster.supervisor.changes.options.up_options import REPLICAS_DEFAULT, UpOptions
@@ -18,9 +17,6 @@ from pycluster.supervisor.directory.node_settings import maxmemory_bytes, shard_
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.wording import pluralize
-
-if TYPE_CHECKING:
-    from pycluster.cluster.map.cluster_map import ClusterMap
 
 
 def with_auto_nodes(options: UpOptions, joiner: JoiningHost | None) -> UpOptions:
@@ -39,7 +35,7 @@ def with_auto_nodes(options: UpOptions, joiner: JoiningHost | None) -> UpOptions
     return attrs.evolve(options, nodes=chosen.count)
 
 
-def auto_node_count(config: ClusterConfig, cluster_map: "ClusterMap | None" = None) -> NodeCount:
+def auto_node_count(config: ClusterConfig, cluster_map: ClusterMap | None = None) -> NodeCount:
     """Choose the number of sharded nodes for this machine, regardless of how many `config` has."""
     own_ids = {plan.node_id for plan in config.nodes}
     ports = [plan.plain_port for plan in config.active_nodes if plan.plain_port]

@@ -2,19 +2,17 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 
+from pycluster.cluster.view import WILDCARD_HOSTS
 from pycluster.runtime.bind import PORT_MAX, is_foreign_ip, is_loopback, main_host
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_text
 from pycluster.shared_state.join_files import end_probation, read_seed, write_probation, write_seed
+from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.errors import InputError, file_error
-
-if TYPE_CHECKING:
-    from pycluster.supervisor.changes.joining import JoiningHost
 
 BUS_PORT_OFFSET = 10_000
 """Default offset of a joining host's bus port from its first node's port, as in Redis."""
@@ -45,7 +43,7 @@ class HostOptions:
 
     def contact_cluster(
         self, bind_host: str, port: int, settings: Mapping[str, str], *, makes_certificate: bool = False
-    ) -> "JoiningHost | None":
+    ) -> JoiningHost | None:
         """Contact the cluster given by `--join` and fetch its description. Return None without `--join`.
 
         `settings` are this host's settings. `makes_certificate` means that this host generates its own TLS
@@ -65,9 +63,6 @@ class HostOptions:
             raise InputError(
                 "--join requires --secret-file; use a copy of the file `secret` from the cluster's directory"
             )
-
-        from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
-
         bus_port = port + BUS_PORT_OFFSET if self.bus_port is None else self.bus_port
         if not 0 < bus_port <= PORT_MAX:
             raise InputError("--join requires a valid bus port; set one with --bus-port")
@@ -84,8 +79,6 @@ class HostOptions:
         Raises:
             SupervisorError: the address is invalid, or the directory cannot be written.
         """
-        from pycluster.supervisor.changes.joining import JoinTarget
-
         try:
             if self.join:
                 target = JoinTarget.parse(self.join, "", {})
@@ -136,9 +129,6 @@ class HostOptions:
         If no new address is found, the other hosts use this host's `--bind` address, or the source address of
         its connections.
         """
-        from pycluster.cluster.view import WILDCARD_HOSTS
-        from pycluster.supervisor.changes.joining import JoinTarget
-
         is_wildcard = config.is_announce_host_detected and main_host(bind) in WILDCARD_HOSTS
         if is_wildcard and not is_foreign_ip(config.announce_host):
             return config.announce_host

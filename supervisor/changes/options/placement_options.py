@@ -1,18 +1,15 @@
 """The `--placement` and `--replicas` options of `up`."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 
+from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.placement import Placement
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.wording import pluralize
-
-if TYPE_CHECKING:
-    from pycluster.cluster.map.cluster_map import ClusterMap
-    from pycluster.cluster.map.placement import Placement
 
 
 @attrs.frozen
@@ -26,7 +23,7 @@ class PlacementOptions:
     def is_auto(self) -> bool:
         return self.mode == "auto"
 
-    def check(self, config: ClusterConfig, current: "Placement | None") -> None:
+    def check(self, config: ClusterConfig, current: Placement | None) -> None:
         """Raise `InputError` if the options do not suit an existing cluster."""
         if not self.is_auto:
             return
@@ -36,7 +33,7 @@ class PlacementOptions:
         elif self.replicas < (required := config.ack_replicas):
             raise InputError(f"writes must be acknowledged by {required} of the replicas; raise --replicas")
 
-    def differs_from(self, placement: "Placement") -> bool:
+    def differs_from(self, placement: Placement) -> bool:
         """Whether applying the options changes the cluster's placement."""
         if self.mode is None or self.is_auto != placement.is_auto:
             return self.mode is not None
@@ -46,7 +43,7 @@ class PlacementOptions:
         return f"automatic, with --replicas {self.replicas}" if self.is_auto else "manual"
 
 
-def describe_missing_replicas(requested: int, cluster_map: "ClusterMap") -> str:
+def describe_missing_replicas(requested: int, cluster_map: ClusterMap) -> str:
     """Describe the shard with the fewest replicas, if it has fewer than `requested`; empty otherwise."""
     shards = (shard for shard in cluster_map.shards if shard.holds_data)
     fewest = min(
@@ -55,7 +52,7 @@ def describe_missing_replicas(requested: int, cluster_map: "ClusterMap") -> str:
     return f"a shard has {pluralize(fewest, 'replica')}" if fewest < requested else ""
 
 
-def describe_replicas_mismatch(requested: int, placement: "Placement | None", path: Path) -> str:
+def describe_replicas_mismatch(requested: int, placement: Placement | None, path: Path) -> str:
     """Describe a `--replicas` that differs from the number of automatic placement; empty if it does not."""
     if placement is None or not placement.is_auto or requested == placement.replicas:
         return ""
