@@ -9,12 +9,11 @@ from pycluster.bus.requests.forwarding import RequestOrigin
 from pycluster.cli.slots.auto_placement import follow_plan
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.voters import ZONES_MIN, desired_voter_count
-from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
 from pycluster.cluster.placement.assessment import lost_redundancy
 from pycluster.cluster.placement.messages import DrainHosts, PlacementState
 from pycluster.cluster.placement.preview import Preview, preview_plan, with_shared_port_replicas
 from pycluster.runtime import clock
-from pycluster.supervisor.changes.joining import JoinTarget, query_remote_bus
+from pycluster.supervisor.changes.joining import JoinTarget, query_cluster_info, query_remote_bus
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient, PlacementRequest
 
@@ -105,13 +104,8 @@ def remote_client(target: JoinTarget) -> PlacementClient:
     stranger = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
 
     def send(request: PlacementRequest) -> object:
-        info, _secrets, _address = query_remote_bus(target, stranger, ClusterInfoRequest(), ClusterInfoReply)
-        record = info.cluster_map.hosts_by_id.get(info.coordinator)
-        peer = (
-            attrs.evolve(target, host=record.bus_host, port=record.bus_port)
-            if record and record.bus_port
-            else target
-        )
+        info, _secrets, _address = query_cluster_info(target, stranger)
+        peer = target.for_coordinator(info)
         identity = attrs.evolve(stranger, cluster_id=info.cluster_map.cluster_id)
         return query_remote_bus(peer, identity, request, object, preamble=RequestOrigin())[0]
 

@@ -6,7 +6,6 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext
-from functools import partial
 from typing import TYPE_CHECKING, Self, TypeVar
 
 import attrs
@@ -102,6 +101,13 @@ class JoinTarget:
             makes_certificate=makes_certificate,
         )
 
+    def for_coordinator(self, cluster: "ClusterInfoReply") -> Self:
+        """Return the coordinator's bus if it has an address, and otherwise this bus."""
+        record = cluster.cluster_map.hosts_by_id.get(cluster.coordinator)
+        if record is None or not record.bus_port:
+            return self
+        return attrs.evolve(self, host=record.bus_host, port=record.bus_port)
+
     def local_address(self) -> str:
         """Return this machine's address on the route to the bus, or "" if there is none. Sends no packet."""
         try:
@@ -140,17 +146,13 @@ class JoiningHost:
                 host.
         """
         from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerIdentity
-        from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
         from pycluster.cluster.view import WILDCARD_HOSTS
 
         new_identity = PeerIdentity(
             host_id=clock.new_node_id(), version=VERSION[:VERSION_CHARS_MAX], reads_hidden=True
         )
-        query = partial(
-            query_remote_bus, identity=new_identity, request=ClusterInfoRequest(), kind=ClusterInfoReply
-        )
         try:
-            cluster, secrets, local_host = query(target)
+            cluster, secrets, local_host = query_cluster_info(target, new_identity)
         except TlsRequiredError as refusal:
             # Retry with a generated certificate, so that the user need not know that the cluster uses
             # `--tls`.
@@ -158,7 +160,7 @@ class JoiningHost:
                 raise
             target = attrs.evolve(target, makes_certificate=True)
             try:
-                cluster, secrets, local_host = query(target)
+                cluster, secrets, local_host = query_cluster_info(target, new_identity)
             except TlsRejectedError:
                 # The cluster has its own certificate authority. Any other failure reports its own cause.
                 raise refusal from None
@@ -295,13 +297,13 @@ class JoiningHost:
         self, request: "JoinRequest", deadline_ms: int
     ) -> tuple["JoinReply", "ClusterSecrets | None"]:
         backoff, rng = ExponentialBackoff(RETRY_DELAY_MIN_S, RETRY_DELAY_MAX_S), clock.new_rng()
-        hint = ""
+        cluster, hint = self.cluster, ""
         while True:
             try:
                 if backoff.retries:
                     # The coordinator may be the dead host that this host replaces, or have lost an election.
-                    self._refresh_coordinator()
-                return self._send(request)
+                    cluster, _, _ = query_cluster_info(self.target, self.identity)
+                return self._send(self.target.for_coordinator(cluster), request)
             except (UnreachableError, UndecidedError) as exc:
                 if isinstance(exc, UndecidedError):
                     hint = (
@@ -312,33 +314,15 @@ class JoiningHost:
                     raise InputError(f"{exc}{hint}") from exc
             time.sleep(jittered(backoff.next_delay(), rng))
 
-    def _send(self, request: "JoinRequest") -> tuple["JoinReply", "ClusterSecrets | None"]:
+    def _send(self, peer: JoinTarget, request: "JoinRequest") -> tuple["JoinReply", "ClusterSecrets | None"]:
         from pycluster.cluster.messages.failures import Failure, classify_failure
         from pycluster.cluster.messages.join import JoinReply
 
-        peer = self._coordinator()
         request = attrs.evolve(request, contacted_address=peer.host)
         reply, secrets, _ = query_remote_bus(peer, self.identity, request, JoinReply)
         if classify_failure(reply.problem) in (Failure.NOT_COMMITTED, Failure.COORDINATOR_CHANGED):
             raise UndecidedError(f"the join has not completed: {reply.problem}")
         return reply, secrets
-
-    def _refresh_coordinator(self) -> None:
-        from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
-
-        newer, _, _ = query_remote_bus(self.target, self.identity, ClusterInfoRequest(), ClusterInfoReply)
-        self.cluster = attrs.evolve(
-            self.cluster, cluster_map=newer.cluster_map, coordinator=newer.coordinator
-        )
-
-    def _coordinator(self) -> JoinTarget:
-        """Return where to send the join request: the coordinator if it has an address, otherwise the `--join`
-        host.
-        """
-        record = self.cluster.cluster_map.hosts_by_id.get(self.cluster.coordinator)
-        if record is None or not record.bus_port:
-            return self.target
-        return attrs.evolve(self.target, host=record.bus_host, port=record.bus_port)
 
 
 def _usual_node_count(cluster_map: "ClusterMap") -> int:
@@ -367,19 +351,15 @@ def write_joined_state(
     directory.write_config(config)
 
 
-def fetch_secrets(peer: JoinTarget) -> "ClusterSecrets | None":
-    """Fetch another host's secrets. Return None if it does not respond."""
+def query_cluster_info(
+    peer: JoinTarget, identity: "PeerIdentity | None" = None
+) -> tuple["ClusterInfoReply", "ClusterSecrets | None", str]:
+    """Fetch a cluster's description with `query_remote_bus`, by default under a new identity."""
     from pycluster.bus.peers.handshake import PeerIdentity
     from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
 
-    identity = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
-    try:
-        _reply, secrets, _local_host = query_remote_bus(
-            peer, identity, ClusterInfoRequest(), ClusterInfoReply
-        )
-    except InputError:
-        return None
-    return secrets
+    identity = identity or PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+    return query_remote_bus(peer, identity, ClusterInfoRequest(), ClusterInfoReply)
 
 
 def query_remote_bus(

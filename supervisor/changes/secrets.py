@@ -9,12 +9,12 @@ import hiredis
 
 from pycluster.runtime import clock
 from pycluster.runtime.member_login import INTERNAL_USER, secrets_of
-from pycluster.supervisor.changes.joining import JoinTarget, fetch_secrets
+from pycluster.supervisor.changes.joining import JoinTarget, query_cluster_info
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import StartError
+from pycluster.supervisor.errors import InputError, StartError
 from pycluster.supervisor.monitoring.connections.probe import Target, execute
 
 
@@ -52,7 +52,10 @@ def next_rotation_step(directory: ClusterDirectory, config: ClusterConfig) -> Cl
     own, before = map(Secrets, secrets_of(config.bus_secret), secrets_of(config.secret))
     others: list[Secrets] = []
     for peer in _other_hosts(directory, config):
-        peer_secrets = fetch_secrets(peer)
+        try:
+            _cluster, peer_secrets, _address = query_cluster_info(peer)
+        except InputError:
+            return None
         if peer_secrets is None:
             return None
         others.append(Secrets(secrets_of(peer_secrets.bus_secret)[0], secrets_of(peer_secrets.secret)[0]))
