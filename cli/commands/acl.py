@@ -1,7 +1,7 @@
 """`pycluster acl`: manages cluster-wide ACL users."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -10,25 +10,18 @@ import click
 
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.escaping import escape_line
-from pycluster.runtime.user_lines import (
-    DEFAULT_USER,
-    USER_SETTING_PREFIX,
-    USERS,
-    each_line,
-    join_args,
-    unquote_name,
-    user_name,
-)
-from pycluster.supervisor.configuration.user_rules import apply_user_rules, split_user_args
-from pycluster.supervisor.configuration.users import check_no_acl_file
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, join_args, unquote_name
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.user_rules import merged_rules, split_user_args
+from pycluster.supervisor.configuration.users import check_no_acl_file, lines_by_name
 from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_settings import ClusterSettings
-    from pycluster.cluster.map.setting_changes import ChangeSettings
     from pycluster.supervisor.diagnostics.cluster_settings import ObservedSetting
 
 
@@ -61,56 +54,45 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
     if action == "delete":
         if DEFAULT_USER in words:
             raise InputError("The 'default' user cannot be removed")
-        _delete(path, tuple(dict.fromkeys(words)))
+        names = tuple(dict.fromkeys(words))
+        warnings = _change_users(path, lambda config: _deletions(path, config, names))
+        click.echo(f"deleted {join_truncated(names)} from all nodes")
     else:
         name, *rules = split_user_args(words)
-        _set(path, name, rules)
+        warnings = _change_users(path, lambda config: {name: merged_rules(config.settings, name, rules)})
+        click.echo(f"updated user {name} on all nodes")
+    for line in warnings:
+        click.echo(line, err=True)
 
 
-def _set(path: Path, name: str, rules: Sequence[str]) -> None:
+def _change_users(path: Path, new_rules: Callable[[ClusterConfig], dict[str, str]]) -> list[str]:
+    """Commit the rules, by user, that `new_rules` computes from the current config. Return warnings."""
     from pycluster.cluster.map.setting_changes import ChangeSettings
     from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
 
-    def build_change(common: "ClusterSettings") -> "ChangeSettings":
-        line = apply_user_rules(config.with_cluster_wide_settings(common).settings, name, rules)
-        return ChangeSettings(
-            since=common.version, given={USER_SETTING_PREFIX + name: line.partition(" ")[2]}
-        )
+    def build_change(common: "ClusterSettings") -> ChangeSettings:
+        users = new_rules(config.with_cluster_wide_settings(common))
+        given = {USER_SETTING_PREFIX + name: rules for name, rules in users.items()}
+        return ChangeSettings(since=common.version, given=given)
 
-    warnings = change_cluster_settings(directory, build_change)
-    click.echo(f"updated user {name} on all nodes")
-    for line in warnings:
-        click.echo(line, err=True)
+    return change_cluster_settings(directory, build_change)
 
 
-def _delete(path: Path, names: Sequence[str]) -> None:
-    from pycluster.cluster.map.setting_changes import ChangeSettings
-    from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
+def _deletions(path: Path, config: ClusterConfig, names: Sequence[str]) -> dict[str, str]:
     from pycluster.supervisor.diagnostics.cluster_settings import query_users
 
-    directory, config = open_running_cluster(path)
-    check_no_acl_file(config.settings)
-
-    def build_change(common: "ClusterSettings") -> "ChangeSettings":
-        known = {
-            user_name(line)
-            for line in each_line(config.with_cluster_wide_settings(common).settings.get(USERS, ""))
-        }
-        if not known.issuperset(join_args([name]) for name in names):
-            # The users may have been created on individual nodes with ACL SETUSER.
-            known |= {each.name for each in query_users(config, load_cluster_map(directory))[0]}
-        if missing := [name for name in names if join_args([name]) not in known]:
-            raise InputError(f"unknown user {join_truncated(missing)}")
-        # An empty rule list deletes the user, even on a host where `up` defined it.
-        return ChangeSettings(since=common.version, given={USER_SETTING_PREFIX + name: "" for name in names})
-
-    warnings = change_cluster_settings(directory, build_change)
-    click.echo(f"deleted {join_truncated(names)} from all nodes")
-    for line in warnings:
-        click.echo(line, err=True)
+    known = set(lines_by_name(config.settings))
+    if not known.issuperset(names):
+        # The users may have been created on individual nodes with ACL SETUSER.
+        found, _unreachable = query_users(config, load_cluster_map(ClusterDirectory(path)))
+        known |= {unquote_name(each.name) for each in found}
+    if missing := [name for name in names if name not in known]:
+        raise InputError(f"unknown user {join_truncated(missing)}")
+    # An empty rule list deletes the user, even on a host where `up` defined it.
+    return dict.fromkeys(names, "")
 
 
 def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:

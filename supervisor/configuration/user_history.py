@@ -15,7 +15,7 @@ import attrs
 from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.user_lines import DEFAULT_USER, USERS, each_line, lines_of_file
 from pycluster.supervisor.configuration.settings import hash_password_rule, trial_engine
-from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.configuration.user_rules import merged_rules
 from pycluster.supervisor.configuration.users import lines_by_name, login_rule
 
 USER_OPTIONS = frozenset({USERS, "requirepass"})
@@ -99,8 +99,7 @@ def resolve(declaration: str, current: str) -> str:
     """Return the rules that a user with the `current` rules has once the declaration is applied."""
     if not declaration.startswith(_PASSWORD_ONLY_PREFIX):
         return declaration
-    line = apply_user_rules({USERS: f"{DEFAULT_USER} {current}"}, DEFAULT_USER, declaration.split(" "))
-    return line.partition(" ")[2]
+    return merged_rules({USERS: f"{DEFAULT_USER} {current}"}, DEFAULT_USER, declaration.split(" "))
 
 
 def is_satisfied(declaration: str, current: str) -> bool:

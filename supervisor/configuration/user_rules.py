@@ -47,6 +47,11 @@ def apply_user_rules(settings: Mapping[str, str], name: str, rules: Sequence[str
     return next(line for line in each_line(after) if user_name(line) == quoted)
 
 
+def merged_rules(settings: Mapping[str, str], name: str, rules: Sequence[str]) -> str:
+    """Like `apply_user_rules`, but omit the name, as the user's cluster-wide entry does."""
+    return apply_user_rules(settings, name, rules).partition(" ")[2]
+
+
 def _try_rules(name: str, before: str, rules: Sequence[str]) -> tuple[str, str]:
     """Apply the rules in a temporary engine. Return the resulting ACL lines and the error, if any."""
     try:

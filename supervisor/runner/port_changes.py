@@ -32,7 +32,7 @@ from pycluster.supervisor.changes.cluster_wide_change import (
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import PortEntry
 from pycluster.supervisor.configuration.settings import hash_password_rule, setting_default
-from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.configuration.user_rules import merged_rules
 from pycluster.supervisor.configuration.users import login_rule
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.node_settings import shard_settings
@@ -178,7 +178,7 @@ _COMPUTE_ENTRIES = {"SetPortSettings": _set_settings, "SetUser": _set_user, "Del
 
 def _apply_rules(config: ClusterConfig, name: str, rules: Collection[str]) -> str:
     """Return a configured user's complete rules after applying `rules`."""
-    return apply_user_rules(config.settings, name, [*map(hash_password_rule, rules)]).partition(" ")[2]
+    return merged_rules(config.settings, name, [*map(hash_password_rule, rules)])
 
 
 def _rules_of(line: bytes) -> str:

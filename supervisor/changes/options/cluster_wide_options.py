@@ -5,7 +5,7 @@ local if it already differs between hosts (for example because one host has more
 presumably intended. The exception is `value-compression`: a replica needs it to hold its primary's data.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime.redis_conf import split_args
@@ -20,7 +20,7 @@ from pycluster.supervisor.configuration.port_entries import PortEntry, entries_f
 from pycluster.supervisor.configuration.settings import merge_partial_settings
 from pycluster.supervisor.configuration.swaps import Swap, swaps_for
 from pycluster.supervisor.configuration.user_history import USER_OPTIONS, declarations
-from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.configuration.user_rules import merged_rules
 from pycluster.supervisor.configuration.users import default_user_rules, login_rule
 
 BUS_SETTINGS = frozenset({*UNIFORM_SETTINGS, *FAILOVER_SETTINGS})
@@ -77,12 +77,12 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
         rules.setdefault(DEFAULT_USER, []).extend(["resetpass", login_rule(given["requirepass"])])
     if not has_hosts:
         rules = {name: each for name, each in rules.items() if USER_SETTING_PREFIX + name in config.common}
-    users = {name: _merged_rules(config, name, each) for name, each in rules.items()}
+    users = {name: merged_rules(config.settings, name, each) for name, each in rules.items()}
     existing = {name for name, *_rules in _parse_users(config.settings.get(USERS, ""))}
     changed = {
         name: each
         for name, each in users.items()
-        if name not in {*existing, DEFAULT_USER} or each != _merged_rules(config, name, [])
+        if name not in {*existing, DEFAULT_USER} or each != merged_rules(config.settings, name, [])
     }
     if USERS in given:
         # `up --user` lists all users that `up` manages, so omitted users are deleted. The default user
@@ -91,11 +91,6 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
         omitted = before & existing - users.keys() - {DEFAULT_USER}
         changed |= {name: "" for name in omitted if has_hosts or USER_SETTING_PREFIX + name in config.common}
     return {USER_SETTING_PREFIX + name: each for name, each in changed.items()}
-
-
-def _merged_rules(config: ClusterConfig, name: str, rules: Sequence[str]) -> str:
-    """Return a user's complete rules after applying `rules`."""
-    return apply_user_rules(config.settings, name, rules).partition(" ")[2]
 
 
 def _parse_users(lines: str) -> Iterable[list[str]]:
