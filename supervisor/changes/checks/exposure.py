@@ -63,42 +63,31 @@ def exposure_warnings(directory: ClusterDirectory, config: ClusterConfig) -> lis
 
 
 def open_user_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """Return warnings about users without a password. Blocks."""
-    return [*_open_access_warnings(directory, config), *_console_warnings(directory, config)]
+    """Return warnings if other machines can open the nodes or the console without a password. Blocks."""
+    nodes = external_addresses(config.bind)
+    console = external_addresses(config.console_bind) if config.console_port and config.console_bind else []
+    if not (nodes or console) or not config.nodes or _requires_client_certificate(config):
+        return []
+    users, set_password = _passwordless_users(directory, config), _set_password_command(directory, config)
+    notes = []
+    if nodes and (note := open_access_warning(nodes, users, set_password)):
+        notes.append(note)
+    if console and users:
+        remedy = f"require a password for {join_truncated(users)}"
+        if users == [DEFAULT_USER]:
+            remedy = f"set a password with {set_password}"
+        loopback = format_command(f"up --console-port {config.console_port}", directory.path)
+        notes.append(
+            f"the console at {join_truncated(console)} port {config.console_port} needs no password, "
+            f"and can show key names and command arguments: {remedy}, or bind it to loopback with "
+            f"`{loopback}`"
+        )
+    return notes
 
 
 def weak_secret_warnings(config: ClusterConfig) -> list[str]:
     """Return a warning while the nodes accept a secret that was derived from their password."""
     return [LEGACY_SECRET_WARNING] if len(secrets_of(config.secret)) > 1 else []
-
-
-def _open_access_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    addresses = external_addresses(config.bind)
-    if not addresses or not config.nodes or _requires_client_certificate(config):
-        return []
-    note = open_access_warning(
-        addresses, _passwordless_users(directory, config), _set_password_command(directory, config)
-    )
-    return [note] if note else []
-
-
-def _console_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """Warn about a console that other machines can open without a password."""
-    addresses = external_addresses(config.console_bind) if config.console_port and config.console_bind else []
-    if not addresses or not config.nodes or _requires_client_certificate(config):
-        return []
-    users = _passwordless_users(directory, config)
-    if not users:
-        return []
-    remedy = f"require a password for {join_truncated(users)}"
-    if users == [DEFAULT_USER]:
-        remedy = f"set a password with {_set_password_command(directory, config)}"
-    loopback = format_command(f"up --console-port {config.console_port}", directory.path)
-    return [
-        f"the console at {join_truncated(addresses)} port {config.console_port} needs no password, "
-        f"and can show key names and command arguments: {remedy}, or bind it to loopback with "
-        f"`{loopback}`"
-    ]
 
 
 def _set_password_command(directory: ClusterDirectory, config: ClusterConfig) -> str:
