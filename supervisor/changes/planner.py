@@ -11,11 +11,9 @@ import attrs
 from pycluster.supervisor.changes.change_messages import describe_config_changes, describe_overridden_options
 from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES, DATABASES_DEFAULT
 from pycluster.supervisor.changes.checks.eviction_policies import (
-    describe_noeviction_overrides,
     describe_policies,
     ports_needing_noeviction,
     replica_ports_needing_noeviction,
-    with_noeviction,
 )
 from pycluster.supervisor.changes.description.duties import describe_duties, follower_with, schedule_with
 from pycluster.supervisor.changes.description.options import changed_facts, stated_facts
@@ -34,7 +32,7 @@ from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import as_entries, committed_facts, differences, has_description
 from pycluster.supervisor.configuration.last_start import LastStart
-from pycluster.supervisor.configuration.memory import POLICY_SETTING
+from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
 from pycluster.supervisor.configuration.port_facts import describe_ports, port_of, with_port_facts
 from pycluster.supervisor.configuration.swaps import swaps_for
 from pycluster.supervisor.configuration.user_history import UserHistory, declarations
@@ -123,12 +121,15 @@ def _with_implied_options(
     after = options.applied_to(before, seen)
     needing = ports_needing_noeviction(before, after)
     needing += replica_ports_needing_noeviction(after, seen.remote_policies)
-    ports = [port for port in needing if POLICY_SETTING not in options.port_settings.get(port, {})]
-    options = attrs.evolve(options, port_settings=with_noeviction(options.port_settings, ports))
-    notes = describe_noeviction_overrides(ports)
+    overrides, notes = dict(options.port_settings), []
+    for port in needing:
+        if POLICY_SETTING not in overrides.get(port, {}):
+            overrides[port] = {**overrides.get(port, {}), POLICY_SETTING: NOEVICTION}
+            removal = f"--plain-port {port},{POLICY_SETTING}="
+            notes.append(f"port {port} keeps {NOEVICTION} as a per-port override; remove it with `{removal}`")
     if seen.older_processes and CLUSTER_DATABASES in options.settings:
         notes.append(f"warning: repeat --{CLUSTER_DATABASES} on each host that still runs release 0.6.0")
-    return options, notes
+    return attrs.evolve(options, port_settings=overrides), notes
 
 
 def _with_swaps(plan: Plan) -> Plan:

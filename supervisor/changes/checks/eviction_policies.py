@@ -5,7 +5,7 @@ With `--cache`, plain ports do not inherit the general eviction policy. Without 
 would evict queued jobs under a policy meant for the cache, unless the port has its own `noeviction` override.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 
 from pycluster.cluster.map.cluster_map import MemberRecord
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
@@ -48,13 +48,6 @@ def replica_ports_needing_noeviction(after: ClusterConfig, policies: Mapping[int
     return [port for port in evicting if policies[port] == NOEVICTION]
 
 
-def with_noeviction(
-    overrides: Mapping[int, Mapping[str, str]], ports: Iterable[int]
-) -> dict[int, Mapping[str, str]]:
-    """Return the per-port settings with a `noeviction` override added for `ports`."""
-    return {**overrides, **{port: {**overrides.get(port, {}), POLICY_SETTING: NOEVICTION} for port in ports}}
-
-
 def check_no_new_eviction(
     before: ClusterConfig, after: ClusterConfig, *, exempt: Collection[int] = ()
 ) -> None:
@@ -80,15 +73,6 @@ def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:
         f"{label}: {POLICY_SETTING} is now {new} (was {old})"
         for port, label in labels.items()
         if (new := eviction_policy(after, port)) != (old := eviction_policy(before, port))
-    ]
-
-
-def describe_noeviction_overrides(ports: Iterable[int]) -> list[str]:
-    """Return a message for each port that was given a `noeviction` override."""
-    return [
-        f"port {port} keeps {NOEVICTION} as a per-port override; remove it with `--plain-port "
-        f"{port},{POLICY_SETTING}=`"
-        for port in ports
     ]
 
 
