@@ -73,7 +73,8 @@ def check_host(directory: ClusterDirectory, plan: Plan) -> list[str]:
     if backups and backups.folder:
         _check_backup_dir(Path(backups.folder))
     if before is None:
-        _check_new_host(directory, plan)
+        directory.check_empty()
+        check_ports(directory, config, is_new=True, is_joining=plan.seen.joiner is not None)
     else:
         _check_existing_host(directory, plan)
     check_http_ports(before, config)
@@ -95,18 +96,6 @@ def check_membership(directory: ClusterDirectory, config: ClusterConfig) -> None
             else ""
         )
         raise SupervisorError(f"this host {REMOVED_PROBLEM}; {stop}delete {directory.path} to join again")
-
-
-def _check_new_host(directory: ClusterDirectory, plan: Plan) -> None:
-    directory.check_empty()
-    holder, advice = "", "; choose other ports with --port"
-    if adoption.processes_with_deleted_records(directory):
-        holder = " by a cluster whose files were deleted from this directory"
-        advice = f"; stop it with `{format_command('down', directory.path)}`"
-    plain_advice = "; choose another port with {option}"
-    if plan.seen.joiner:
-        plain_advice = "; it is a {kind} port of the cluster, so it must be free on every host"
-    check_ports(directory, plan.config, holder=holder, advice=advice, plain_advice=plain_advice)
 
 
 def _check_existing_host(directory: ClusterDirectory, plan: Plan) -> None:

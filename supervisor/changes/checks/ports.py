@@ -15,7 +15,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.port_owner import port_owner_suffix
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError, port_error
-from pycluster.supervisor.hints import BIND_DEFAULT, url_host
+from pycluster.supervisor.hints import BIND_DEFAULT, format_command, url_host
 from pycluster.supervisor.wording import join_truncated
 
 # Above the common service ports and below Linux's ephemeral range, which starts at 32768.
@@ -44,19 +44,9 @@ _port_cursor = _PortCursor()
 
 
 def check_ports(
-    directory: ClusterDirectory,
-    config: ClusterConfig,
-    *,
-    holder: str = "",
-    advice: str = "",
-    plain_advice: str = "",
+    directory: ClusterDirectory, config: ClusterConfig, *, is_new: bool = False, is_joining: bool = False
 ) -> None:
-    """Raise `InputError` if the nodes that still have to start cannot listen on their ports.
-
-    `advice` is appended to the error for node ports in use. `plain_advice` is appended to the error for a
-    client port, with `{kind}` and `{option}` replaced by its `label` and `option`. `holder` names
-    the process that holds the ports, as ` by PROCESS`, if the caller knows it.
-    """
+    """Raise `InputError` if the nodes that still have to start cannot listen on their ports."""
     alive = adoption.running_nodes(directory, config)
     taken = []
     for plan in config.nodes:
@@ -66,10 +56,14 @@ def check_ports(
                 taken.append(plan.name)
             elif problem is not None:
                 raise _listen_error(config.bind, plan.port, problem)
-    if taken:
+    if taken and is_new and adoption.processes_with_deleted_records(directory):
         raise InputError(
-            f"{describe_ports_in_use(taken)}{holder or port_owner_suffix(int(taken[0]))}{advice}"
+            f"{describe_ports_in_use(taken)} by a cluster whose files were deleted from this directory; "
+            f"stop it with `{format_command('down', directory.path)}`"
         )
+    if taken:
+        advice = "; choose other ports with --port" if is_new else ""
+        raise InputError(f"{describe_ports_in_use(taken)}{port_owner_suffix(int(taken[0]))}{advice}")
     if not alive and adoption.running_bus(directory) is None:
         check_bus_port(config)
         # Only checked if nothing is running: the cluster's own processes would pass these sockets on.
@@ -79,7 +73,10 @@ def check_ports(
             if problem == errno.EACCES:
                 raise _listen_error(config.bind, port, errno.EACCES)
             if problem == errno.EADDRINUSE:
-                advice = plain_advice.format(kind=config.ports[port].label, option=config.port_option(port))
+                advice = f"; choose another port with {config.port_option(port)}" if is_new else ""
+                if is_joining:
+                    kind = config.ports[port].label
+                    advice = f"; it is a {kind} port of the cluster, so it must be free on every host"
                 raise InputError(f"port {port} is in use{port_owner_suffix(port)}{advice}")
 
 
