@@ -133,7 +133,8 @@ def _check_resume(directory: ClusterDirectory, plan: Plan) -> None:
             f"{join_truncated(hidden)}: running as {adoption.OTHER_NAMESPACE_LABEL}; run `up` in "
             "that namespace"
         )
-    if closed := (config.closing_ports - plan.before.closing_ports) & {*plan.options.closed_shard_ports}:
+    shard_ports = {*config.port_numbers("plain", "redis")}
+    if closed := (config.closing_ports - plan.before.closing_ports) & shard_ports:
         raise InputError(
             f"a {config.ports[min(closed)].label} port can only be closed while the cluster is running, "
             "because closing it deletes its data"

@@ -76,7 +76,13 @@ def change_cluster_settings(
         InputError: a node cannot apply the change, or its host cannot validate it. Nothing was changed.
         SupervisorError: the cluster could not commit the change, or nodes rejected it after the commit.
     """
-    return _with_retries(directory, build_change, _commit_and_wait)
+
+    async def commit(cluster_map: ClusterMap, change: ChangeSettings) -> list[str]:
+        await _validate(directory, cluster_map, change)
+        await _commit(directory, change)
+        return await confirm_applied(directory, cluster_map, change.since)
+
+    return _with_retries(directory, build_change, commit)
 
 
 def commit_swaps(directory: ClusterDirectory, config: ClusterConfig, swaps: Swaps) -> int | None:
@@ -89,7 +95,7 @@ def commit_swaps(directory: ClusterDirectory, config: ClusterConfig, swaps: Swap
         SupervisorError: the cluster could not commit the change.
     """
 
-    async def commit(directory: ClusterDirectory, _map: ClusterMap, change: ChangeSettings) -> int | None:
+    async def commit(_map: ClusterMap, change: ChangeSettings) -> int | None:
         if not (change.given or change.taken_back):
             return None
         # The caller's wait for the hosts reports the nodes that lag.
@@ -109,7 +115,7 @@ def commit_swaps(directory: ClusterDirectory, config: ClusterConfig, swaps: Swap
 def _with_retries(
     directory: ClusterDirectory,
     build_change: Callable[[ClusterSettings], ChangeSettings],
-    commit: Callable[[ClusterDirectory, ClusterMap, ChangeSettings], Awaitable[T]],
+    commit: Callable[[ClusterMap, ChangeSettings], Awaitable[T]],
 ) -> T:
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         cluster_map = load_cluster_map(directory)
@@ -120,7 +126,7 @@ def _with_retries(
         change = attrs.evolve(change, taken_back=tuple(dict.fromkeys((*change.taken_back, *replaced))))
         _check_utf8(change)
         try:
-            return trio.run(commit, directory, cluster_map, change)
+            return trio.run(commit, cluster_map, change)
         except ConflictError:
             if not attempts_left:
                 raise
@@ -222,14 +228,6 @@ async def _commit(directory: ClusterDirectory, change: ChangeSettings) -> None:
         raise ConflictError("the settings")
     if reply.problem:
         raise SupervisorError(reply.problem)
-
-
-async def _commit_and_wait(
-    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings
-) -> list[str]:
-    await _validate(directory, cluster_map, change)
-    await _commit(directory, change)
-    return await confirm_applied(directory, cluster_map, change.since)
 
 
 async def confirm_applied(directory: ClusterDirectory, cluster_map: ClusterMap, since: int) -> list[str]:

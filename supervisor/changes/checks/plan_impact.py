@@ -38,7 +38,8 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
     losses, decompression = [], []
     if plan.seen.is_running and cluster_map:
         try:
-            decompression = _check_settings(directory, plan, cluster_map)
+            if outstanding(plan.config, without_facts(plan.swaps)):
+                decompression = validate_cluster_settings(directory, cluster_map, plan.settings_change)
         except RefusedChangeError as refusal:
             plan = _with_local_settings(directory, plan, refusal)
         losses = _check_facts(directory, plan, cluster_map)
@@ -48,14 +49,6 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
     impact = predict_impact(directory, plan.before, plan.result, all_hosts=all_hosts, warns_of_oom=True)
     impact = attrs.evolve(impact, losses=[*impact.losses, *losses])
     return plan, impact.with_decompression(decompression or _predict_decompression(directory, plan))
-
-
-def _check_settings(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMap) -> list[str]:
-    """Validate the settings and users on all hosts. Return the harm of switching compression off."""
-    change = plan.settings_change
-    return (
-        validate_cluster_settings(directory, cluster_map, change) if change.given or change.taken_back else []
-    )
 
 
 def _with_local_settings(directory: ClusterDirectory, plan: Plan, refusal: RefusedChangeError) -> Plan:

@@ -206,26 +206,18 @@ class UpOptions:
                 f"the cluster in {path} has {count} nodes, not {self.nodes}; to resize "
                 f"it, run `{format_command(command, path)}` while it is running"
             )
-        fixed_values = {"replicas": config.replicas, "port": config.port}
-        if self.placement.is_auto or (
-            placement and placement.is_auto and self.replicas == placement.replicas
-        ):
-            del fixed_values["replicas"]
-        for name, actual in fixed_values.items():
-            requested = getattr(self, name)
-            if requested not in (None, actual):
-                if name == "replicas" and (
-                    mismatch := describe_replicas_mismatch(requested, placement, path)
-                ):
-                    raise InputError(mismatch)
-                hint = " without --placement auto" if name == "replicas" else ""
-                if name == "replicas" and requested > actual:
-                    add = format_command("add-node --replica-of PORT", path)
-                    hint += f"; omit --replicas, and add each replica with `{add}`"
-                raise InputError(
-                    f"the cluster in {path} was created with --{name} {actual}, which "
-                    f"cannot be changed to {requested}{hint}"
-                )
+        created = f"the cluster in {path} was created with"
+        allowed = (config.replicas, placement.replicas if placement and placement.is_auto else None)
+        if self.replicas is not None and self.replicas not in allowed and not self.placement.is_auto:
+            add = format_command("add-node --replica-of PORT", path)
+            hint = f"; omit --replicas, and add each replica with `{add}`"
+            raise InputError(
+                describe_replicas_mismatch(self.replicas, placement, path)
+                or f"{created} --replicas {config.replicas}, which cannot be changed to {self.replicas} "
+                f"without --placement auto{hint if self.replicas > config.replicas else ''}"
+            )
+        if self.port not in (None, config.port):
+            raise InputError(f"{created} --port {config.port}, which cannot be changed to {self.port}")
 
     def with_ports(
         self,
@@ -263,11 +255,6 @@ class UpOptions:
     def opened_shard_ports(self) -> tuple[int, ...]:
         """The ports with their own shard to open or change."""
         return tuple(each.number for each in self.ports if each.has_own_shard and not each.is_closed)
-
-    @property
-    def closed_shard_ports(self) -> tuple[int, ...]:
-        """The plain and Redis ports to close, deleting their data."""
-        return tuple(each.number for each in self.ports if each.is_closed and each.kind in ("plain", "redis"))
 
     def with_settings(self, config: ClusterConfig) -> ClusterConfig:
         """Return an existing `config` with the general, memory and certificate options applied."""
