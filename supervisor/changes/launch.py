@@ -1,7 +1,7 @@
 """Step 4 of `up` on a host without a supervisor: locks the directory and stores the plan."""
 
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 
 import attrs
 
@@ -48,15 +48,13 @@ from pycluster.supervisor.wording import join_truncated
 if TYPE_CHECKING:
     from pycluster.supervisor.changes.initial_persistence import InitialFile
 
-Origin = Literal["created", "joined", "loaded", "adopted"]
-
 
 @attrs.frozen(kw_only=True)
 class DirectoryClaim:
     """A cluster that this process supervises for as long as it holds `lock`.
 
     Attributes:
-        origin: How this process obtained the cluster.
+        origin: The line of `up`'s output that distinguishes a new cluster from an existing one.
         applied: The result of applying changed settings to the nodes that were already running.
         initial_files: The initial persistence files that running nodes are writing for the new settings.
     """
@@ -65,20 +63,9 @@ class DirectoryClaim:
     config: ClusterConfig
     lock: FileLock
     plan: Plan
-    origin: Origin = "loaded"
+    origin: str = ""
     applied: ApplyResult = attrs.field(factory=ApplyResult)
     initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
-
-    def describe_origin(self) -> str:
-        """Return the line of `up`'s output that distinguishes a new cluster from an existing one."""
-        path = self.directory.path
-        empty = "" if self.config.has_persistence else " (persistence is off)"
-        return {
-            "created": f"created in {path}",
-            "joined": f"joined; this host's files are in {path}",
-            "loaded": f"loaded from {path}{empty}",
-            "adopted": f"loaded from {path}; running nodes were adopted",
-        }[self.origin]
 
 
 def launch(
@@ -126,7 +113,8 @@ def _create(claim: DirectoryClaim) -> DirectoryClaim:
         config = config.with_cluster_wide_settings(cluster_map.settings)
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
     store_last_start(directory, claim.plan.record)
-    return attrs.evolve(claim, config=config, origin="joined" if joiner else "created")
+    origin = "joined; this host's files are in" if joiner else "created in"
+    return attrs.evolve(claim, config=config, origin=f"{origin} {directory.path}")
 
 
 def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
@@ -158,7 +146,10 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
     print_notes(multi_host_advice(directory, before, config))
     if config.is_persistence_implicitly_off:
         print_notes([f"persistence is off while the cluster runs: {save_points_hint(directory.path)}"])
-    return attrs.evolve(claim, origin="adopted" if adoption.running_nodes(directory, config) else "loaded")
+    detail = "" if config.has_persistence else " (persistence is off)"
+    if adoption.running_nodes(directory, config):
+        detail = "; running nodes were adopted"
+    return attrs.evolve(claim, origin=f"loaded from {directory.path}{detail}")
 
 
 def _update_adopted_processes(

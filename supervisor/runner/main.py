@@ -61,7 +61,7 @@ def supervise(
         console=console_url(config),
         credentials=client_credentials(config),
         maxclients=int(config.settings.get("maxclients", MAXCLIENTS_DEFAULT)),
-        origin=claimed.describe_origin(),
+        origin=claimed.origin,
         is_foreground=not detach,
     )
     try:
