@@ -60,10 +60,6 @@ class NotAppliedError(PartiallyAppliedError):
     """The change was committed, but the coordinator has not seen all nodes apply it."""
 
 
-class UnresponsiveHostsError(RefusedChangeError):
-    """Some hosts are not responding and are not fenced yet. Nothing was changed."""
-
-
 def change_cluster_settings(
     directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings]
 ) -> list[str]:
@@ -270,8 +266,8 @@ def validation_error(cluster_map: ClusterMap, validations: _Replies) -> Supervis
     names = join_with_and([f"host {host.display_name}" for host in unresponsive])
     missing = {host.host_id for host in cluster_map.hosts if host.is_fenced or host in unresponsive}
     if 2 * len(missing.intersection(cluster_map.voters)) >= len(cluster_map.voters):
-        return UnresponsiveHostsError(f"no quorum of voting hosts: no response from {names}")
-    return UnresponsiveHostsError(
+        return RefusedChangeError(f"no quorum of voting hosts: no response from {names}")
+    return RefusedChangeError(
         f"no response from {names}",
         "retry in a few seconds, once the cluster has marked the missing hosts as unreachable",
     )

@@ -8,9 +8,6 @@ from unit.supervisor.planning import running_host
 
 from pycluster.supervisor.changes.change_messages import describe_plan
 from pycluster.supervisor.changes.checks import plan_impact
-from pycluster.supervisor.changes.cluster_wide_change import (
-    UnresponsiveHostsError,
-)
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
@@ -95,13 +92,10 @@ def test_change_that_a_local_node_refuses_has_no_local_fallback(monkeypatch: pyt
         check(plan_for(config_with(), maxmemory="14mb"))
 
 
-@pytest.mark.parametrize("error", [UnresponsiveHostsError, RefusedChangeError])
-def test_password_change_has_no_local_fallback(
-    monkeypatch: pytest.MonkeyPatch, error: type[SupervisorError]
-) -> None:
+def test_password_change_has_no_local_fallback(monkeypatch: pytest.MonkeyPatch) -> None:
     def time_out(*_: object) -> list[str]:
-        raise error("no answer from host two")
+        raise RefusedChangeError("no answer from host two")
 
     monkeypatch.setattr(plan_impact, "validate_cluster_settings", time_out)
-    with pytest.raises(error):
+    with pytest.raises(RefusedChangeError):
         check(plan_for(config_with(requirepass="old"), requirepass="new"))
