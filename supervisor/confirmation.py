@@ -45,6 +45,12 @@ class Impact:
         return attrs.evolve(self, losses=[*self.losses, *losses], refusal=refusal)
 
 
+def print_notes(lines: Sequence[str]) -> None:
+    """Print notes and warnings to standard error."""
+    for line in lines:
+        click.echo(line, err=True)
+
+
 def yes_option(command: F) -> F:
     """Add `--yes` to a command that calls `confirm_impact`."""
     return click.option("--yes", is_flag=True, help="Do not ask before data is evicted or deleted.")(command)
@@ -57,8 +63,7 @@ def confirm_impact(impact: Impact, *, assume_yes: bool) -> None:
         click.Abort: the user declined.
         InputError: the impact has a `refusal`, and nobody can confirm it.
     """
-    for line in impact.lines:
-        click.echo(line, err=True)
+    print_notes(impact.lines)
     if not impact.losses or assume_yes:
         return
     if not _is_interactive():

@@ -14,6 +14,7 @@ from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, join
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.user_rules import merged_rules, split_user_args
 from pycluster.supervisor.configuration.users import check_no_acl_file, lines_by_name
+from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_running_cluster
@@ -61,8 +62,7 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
         name, *rules = split_user_args(words)
         warnings = _change_users(path, lambda config: {name: merged_rules(config.settings, name, rules)})
         click.echo(f"updated user {name} on all nodes")
-    for line in warnings:
-        click.echo(line, err=True)
+    print_notes(warnings)
 
 
 def _change_users(path: Path, new_rules: Callable[[ClusterConfig], dict[str, str]]) -> list[str]:

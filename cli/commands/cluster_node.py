@@ -7,12 +7,12 @@ from pycluster.runtime import clock
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.reporting import logs
-from pycluster.supervisor.changes.change_messages import print_notes
 from pycluster.supervisor.changes.checks.exposure import exposure_warnings
 from pycluster.supervisor.changes.options.host_options import BUS_PORT_OFFSET, HostOptions
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.changes.procedure import apply_options
+from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.runner.main import supervise

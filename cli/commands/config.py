@@ -15,7 +15,7 @@ from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.setting_scopes import MULTI_VALUE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
-from pycluster.supervisor.confirmation import confirm_impact, yes_option
+from pycluster.supervisor.confirmation import confirm_impact, print_notes, yes_option
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster, open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -153,8 +153,7 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         click.echo(escape_line(f"set {name} to {value or 'none'} on all hosts{was}"))
     for name in names:
         click.echo(f"unset {name}: each host uses its value from `up` again")
-    for line in (*describe_override_conflicts(config, given), *warnings):
-        click.echo(line, err=True)
+    print_notes((*describe_override_conflicts(config, given), *warnings))
     if config.has_persistence and not config.with_cluster_wide_change(given, names).has_persistence:
         click.echo("persistence is off: restarted nodes ignore their existing data files", err=True)
 

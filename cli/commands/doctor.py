@@ -14,12 +14,10 @@ from pycluster.cli.options.common import directory_option
 from pycluster.cluster.messages.findings import Finding, Remedy, format_findings
 from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.runtime.reporting.escaping import escape_line
-from pycluster.supervisor.changes.checks.exposure import (
-    open_user_warnings,
-    weak_secret_warnings,
-)
+from pycluster.supervisor.changes.checks.exposure import open_user_warnings, weak_secret_warnings
 from pycluster.supervisor.changes.ownership import switch_to_owner
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.diagnostics.doctor import STOPPED_KIND, run_checks
 from pycluster.supervisor.diagnostics.history import describe_emptied_shards
 from pycluster.supervisor.diagnostics.history_gaps import collect_gaps, collect_recent_history
@@ -166,8 +164,7 @@ def _rebuild_state(directory: ClusterDirectory, config: ClusterConfig) -> bool:
         # The rebuilt state would contain only this host, which could cause a split brain.
         click.echo("bus.state: not rebuilt, because other hosts may be running without this one", err=True)
         return False
-    for note in switch_to_owner(directory):
-        click.echo(note, err=True)
+    print_notes(switch_to_owner(directory))
     lock = FileLock(directory.supervisor_lock_path)
     if not lock.acquire():
         click.echo("bus.state: not rebuilt, because the cluster is running; stop it first", err=True)

@@ -17,7 +17,6 @@ from pycluster.runtime import clock
 from pycluster.runtime.files import set_private_umask
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
-from pycluster.supervisor.changes.change_messages import print_notes
 from pycluster.supervisor.changes.check import check_options
 from pycluster.supervisor.changes.checks.machine import check_open_file_limit
 from pycluster.supervisor.changes.observation import Observation
@@ -25,6 +24,7 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.changes.procedure import apply_options, plan_options
 from pycluster.supervisor.configuration.supplies import Supplies
+from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.runner.main import supervise

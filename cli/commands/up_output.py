@@ -14,7 +14,6 @@ from pycluster.supervisor.changes.change_messages import (
     describe_plan,
     describe_reloads,
     describe_running_limits,
-    print_notes,
 )
 from pycluster.supervisor.changes.checks.databases import cache_database_warnings
 from pycluster.supervisor.changes.checks.exposure import (
@@ -35,6 +34,7 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.procedure import check_plan, has_supervisor, plan_options
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.diagnostics.hosts import multi_host_warnings
 from pycluster.supervisor.diagnostics.outage import wait_for_discovery
 from pycluster.supervisor.directory import adoption

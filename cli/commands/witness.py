@@ -19,6 +19,7 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.configuration.tls_settings import check_tls, with_absolute_paths
+from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
@@ -80,8 +81,7 @@ def witness(
     # Only the first start reads the secret file; the user may have deleted it but kept the option.
     secret = read_secret(secret_file) if stored_config is None else ""
     settings = with_absolute_paths(settings_from_options(named_settings))
-    for note in switch_to_owner(directory, StartNeeds(settings=settings, ports=(bus_port,))):
-        click.echo(note, err=True)
+    print_notes(switch_to_owner(directory, StartNeeds(settings=settings, ports=(bus_port,))))
     up_options = HostOptions(join=join, secret=secret, bus_port=bus_port, announce_host=announce_host)
     joiner = None
     if stored_config is None:
@@ -109,8 +109,7 @@ def witness(
     config = options.with_certificate(config).with_tls_directory(directory.path)
     config = attrs.evolve(config, log_format=log_format or config.log_format)
     has_files, has_tls_options = not config.makes_certificates, bool(settings.keys() - {ZONE_SETTING})
-    for note in check_tls(config.settings, has_hosts=True, is_new=has_tls_options, has_files=has_files):
-        click.echo(note, err=True)
+    print_notes(check_tls(config.settings, has_hosts=True, is_new=has_tls_options, has_files=has_files))
     directory.make_directory()
     lock = FileLock(directory.bus_pid_file)
     if not lock.acquire():

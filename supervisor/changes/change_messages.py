@@ -1,9 +1,8 @@
 """The messages in which `up` reports applied changes and ignored options."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 import attrs
-import click
 
 from pycluster.bus.spec import spec_fields_from_settings
 from pycluster.runtime.setting_scopes import SECRET_SETTINGS
@@ -204,11 +203,6 @@ def already_running_message(directory: ClusterDirectory) -> str:
         f"this cluster is already running{pid_note}; inspect it with `{status_command}` or stop it with "
         f"`{stop}`"
     )
-
-
-def print_notes(lines: Sequence[str]) -> None:
-    for line in lines:
-        click.echo(line, err=True)
 
 
 def _options_by_name(config: ClusterConfig) -> dict[str, str]:

@@ -17,7 +17,6 @@ from pycluster.supervisor.changes.change_messages import (
     describe_plan,
     describe_reloads,
     multi_host_advice,
-    print_notes,
 )
 from pycluster.supervisor.changes.cluster_wide_change import confirm_applied, wait_for_hosts
 from pycluster.supervisor.changes.initial_persistence import write_initial_files
@@ -25,6 +24,7 @@ from pycluster.supervisor.changes.live_settings import find_node_overrides
 from pycluster.supervisor.changes.plan import Plan, PlanOutcome
 from pycluster.supervisor.configuration.facts import facts_among
 from pycluster.supervisor.configuration.swaps import outstanding, without_facts
+from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.directory import config_file
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory

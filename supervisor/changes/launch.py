@@ -10,7 +10,6 @@ from pycluster.supervisor.changes.change_messages import (
     describe_placement_change,
     describe_plan,
     multi_host_advice,
-    print_notes,
 )
 from pycluster.supervisor.changes.compression_migration import migrate_compression
 from pycluster.supervisor.changes.joining import write_joined_state
@@ -24,6 +23,7 @@ from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.secrets import without_weak_secrets
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.topology import NodePlan
+from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import (
     nodes_missing_from_config,

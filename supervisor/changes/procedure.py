@@ -11,7 +11,7 @@ from contextlib import nullcontext
 
 import attrs
 
-from pycluster.supervisor.changes.change_messages import already_running_message, print_notes
+from pycluster.supervisor.changes.change_messages import already_running_message
 from pycluster.supervisor.changes.check import check_config, check_host, check_options
 from pycluster.supervisor.changes.launch import DirectoryClaim, launch
 from pycluster.supervisor.changes.observe import observe
@@ -19,7 +19,7 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
-from pycluster.supervisor.confirmation import Impact, confirm_impact
+from pycluster.supervisor.confirmation import Impact, confirm_impact, print_notes
 from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.change_lock import change_lock
 from pycluster.supervisor.directory.layout import ClusterDirectory
