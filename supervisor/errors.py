@@ -1,6 +1,8 @@
 """Supervisor errors, with one class for each way in which a caller can react."""
 
 import errno
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 HOST_CONFIG_NAME = "this host's configuration"
 """The name in a `ConflictError` about anything that is not cluster-wide."""
@@ -74,6 +76,15 @@ def file_error(doing: str, error: OSError) -> SupervisorError:
     """
     error_class = InputError if error.errno in _INVALID_PATH_ERRNOS else SupervisorError
     return error_class(f"{doing}: {error.strerror or error}")
+
+
+@contextmanager
+def translate_file_errors(doing: str) -> Iterator[None]:
+    """Raise the `file_error` of any `OSError` in the block."""
+    try:
+        yield
+    except OSError as exc:
+        raise file_error(doing, exc) from exc
 
 
 def port_error(problem: str, number: int | None) -> SupervisorError:

@@ -22,7 +22,7 @@ from pycluster.supervisor.configuration.open_users import (
     passwordless_users,
 )
 from pycluster.supervisor.configuration.settings import check_settings, normalize_units, snapshot_defaults
-from pycluster.supervisor.errors import InputError, SupervisorError, file_error
+from pycluster.supervisor.errors import InputError, SupervisorError, translate_file_errors
 from pycluster.supervisor.hints import BIND_DEFAULT
 
 log = logging.getLogger(__name__)
@@ -124,7 +124,7 @@ def node(
     log_file = settings.get("logfile", "")
     if log_file:
         _preserve_stderr()
-    try:
+    with translate_file_errors(f"cannot write {log_file}"):
         logs.setup(
             "node",
             port=port,
@@ -133,8 +133,6 @@ def node(
             file=Path(log_file) if log_file else None,
             output=(2,) if sys.__stderr__ else (),
         )
-    except OSError as exc:
-        raise file_error(f"cannot write {log_file}", exc) from exc
 
     if note := open_access_warning(
         external_addresses(bind), passwordless_users(settings), "--requirepass-file FILE"

@@ -27,7 +27,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig, Nod
 from pycluster.supervisor.configuration.port_records import read_ports
 from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.errors import InputError, translate_file_errors
 
 if TYPE_CHECKING:
     from pycluster.bus.peers.handshake import PeerIdentity
@@ -344,10 +344,8 @@ def write_joined_state(
     from pycluster.shared_state.initial_state import STATE_FILE_NAME
     from pycluster.shared_state.state_file import StateFile
 
-    try:
+    with translate_file_errors(f"cannot write to {directory.path}"):
         StateFile(directory.path / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
-    except OSError as exc:
-        raise file_error(f"cannot write to {directory.path}", exc) from exc
     directory.write_config(config)
 
 

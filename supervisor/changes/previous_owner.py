@@ -19,7 +19,7 @@ from pycluster.runtime.files import owner_of_new_files, sync_directory
 from pycluster.supervisor.changes.checks.machine import owner_of
 from pycluster.supervisor.directory.layout import VOLUME_ENTRY_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
-from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.errors import InputError, translate_file_errors
 
 _MARKER_NAMES = ("supervisor.lock", "cluster.json")
 """The files that identify a previous owner. They are replaced last, so an interrupted takeover resumes."""
@@ -35,7 +35,7 @@ def take_over_files(directory: ClusterDirectory) -> list[str]:
         SupervisorError: a file cannot be replaced.
     """
     path = directory.path
-    try:
+    with translate_file_errors(f"cannot take over another user's files in {path}"):
         if not _previous_owners(path):
             return []
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -45,8 +45,6 @@ def take_over_files(directory: ClusterDirectory) -> list[str]:
             return _take_over(path)
         finally:
             os.close(descriptor)
-    except OSError as exc:
-        raise file_error(f"cannot take over another user's files in {path}", exc) from exc
 
 
 def _previous_owners(path: Path) -> set[int]:

@@ -10,7 +10,13 @@ import click
 from pycluster.runtime import clock
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, StartError, SupervisorError, file_error
+from pycluster.supervisor.errors import (
+    InputError,
+    StartError,
+    SupervisorError,
+    file_error,
+    translate_file_errors,
+)
 from pycluster.supervisor.hints import format_command
 
 if TYPE_CHECKING:
@@ -29,7 +35,7 @@ def write_initial_state(
     """
     from pycluster.shared_state.initial_state import create_state
 
-    try:
+    with translate_file_errors(f"cannot write to {directory.path}"):
         nodes = to_planned_nodes(config, config.nodes)
         create_state(
             directory.path,
@@ -38,8 +44,6 @@ def write_initial_state(
             has_slots=has_slots,
             auto_replicas=config.replicas if is_auto else None,
         )
-    except OSError as exc:
-        raise file_error(f"cannot write to {directory.path}", exc) from exc
 
 
 def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild: bool = False) -> None:

@@ -34,7 +34,7 @@ from pycluster.runtime.sockets.shared_sockets import OFFER_SOCKET_GLOB
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.config_file import from_plain, to_plain
 from pycluster.supervisor.directory.records import lock_holder
-from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.errors import InputError, file_error, translate_file_errors
 
 # `sun_path` of a Unix socket holds 108 bytes, including the terminating NUL.
 SOCKET_PATH_BYTES_MAX = 107
@@ -274,17 +274,13 @@ class ClusterDirectory:
             SupervisorError: the directory cannot be created, or a file belongs to another user.
         """
         is_new = not self.path.exists()
-        try:
+        with translate_file_errors(f"cannot create {self.path}"):
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             if is_new:
                 (self.path / ".gitignore").write_text("*\n")
-        except OSError as exc:
-            raise file_error(f"cannot create {self.path}", exc) from exc
         for name in _PRIVATE_FILES:
-            try:
+            with translate_file_errors(f"cannot revoke other users' access to {self.path / name}"):
                 make_private(self.path / name)
-            except OSError as exc:
-                raise file_error(f"cannot revoke other users' access to {self.path / name}", exc) from exc
 
     def create_cluster_files(self, config: ClusterConfig) -> None:
         """Write a new cluster's files into the directory created by `make_directory`, with `cluster.json`
@@ -304,7 +300,7 @@ class ClusterDirectory:
             SupervisorError: the file cannot be written; it is left unchanged.
         """
         text = json.dumps(to_plain(config), indent=2) + "\n"
-        try:
+        with translate_file_errors(f"cannot write to {self.path}"):
             if config.nodes:
                 (self.path / "nodes").mkdir(mode=0o700, exist_ok=True)
             for plan in config.nodes:
@@ -313,19 +309,15 @@ class ClusterDirectory:
                 secret = secrets_of(config.bus_secret)[0]
                 replace_file(self.secret_file, f"{secret}\n".encode(), mode=0o600)
             replace_file(self.config_file, text.encode(), mode=0o600)
-        except OSError as exc:
-            raise file_error(f"cannot write to {self.path}", exc) from exc
 
     def check_writable(self, config: ClusterConfig) -> None:
         """Raise `SupervisorError` if `write_config` would fail, for example on a full disk. Changes
         nothing.
         """
         test_file = self.path / f".trial-{clock.new_node_id()}"
-        try:
+        with translate_file_errors(f"cannot write to {self.path}"):
             replace_file(test_file, b" " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)
             test_file.unlink(missing_ok=True)
-        except OSError as exc:
-            raise file_error(f"cannot write to {self.path}", exc) from exc
 
     def remove_empty_node_dirs(self, plans: Iterable[NodePlan]) -> None:
         """Remove the folders of nodes that never started."""

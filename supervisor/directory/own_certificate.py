@@ -3,7 +3,7 @@
 from pycluster.runtime import clock
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import file_error
+from pycluster.supervisor.errors import translate_file_errors
 
 
 def ensure_certificate(directory: ClusterDirectory, config: ClusterConfig) -> None:
@@ -20,7 +20,5 @@ def ensure_certificate(directory: ClusterDirectory, config: ClusterConfig) -> No
     certificate = OwnCertificate(
         folder=directory.certificate_dir, secret=config.bus_secret, names=config.certificate_names
     )
-    try:
+    with translate_file_errors(f"cannot write to {directory.certificate_dir}"):
         certificate.refresh(clock.unix_ms())
-    except OSError as exc:
-        raise file_error(f"cannot write to {directory.certificate_dir}", exc) from exc

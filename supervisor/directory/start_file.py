@@ -23,7 +23,7 @@ from pycluster.supervisor.configuration.user_history import (
     resolve,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.errors import InputError, file_error, translate_file_errors
 
 _FACTS_FILE_NAME, _USERS_FILE_NAME = "last-start.json", "user-history.json"
 
@@ -58,14 +58,12 @@ def store_last_start(directory: ClusterDirectory, record: LastStart) -> None:
     fields = {"options": record.options, "stated": record.stated, "seen": record.seen}
     # The two released files have different formats for `pending`.
     plain = {**fields, **attrs.asdict(record.users), "uncommitted": record.pending, "pending": {}}
-    try:
+    with translate_file_errors(f"cannot write {directory.start_file}"):
         replace_file(directory.start_file, (json.dumps(plain, indent=2) + "\n").encode(), mode=0o600)
         for path in (directory.path / _FACTS_FILE_NAME, directory.path / _USERS_FILE_NAME):
             if path.exists() and not path.is_symlink():
                 path.unlink()
                 path.symlink_to(directory.start_file.name)
-    except OSError as exc:
-        raise file_error(f"cannot write {directory.start_file}", exc) from exc
 
 
 def _parse(fields: Any) -> LastStart:

@@ -13,7 +13,7 @@ from attrs.validators import deep_iterable, instance_of
 
 from pycluster.runtime.files import replace_file
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.errors import InputError, file_error, translate_file_errors
 
 
 @attrs.frozen(kw_only=True)
@@ -66,14 +66,12 @@ class FollowerSettings:
 def store_settings(directory: ClusterDirectory, settings: FollowerSettings | None) -> None:
     """Write the settings atomically, or delete them for None. Raises `SupervisorError`."""
     path = directory.follower_settings_file
-    try:
+    with translate_file_errors(f"cannot write {path}"):
         if settings is None:
             path.unlink(missing_ok=True)
         else:
             replace_file(path, (json.dumps(attrs.asdict(settings), indent=2) + "\n").encode(), mode=0o600)
         directory.follower_error_file.unlink(missing_ok=True)
-    except OSError as exc:
-        raise file_error(f"cannot write {path}", exc) from exc
 
 
 def configuration_error(directory: ClusterDirectory) -> str:

@@ -17,7 +17,7 @@ from pycluster.cluster.view import Health, NodeId, NodeRecord, Role, ShardId
 from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.directory.bus_state import load_persistent_state
-from pycluster.supervisor.errors import file_error
+from pycluster.supervisor.errors import translate_file_errors
 from pycluster.supervisor.monitoring.host import HostState
 
 CACHE_TTL_MS = 200
@@ -42,11 +42,9 @@ class Readiness:
 
 
 def _check(host: HostState) -> list[str]:
-    try:
+    with translate_file_errors(f"cannot read {host.directory.path}"):
         if isolation := lease_problem(host.directory):
             return [isolation]
-    except OSError as exc:
-        raise file_error(f"cannot read {host.directory.path}", exc) from exc
     # Read the map before the nodes' state, so that the state covers every replica that the map counts.
     state = load_persistent_state(host.directory)
     if problems := list(membership_problems(state.committed_map, state.host_id)):

@@ -25,7 +25,7 @@ from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
-from pycluster.supervisor.errors import InputError, SupervisorError, file_error
+from pycluster.supervisor.errors import InputError, SupervisorError, translate_file_errors
 from pycluster.supervisor.runner.membership import Membership
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.reconfiguration import Reconfiguration
@@ -64,10 +64,8 @@ class DescribedHost:
         schedule, follower = self._duties()
         if schedule.folder and (wanted_schedule := schedule_with(schedule, facts)) != schedule:
             log.info("cluster-wide change: %s", wanted_schedule)
-            try:
+            with translate_file_errors("cannot store the backup schedule"):
                 self._backups.set_schedule(wanted_schedule)
-            except OSError as exc:
-                raise file_error("cannot store the backup schedule", exc) from exc
         await self._remove_closed_nodes()
         problems = await self._apply_ports(facts)
         if follower is not None and (wanted := follower_with(follower, facts)) != follower:

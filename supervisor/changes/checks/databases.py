@@ -6,7 +6,7 @@ from pathlib import Path
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.errors import InputError, translate_file_errors
 from pycluster.supervisor.hints import format_command
 
 # The engine's default, which matches Redis.
@@ -80,10 +80,8 @@ def _option(plan: NodePlan) -> str:
 def _rdb_keys_by_database(dump: Path) -> dict[int, int]:
     from pycluster.node._engine import check_rdb
 
-    try:
+    with translate_file_errors(f"cannot read {dump}"):
         return {number: keys for number, (keys, _expires) in check_rdb(dump)["databases"].items()}
-    except OSError as exc:
-        raise file_error(f"cannot read {dump}", exc) from exc
 
 
 def _check_keys_in_range(plan: NodePlan, count: int, keys: Mapping[int, int]) -> None:

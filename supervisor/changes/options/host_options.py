@@ -12,7 +12,7 @@ from pycluster.shared_state.join_files import end_probation, read_seed, write_pr
 from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.supplies import Supplies
-from pycluster.supervisor.errors import InputError, file_error
+from pycluster.supervisor.errors import InputError, translate_file_errors
 
 BUS_PORT_OFFSET = 10_000
 """Default offset of a joining host's bus port from its first node's port, as in Redis."""
@@ -79,7 +79,7 @@ class HostOptions:
         Raises:
             SupervisorError: the address is invalid, or the directory cannot be written.
         """
-        try:
+        with translate_file_errors(f"cannot write to {path}"):
             if self.join:
                 target = JoinTarget.parse(self.join, "", {})
                 # An unchanged start command must also work on a full disk.
@@ -87,16 +87,12 @@ class HostOptions:
                     write_seed(path, target.host, target.port)
             if self.is_separate:
                 end_probation(path)
-        except OSError as exc:
-            raise file_error(f"cannot write to {path}", exc) from exc
 
     def start_probation(self, path: Path) -> None:
         """Put a new cluster with a bus port on probation. Raises `SupervisorError`."""
-        try:
+        with translate_file_errors(f"cannot write to {path}"):
             if self.bus_port and not self.is_separate:
                 write_probation(path)
-        except OSError as exc:
-            raise file_error(f"cannot write to {path}", exc) from exc
 
     def applied_to(self, config: ClusterConfig, supplies: Supplies) -> ClusterConfig:
         """Return `config` with these options applied.
