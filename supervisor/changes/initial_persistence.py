@@ -43,7 +43,11 @@ def write_initial_files(
     files = start_initial_files(directory, before, after, given=given, dropped=dropped)
     if not files:
         return None
-    _wait(list(files.values()))
+    with create_progress("writing") as progress:
+        while poll_pending(files.values()):
+            written, total = map(sum, zip(*(file.keys for file in files.values()), strict=True))
+            progress.show(written, total, "keys written to disk")
+            time.sleep(POLL_INTERVAL_S)
     return describe_write_failures(directory, files)
 
 
@@ -79,7 +83,7 @@ def start_initial_files(
         if plan.node_id in alive
     }
     if is_new:
-        poll_all(list(files.values()))
+        poll_pending(files.values())
         return files
     retried = map_concurrently(InitialFile.retry, files.values())
     return dict(compress(files.items(), retried))
@@ -234,21 +238,8 @@ class InitialSnapshot(InitialFile):
         return True
 
 
-def _wait(files: Sequence[InitialFile]) -> None:
-    """Wait until every file is complete or has failed."""
-    with create_progress("writing") as progress:
-        while pending := pending_files(files):
-            poll_all(pending)
-            written, total = (sum(counts) for counts in zip(*(file.keys for file in files), strict=True))
-            progress.show(written, total, "keys written to disk")
-            time.sleep(POLL_INTERVAL_S)
-
-
-def pending_files(files: Iterable[InitialFile]) -> list[InitialFile]:
-    """Return the files that are still being written."""
-    return [file for file in files if not (file.is_complete or file.problem)]
-
-
-def poll_all(files: Sequence[InitialFile]) -> None:
-    """Poll all nodes concurrently, because some may hang. Blocks briefly."""
-    map_concurrently(InitialFile.poll, files)
+def poll_pending(files: Iterable[InitialFile]) -> bool:
+    """Poll the files that are still being written, and return whether there were any. Blocks briefly."""
+    pending = [file for file in files if not (file.is_complete or file.problem)]
+    map_concurrently(InitialFile.poll, pending)
+    return bool(pending)

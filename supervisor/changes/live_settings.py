@@ -398,7 +398,8 @@ def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
     commands = [
         ("CONFIG", "SET", *(arg for name in names for arg in (name, changes[name]))) for names in groups
     ]
-    if changes.get("aclfile") and changes["aclfile"] == _acl_file_of(target):
+    path = changes.get("aclfile")
+    if path and reply_to_dict(execute(target, [("CONFIG", "GET", "aclfile")])[0]).get("aclfile") == path:
         # Only the file's contents can have changed, which needs no restart.
         commands[groups.index(["aclfile"])] = ("ACL", "LOAD")
     if COMPRESSION_SETTING in changes:
@@ -412,8 +413,3 @@ def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
         if isinstance(reply, hiredis.ReplyError)
         for name in names
     }
-
-
-def _acl_file_of(target: Target) -> object:
-    [reply] = execute(target, [("CONFIG", "GET", "aclfile")])
-    return reply_to_dict(reply).get("aclfile")

@@ -1,6 +1,6 @@
 """Generates and rotates the cluster's secrets, on which all hosts must agree."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from hashlib import sha256
 from typing import NamedTuple
 
@@ -51,7 +51,11 @@ def next_rotation_step(directory: ClusterDirectory, config: ClusterConfig) -> Cl
     """
     own, before = map(Secrets, secrets_of(config.bus_secret), secrets_of(config.secret))
     others: list[Secrets] = []
-    for peer in _other_hosts(directory, config):
+    state = load_persistent_state(directory)
+    for host in (each for each in state.committed_map.hosts if each.host_id != state.host_id):
+        peer = JoinTarget(
+            host=host.bus_host, port=host.bus_port, secret=config.bus_secret, settings=config.settings
+        )
         try:
             _cluster, peer_secrets, _address = query_cluster_info(peer)
         except InputError:
@@ -96,15 +100,6 @@ def set_node_secret(directory: ClusterDirectory, config: ClusterConfig, secret: 
             raise StartError(f"cannot set the cluster secret on node {plan.name}: {exc}") from exc
         if isinstance(reply, hiredis.ReplyError):
             raise StartError(f"node {plan.name} rejected the cluster secret: {reply}")
-
-
-def _other_hosts(directory: ClusterDirectory, config: ClusterConfig) -> Iterable[JoinTarget]:
-    state = load_persistent_state(directory)
-    for host in state.committed_map.hosts:
-        if host.host_id != state.host_id:
-            yield JoinTarget(
-                host=host.bus_host, port=host.bus_port, secret=config.bus_secret, settings=config.settings
-            )
 
 
 def _with_secrets(config: ClusterConfig, secrets: Secrets, *, before: Secrets | None = None) -> ClusterConfig:

@@ -10,8 +10,7 @@ from pycluster.supervisor.changes.checks.open_files import forwarder_capacities
 from pycluster.supervisor.changes.initial_persistence import (
     POLL_INTERVAL_S,
     describe_write_failures,
-    pending_files,
-    poll_all,
+    poll_pending,
 )
 from pycluster.supervisor.changes.launch import DirectoryClaim
 from pycluster.supervisor.diagnostics.diagnosis import outage_warnings
@@ -69,8 +68,9 @@ async def announce(
 
 async def _wait_for_initial_files(claimed: DirectoryClaim, host: Services) -> list[str]:
     files = claimed.initial_files
-    while (pending := pending_files(files.values())) and not host.startup.stop_requested.is_set():
-        await trio.to_thread.run_sync(poll_all, pending)
+    while files and not host.startup.stop_requested.is_set():
+        if not await trio.to_thread.run_sync(poll_pending, files.values()):
+            break
         await trio.sleep(POLL_INTERVAL_S)
     unwritten = describe_write_failures(host.directory, files)
     for line in unwritten:

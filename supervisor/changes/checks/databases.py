@@ -33,6 +33,7 @@ def _check_nodes(
     directory: ClusterDirectory, before: ClusterConfig, plans: Sequence[NodePlan], count: int
 ) -> None:
     # Imported lazily, which keeps the node queries out of a witness's memory.
+    from pycluster.node._engine import check_rdb
     from pycluster.supervisor.monitoring.collector import probe_nodes
 
     alive = adoption.running_nodes(directory, before) if plans else {}
@@ -49,7 +50,9 @@ def _check_nodes(
     for plan in plans:
         if plan.node_id not in alive:
             for dump in directory.node_directory(plan).rglob("*.rdb"):
-                _check_keys_in_range(plan, count, _rdb_keys_by_database(dump))
+                with translate_file_errors(f"cannot read {dump}"):
+                    stored = check_rdb(dump)["databases"]
+                _check_keys_in_range(plan, count, {number: keys for number, (keys, _) in stored.items()})
 
 
 def databases_count(settings: Mapping[str, str]) -> int:
@@ -75,13 +78,6 @@ def cache_database_warnings(path: Path, config: ClusterConfig) -> list[str]:
 
 def _option(plan: NodePlan) -> str:
     return "--databases" if plan.plain_port else "--cluster-databases"
-
-
-def _rdb_keys_by_database(dump: Path) -> dict[int, int]:
-    from pycluster.node._engine import check_rdb
-
-    with translate_file_errors(f"cannot read {dump}"):
-        return {number: keys for number, (keys, _expires) in check_rdb(dump)["databases"].items()}
 
 
 def _check_keys_in_range(plan: NodePlan, count: int, keys: Mapping[int, int]) -> None:

@@ -2,6 +2,7 @@
 
 import pwd
 import resource
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -100,9 +101,7 @@ def _backlog_warnings(settings: Sequence[Mapping[str, str]]) -> list[str]:
 
 
 def _overcommit_warnings(limits: Sequence[str], supervisor_pid: int | None) -> list[str]:
-    total_limit = sum(
-        size * limits.count(limit) for limit in set(limits) if limit and (size := parse_size(limit))
-    )
+    total_limit = sum(parse_size(limit) * count for limit, count in Counter(limits).items() if limit)
     if total_limit <= (available := total_memory_bytes(supervisor_pid)):
         return []
     each = f" with maxmemory {limits[0]}" if len(set(limits)) == 1 else ""
