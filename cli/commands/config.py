@@ -15,6 +15,7 @@ from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.setting_scopes import MULTI_VALUE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
+from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS
 from pycluster.supervisor.confirmation import confirm_impact, print_notes, yes_option
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster, open_running_cluster
@@ -139,13 +140,11 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         taken_back = (*(name for name in names if name in before), *entries_for_settings(before, names))
         return ChangeSettings(since=common.version, given=given, taken_back=taken_back)
 
-    if {"maxmemory", COMPRESSION_SETTING} & {*given, *names}:
+    if {*EVICTION_SETTINGS, COMPRESSION_SETTING} & {*given, *names}:
         cluster_map = load_cluster_map(directory)
         losses = validate_cluster_settings(directory, cluster_map, build_change(cluster_map.settings))
         after = config.with_cluster_wide_change(given, names)
-        impact = predict_impact(
-            directory, config, after, all_hosts=cluster_map if "maxmemory" in given else None
-        )
+        impact = predict_impact(directory, config, after, all_hosts=cluster_map)
         confirm_impact(impact.with_decompression(losses), assume_yes=assume_yes)
     warnings = change_cluster_settings(directory, build_change)
     for name, value in given.items():

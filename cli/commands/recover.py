@@ -223,8 +223,7 @@ def _describe_recreation(
             else f"warning: this host does not serve port {port}, and cannot recreate it: afterwards, run "
             "`recover` on a host that does, or open the port again with `up`"
         )
-    impact = predict_impact(directory, config, after)
-    return [*lines, *impact.notes, *(f"warning: {each}" for each in impact.losses)]
+    return [*lines, *predict_impact(directory, config, after).lines]
 
 
 def _confirm(*, has_hosts: bool, has_quorum: bool, gaps: KeyspaceGaps) -> None:

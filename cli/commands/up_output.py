@@ -1,5 +1,6 @@
 """The output of `up` other than its changes: the dry run, and the warnings about the result."""
 
+import re
 from pathlib import Path
 
 import click
@@ -22,7 +23,7 @@ from pycluster.supervisor.changes.checks.exposure import (
     password_warnings,
 )
 from pycluster.supervisor.changes.checks.machine import budget_notes, memory_warnings
-from pycluster.supervisor.changes.live_settings import find_node_overrides
+from pycluster.supervisor.changes.live_settings import find_node_overrides, needs_restart
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.changes.options.auto_nodes import auto_nodes_notes, unused_cores_notes
 from pycluster.supervisor.changes.options.placement_options import (
@@ -44,15 +45,26 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
 from pycluster.supervisor.wording import join_truncated, pluralize
 
+# Rewrites the messages about applied changes for a dry run.
+_CONDITIONAL_FORMS = {
+    r" (is now|was(?= updated| deleted)|are(?= disabled)) ": " would be ",
+    r"\(was ": "(currently ",
+    r"^now serving ": "would serve ",
+    r"^backing up ": "would back up ",
+    r"^(close|delete|remove|discard)e?d ": r"would \1 ",
+    r" and deleted ": " and delete ",
+    r" (?:has|have) (change|reload)e?d\b": r" would \1",
+    r"^nodes now ": "nodes would ",
+}
+
 
 def describe_dry_run(directory: ClusterDirectory, options: UpOptions, *, rebuild_state: bool) -> list[str]:
     """Plan and check as `up` does, and return the plan as lines. Raises the same errors."""
     from pycluster.supervisor.changes.commit import check_can_commit
 
     directory.check_socket_paths()
-    plan, impact = check_plan(
-        directory, plan_options(directory, options, is_running=has_supervisor(directory))
-    )
+    plan = plan_options(directory, options, is_running=has_supervisor(directory))
+    plan, impact = check_plan(directory, plan)
     config, lines = plan.config, describe_plan(plan)
     if plan.seen.is_running:
         check_can_commit(directory, plan)
@@ -66,14 +78,22 @@ def describe_dry_run(directory: ClusterDirectory, options: UpOptions, *, rebuild
         lines = describe_new_host(config)
     existing = {each.node_id for each in plan.before.nodes} if plan.seen.config else set()
     if added := [each.name for each in config.nodes if each.node_id not in existing]:
-        lines.append(f"added {pluralize(len(added), 'node')}: {join_truncated(added)}")
-    lines += describe_dropped_overrides(
-        find_node_overrides(directory, plan.before, plan.options.settings_for)
-    )
+        lines.append(f"would add {pluralize(len(added), 'node')}: {join_truncated(added)}")
+    alive = adoption.running_nodes(directory, config)
+    running = (each for each in config.active_nodes if each.node_id in alive)
+    if count := sum(needs_restart(plan.before, plan.result, each) for each in running):
+        lines.append(f"would restart {pluralize(count, 'node')}; direct clients would have to reconnect")
+    overrides = find_node_overrides(directory, plan.before, plan.options.settings_for)
+    lines += describe_dropped_overrides(overrides)
     lines += [*describe_backups(plan), *_describe_follower(plan), *describe_placement_change(plan)]
+    for pattern, replacement in _CONDITIONAL_FORMS.items():
+        lines = [re.sub(pattern, replacement, line) for line in lines]
+    notes = [*memory_warnings(plan.result), *budget_notes(plan.result)]
+    if not (plan.seen.config or plan.seen.joiner):
+        notes = config_warnings(directory.path, config, options, plan.seen)
     result = "with this result:" if lines else "without changing its options"
     summary = [f"`up` would {action}, {result}", *(f"  {line}" for line in lines)]
-    return [*summary, *impact.lines, *memory_warnings(plan.result), "dry run: nothing has changed"]
+    return [*summary, *impact.lines, *notes, "dry run: nothing has changed"]
 
 
 def _describe_follower(plan: Plan) -> list[str]:
@@ -81,7 +101,7 @@ def _describe_follower(plan: Plan) -> list[str]:
         return []
     lines = [f"{name}: {value}" for name, value in plan.follower.facts.items() if value]
     if (database := plan.follower.subject) is not None:
-        lines.append(f"this host follows {database}" if database else "this host runs no follower")
+        lines.append(f"this host would follow {database}" if database else "this host would run no follower")
     return lines
 
 
@@ -127,11 +147,8 @@ def replicas_warnings(options: UpOptions, directory: ClusterDirectory) -> list[s
     if options.placement.is_auto:
         shortage = describe_missing_replicas(options.replicas, cluster_map)
         is_first_host = len(cluster_map.hosts) == 1 and cluster_map.placement.replicas == options.replicas
-        return (
-            [f"--replicas {options.replicas} is not met yet: {shortage}"]
-            if shortage and is_first_host
-            else []
-        )
+        note = f"--replicas {options.replicas} is not met yet: {shortage}"
+        return [note] if shortage and is_first_host else []
     if cluster_map.placement.is_auto and options.placement.mode is None:
         mismatch = describe_replicas_mismatch(options.replicas, cluster_map.placement, directory.path)
     elif mismatch := describe_missing_replicas(options.replicas, cluster_map):

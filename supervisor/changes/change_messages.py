@@ -19,7 +19,12 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.duties import BACKUPS
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import describe_share_change, effective_settings
+from pycluster.supervisor.directory.node_settings import (
+    describe_share_change,
+    effective_settings,
+    eviction_policy,
+    maxmemory_bytes,
+)
 from pycluster.supervisor.hints import (
     format_command,
     memcached_address,
@@ -30,6 +35,7 @@ from pycluster.supervisor.hints import (
 from pycluster.supervisor.monitoring.collector import probe_nodes
 from pycluster.supervisor.monitoring.report.capacity import describe_memory
 from pycluster.supervisor.monitoring.report.connection_help import Credentials
+from pycluster.supervisor.monitoring.report.limits import describe_limit, describe_size
 from pycluster.supervisor.monitoring.report.report import SERVING, ProcessReport
 from pycluster.supervisor.monitoring.report_builder import build_report
 from pycluster.supervisor.wording import join_truncated
@@ -53,18 +59,22 @@ def describe_plan(plan: Plan) -> list[str]:
 
 
 def describe_new_host(config: ClusterConfig) -> list[str]:
-    """Return a line for each option and port of a new host. Secrets are omitted."""
-    options = {name: value for name, value in _options_by_name(config).items() if value}
-    lines = [f"{name} is {'set' if name in SECRET_SETTINGS else value}" for name, value in options.items()]
+    """Return a line for each option, memory limit and port of a planned host. Secrets are omitted."""
+    hidden = {*config.defaulted, "log-format", "proxy-workers"}
+    options = {name: each for name, each in _options_by_name(config).items() if each and name not in hidden}
+    lines = [f"{name}: {'set' if name in SECRET_SETTINGS else value}" for name, value in options.items()]
+    for port in sorted({each.plain_port for each in config.nodes}):
+        limit, label = maxmemory_bytes(config, port), f"port {port}" if port else "sharded nodes"
+        total = sum(limit for each in config.nodes if each.plain_port == port and not each.replica_of)
+        capacity = f", capacity {describe_size(total)}" if total else ""
+        lines.append(f"{label}: {describe_limit(limit)}, {eviction_policy(config, port)}{capacity}")
     return [*lines, *(f"now serving {address}" for address in plain_port_addresses(config).values())]
 
 
 def describe_reloads(plan: Plan) -> list[str]:
     """Return a line for each kind of file that the running nodes read again."""
-    acl, tls = (
-        "the nodes of this host have reloaded the ACL file",
-        "the nodes have reloaded their certificate",
-    )
+    acl = "the nodes of this host have reloaded the ACL file"
+    tls = "the nodes have reloaded their certificate"
     return sorted({acl if name == "aclfile" else tls for name in plan.reloaded_files})
 
 
@@ -102,20 +112,14 @@ def describe_config_changes(before: ClusterConfig, after: ClusterConfig) -> list
         name: setting_default(name) if name.startswith("tls-") else "" for name in old if name not in new
     }
     new = removed_settings | _reverted_port_settings(before, after) | new
-    added = [f"now serving {address}" for port, address in served.items() if closed.get(port) != address]
+    lines = [*describe_changes(old, new), *describe_policies(before, after)]
+    lines += [f"now serving {address}" for port, address in served.items() if closed.get(port) != address]
     if (console := console_url(after)) not in ("", console_url(before)):
-        added.append(f"now serving the console at {console}")
-    closed_lines = [
-        f"closed port {port}{' and deleted its data' if port in before.plain_ports else ''}"
-        for port in removed_ports
-    ]
-    return [
-        *describe_changes(old, new),
-        *describe_policies(before, after),
-        *added,
-        *closed_lines,
-        *describe_share_change(before, after),
-    ]
+        lines.append(f"now serving the console at {console}")
+    for port in removed_ports:
+        effect = " and deleted its data" if port in before.plain_ports else ""
+        lines.append(f"closed port {port}{effect}")
+    return [*lines, *describe_share_change(before, after)]
 
 
 def describe_running_limits(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
@@ -145,7 +149,7 @@ def client_credentials(config: ClusterConfig) -> Credentials:
 
 def plain_port_addresses(config: ClusterConfig) -> dict[int, str]:
     """Map each plain, memcached or proxy port to the address that non-cluster clients connect to."""
-    has_tls, ports = "tls-cert-file" in config.settings, config.open_ports
+    has_tls, ports = bool(config.settings.get("tls-cert-file")), config.open_ports
     memcached = {each.port: memcached_address(config.host, each) for each in memcached_records(ports)}
     plain = {each.number: plain_port_url(config.host, each.number, tls=has_tls) for each in ports}
     proxy = {each.port: proxy_address(config.host, each, tls=has_tls) for each in proxy_records(ports)}
@@ -176,19 +180,16 @@ def describe_overridden_options(plan: Plan) -> list[str]:
     config, up_options = plan.result, plan.options
     given = {**up_options.settings, **({} if up_options.cache is None else {"maxmemory": up_options.cache})}
     cluster_values = {name: config.common[name].value for name in given if name in config.common}
-    kept_at_ports = [
-        f"{each.setting} of {each.scope} keeps its value from CONFIG SET; remove that override with "
-        f"`{program_name()} config unset {each.setting}`"
+    overridden = [
+        (each.setting, f"of {each.scope} keeps its value from CONFIG SET")
         for each in port_entries(config.common)
         if each.setting in given or each.setting in up_options.port_settings.get(each.port, {})
     ]
-    kept_settings = [
-        f"{name} remains {value}, because it is set cluster-wide; remove that override with "
-        f"`{program_name()} config unset {name}`"
-        for name, value in cluster_values.items()
-        if value != given[name] and name not in plan.change.given
-    ]
-    return [*kept_at_ports, *kept_settings]
+    for name, value in cluster_values.items():
+        if value != given[name] and name not in plan.change.given:
+            overridden.append((name, f"remains {value}, because it is set cluster-wide"))
+    unset = f"{program_name()} config unset"
+    return [f"{name} {state}; remove that override with `{unset} {name}`" for name, state in overridden]
 
 
 def describe_dropped_overrides(names: Mapping[str, str]) -> list[str]:
@@ -207,16 +208,13 @@ def already_running_message(directory: ClusterDirectory) -> str:
 
 def _options_by_name(config: ClusterConfig) -> dict[str, str]:
     """Return every value that a later `up` can change, keyed by option name."""
-    addresses = {"bind": config.bind, "announce-host": config.announce_host}
-    ports = {"bus-port": config.bus_port, "metrics-port": config.metrics_port}
-    ports["console-port"] = config.console_port
-    named = {name: str(port) if port else "" for name, port in ports.items()}
-    named["proxy-workers"] = str(config.proxy_workers or "the default")
-    addresses["tls-name"] = " ".join(config.tls_names)
-    memory = {"cache": config.cache}
+    options = {**config.settings, "cache": config.cache}
     for port, settings in config.port_settings.items():
-        memory |= {f"port {port}: {name}": value for name, value in settings.items()}
-    return {**config.settings, **memory, "log-format": config.log_format, **addresses, **named}
+        options |= {f"port {port}: {name}": value for name, value in settings.items()}
+    for name in ("log-format", "bind", "announce-host", "bus-port", "metrics-port", "console-port"):
+        options[name] = str(getattr(config, name.replace("-", "_")) or "")
+    options["tls-name"] = " ".join(config.tls_names)
+    return options | {"proxy-workers": str(config.proxy_workers or "the default")}
 
 
 def _reverted_port_settings(before: ClusterConfig, after: ClusterConfig) -> dict[str, str]:

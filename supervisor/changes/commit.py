@@ -138,9 +138,8 @@ def _describe_outcome(directory: ClusterDirectory, plan: Plan, outcome: PlanOutc
     lines = lines or describe_reloads(plan)
     if outcome.restarted:
         # The proxy keeps its clients' connections open.
-        clients = (
-            "clients of node ports and plain ports" if before.port_numbers("redis", "cache") else "clients"
-        )
+        has_proxy = before.port_numbers("redis", "cache")
+        clients = "clients of node ports and plain ports" if has_proxy else "clients"
         lines.append(
             f"restarted {pluralize(outcome.restarted, 'node')} to apply this change; {clients} must reconnect"
         )

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.supervisor.changes.change_messages import (
+    describe_backups,
     describe_dropped_overrides,
     describe_placement_change,
     describe_plan,
@@ -143,7 +144,7 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
         directory.write_config(config)
         claim = _update_adopted_processes(claim, before, stale)
     print_notes([*describe_plan(plan), *describe_dropped_overrides(dropped), *claim.applied.problems])
-    print_notes(multi_host_advice(directory, before, config))
+    print_notes([*multi_host_advice(directory, before, config), *describe_backups(plan)])
     if config.is_persistence_implicitly_off:
         print_notes([f"persistence is off while the cluster runs: {save_points_hint(directory.path)}"])
     detail = "" if config.has_persistence else " (persistence is off)"

@@ -157,6 +157,15 @@ def apply_to_running_nodes(
     )
 
 
+def needs_restart(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:
+    """Predict whether a running node must restart to apply `after`."""
+    from pycluster.node.setting_facts import facts_by_name
+
+    names = changed_settings(before, after, plan).keys() - {USERS}
+    is_live = all(facts_by_name()[name]["changes_live"] for name in names)
+    return not is_live or _startup_inputs(before, plan) != _startup_inputs(after, plan)
+
+
 def _startup_inputs(config: ClusterConfig, plan: NodePlan) -> object:
     """Return the startup-only options that determine a node's announced address and its sockets."""
     port = plan.plain_port

@@ -28,6 +28,7 @@ class Observation:
         joiner: The reply of the cluster that a new host joins.
         cluster_map: None for a new cluster, or if the state file is unreadable.
         nodes_count: A new host's `--nodes`, with `auto` resolved.
+        default_user: The default user's line in the stored options or their ACL file.
         unreadable: The error of each kind of duty whose file is corrupt.
         host_settings: The settings that stay local to this host, such as those that differ between hosts.
         remote_policies: The eviction policies of `remote_primaries`, as far as they are known.
@@ -43,6 +44,7 @@ class Observation:
     cluster_map: ClusterMap | None = None
     host_id: str = ""
     nodes_count: int | None = None
+    default_user: str | None = None
     last_start: LastStart = attrs.field(factory=LastStart)
     schedule: Schedule = attrs.field(factory=Schedule)
     follower: FollowerSettings | None = None

@@ -21,6 +21,7 @@ from pycluster.supervisor.changes.options.up_options import (
 )
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.supplies import Supplies
+from pycluster.supervisor.configuration.users import find_default_user_line
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.versions import known_versions
 from pycluster.supervisor.directory.bus_state import load_persistent_state
@@ -46,10 +47,9 @@ def observe(directory: ClusterDirectory, options: UpOptions, *, is_running: bool
         free_ports=_free_ports(bind, highest, shards_count * (1 + config.replicas)),
         address=options.hosts.detect_address(config, bind),
     )
+    seen = Observation(path=directory.path, supplies=supplies, config=config, is_running=is_running)
     record = load_last_start(directory, config)
-    seen = Observation(
-        path=directory.path, supplies=supplies, config=config, is_running=is_running, last_start=record
-    )
+    seen = attrs.evolve(seen, last_start=record, default_user=find_default_user_line(config.given))
     schedule, follower, unreadable = read_duties(directory)
     seen = attrs.evolve(seen, schedule=schedule, follower=follower, unreadable=unreadable)
     try:

@@ -32,7 +32,7 @@ class Plan:
         named_users: The users that a start command declares, including outdated ones.
         placement: The new placement; None keeps it. The same holds for `backups` and `follower`.
         notes: Messages about ignored, implied and overridden options.
-        kept: Messages about the options of the previous start that are missing, and still apply.
+        kept: Messages about the options of earlier starts that are missing, and still apply.
     """
 
     seen: Observation

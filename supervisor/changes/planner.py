@@ -1,7 +1,6 @@
 """Step 2 of `up`: compares the options with an observation, and returns the plan.
 
-The planner has no side effects, and uses no socket, clock or randomness. It reads one file: the ACL file
-that `--user` replaces, to keep its default user.
+The planner has no side effects, and uses no file, socket, clock or randomness.
 """
 
 from typing import TYPE_CHECKING
@@ -20,11 +19,7 @@ from pycluster.supervisor.changes.description.options import changed_facts, stat
 from pycluster.supervisor.changes.description.reconciliation import facts_to_commit
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.changes.options.cluster_wide_options import cluster_wide_swaps
-from pycluster.supervisor.changes.options.kept_options import (
-    describe_kept_options,
-    is_start_command,
-    option_names,
-)
+from pycluster.supervisor.changes.options.kept_options import review_kept_options
 from pycluster.supervisor.changes.options.outdated_options import StartReview
 from pycluster.supervisor.changes.options.start_users import join_user_notes, plan_start_users
 from pycluster.supervisor.changes.options.up_options import UpOptions
@@ -57,10 +52,8 @@ def make_plan(options: UpOptions, seen: Observation) -> Plan:
         placement=options.placement if changes_placement else None,
     )
     plan = _with_swaps(plan) if seen.is_running else _with_pending_swaps(plan, options, review)
-    if is_start_command(options, seen):
-        names = option_names(options)
-        kept = describe_kept_options(names, plan.result, seen)
-        plan = attrs.evolve(plan, record=attrs.evolve(plan.record, options=names), kept=kept)
+    names, kept = review_kept_options(options, plan.result, seen)
+    plan = attrs.evolve(plan, record=attrs.evolve(plan.record, options=names), kept=kept)
     return attrs.evolve(plan, notes=[*review.warnings, *describe_overridden_options(plan), *plan.notes])
 
 
@@ -103,9 +96,8 @@ def _plan_existing_host(
         plan = attrs.evolve(plan, record=users.record, named_users=named, notes=users.notes)
         options = review.filter_ports(attrs.evolve(options, settings=users.settings), before)
     options, notes = _with_implied_options(options, before, seen)
-    return attrs.evolve(
-        plan, options=options, config=options.applied_to(before, seen), notes=[*plan.notes, *notes]
-    )
+    config = options.applied_to(before, seen)
+    return attrs.evolve(plan, options=options, config=config, notes=[*plan.notes, *notes])
 
 
 def _with_implied_options(
@@ -142,9 +134,8 @@ def _with_swaps(plan: Plan) -> Plan:
     if has_description(plan.config):
         stated, own = stated_facts(options, before, plan.config), describe_ports(before)
         # A default must not replace a fact that this host has received, but not applied yet.
-        unapplied = (
-            differences(own, describe_ports(with_port_facts(before, seen.facts))).keys() - stated.keys()
-        )
+        received = describe_ports(with_port_facts(before, seen.facts))
+        unapplied = differences(own, received).keys() - stated.keys()
         changed = changed_facts(options, before, plan.config, seen.facts)
         facts = {
             name: value

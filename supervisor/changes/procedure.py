@@ -7,7 +7,8 @@
 """
 
 import time
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 
 import attrs
 
@@ -71,7 +72,8 @@ def apply_options(
         # The holder of the change lock may be waiting for this supervisor, so locking could deadlock.
         return attempt()
     wait_for_new_supervisor(directory)
-    with change_lock(directory, _print_wait_note) if directory.load_config() else nullcontext():
+    note = "another `up` is changing this cluster; waiting for it to finish"
+    with change_lock(directory, lambda: print_notes([note])) if directory.load_config() else nullcontext():
         for _ in range(ATTEMPTS_MAX - 1):
             try:
                 return attempt()
@@ -98,13 +100,15 @@ def plan_options(directory: ClusterDirectory, options: UpOptions, *, is_running:
     """Observe and plan. Raises `InputError` if the options do not describe a valid config."""
     check_options(options)
     plan = make_plan(options, observe(directory, options, is_running=is_running))
-    check_config(plan)
+    with _naming_kept_options(plan):
+        check_config(plan)
     return plan
 
 
 def check_plan(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impact]:
     """Check a plan on all reachable hosts. Returns the accepted plan and its impact, with all its notes."""
-    warnings, impact = check_host(directory, plan), Impact()
+    with _naming_kept_options(plan):
+        warnings, impact = check_host(directory, plan), Impact()
     affects_data = plan.result != plan.before or COMPRESSION_SETTING in plan.options.settings
     if plan.seen.joiner or (plan.seen.config and affects_data):
         # Imported lazily to keep a start without changes fast.
@@ -114,5 +118,11 @@ def check_plan(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impact]:
     return plan, attrs.evolve(impact, notes=[*plan.notes, *plan.kept, *warnings, *impact.notes])
 
 
-def _print_wait_note() -> None:
-    print_notes(["another `up` is changing this cluster; waiting for it to finish"])
+@contextmanager
+def _naming_kept_options(plan: Plan) -> Iterator[None]:
+    """Add the kept options to an `InputError`, because they may have caused it."""
+    try:
+        yield
+    except InputError as exc:
+        exc.args = (". ".join([exc.reason, *plan.kept]),)
+        raise

@@ -171,14 +171,14 @@ class ClusterConfig(Topology):
         """The address that this host advertises to clients and other hosts."""
         return self.announce_host or self.host
 
-    def with_settings(self, up_options: Mapping[str, str]) -> Self:
+    def with_settings(self, up_options: Mapping[str, str], default_user: str | None = None) -> Self:
         """Return a copy with these settings merged in. Explicit TLS files replace a generated certificate."""
         if self.makes_certificates and "tls-cert-file" in up_options:
-            return self._without_own_certificate().with_settings(up_options)
+            return self._without_own_certificate().with_settings(up_options, default_user)
         if "save" in up_options and STOP_WRITES_SETTING in self.defaulted:
             # `resolve_host` applies the same rule to a cluster-wide `save`.
             up_options = {STOP_WRITES_SETTING: "yes", **up_options}
-        up_options = merge_partial_settings(self.given, with_users(self.given, up_options))
+        up_options = merge_partial_settings(self.given, with_users(self.given, up_options, default_user))
         defaulted = tuple(name for name in self.defaulted if name not in up_options)
         cache = "" if "maxmemory" in up_options else self.cache
         return attrs.evolve(self, settings={**self.given, **up_options}, defaulted=defaulted, cache=cache)

@@ -17,7 +17,7 @@ class LastStart:
     """The options that a host was started with, and its uncommitted changes. Passwords are hashed.
 
     Attributes:
-        options: The names of the options in the latest start command that had any.
+        options: The names of the options in the latest start command, and of those that it kept.
         users: The users that the start commands declared, and their changes since.
         stated: The facts that the start commands stated. None until the host has compared its facts with the
             cluster's for the first time.

@@ -17,10 +17,13 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import join_truncated
 
 
-def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict[str, str]:
+def with_users(
+    before: Mapping[str, str], up_options: Mapping[str, str], default_user: str | None = None
+) -> dict[str, str]:
     """Return the new options, adjusted so that users have a single source: the most recently given option.
 
     The default user is unchanged unless it is listed, so adding a user does not open the cluster to everyone.
+    `default_user` is its line in `before`. If that is None, this function may read the ACL file.
     """
     up_options = dict(up_options)
     if up_options.get("aclfile") and before.get(USERS):
@@ -29,15 +32,11 @@ def with_users(before: Mapping[str, str], up_options: Mapping[str, str]) -> dict
     if up_options.get(USERS):
         if before.get("aclfile"):
             up_options.setdefault("aclfile", "")
-        if not find_default_user_line(up_options) and (line := find_default_user_line(before)):
+        line = find_default_user_line(before) if default_user is None else default_user
+        if line and not find_default_user_line(up_options):
             line = line if password is None else with_password(line, password)
             up_options[USERS] = add_user(line, up_options[USERS])
-    elif (
-        USERS not in up_options
-        and password is not None
-        and before.get(USERS)
-        and find_default_user_line(before)
-    ):
+    elif USERS not in up_options and password is not None and DEFAULT_USER in lines_by_name(before):
         up_options[USERS] = with_password(before[USERS], password)
     return up_options
 

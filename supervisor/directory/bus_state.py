@@ -222,7 +222,7 @@ def lease_error(directory: ClusterDirectory) -> str | None:
 
 def min_replica_count(directory: ClusterDirectory, config: ClusterConfig) -> int:
     """Return the lowest replica count of any shard with slots, across all hosts."""
-    if not config.bus_port:
+    if not (config.bus_port and directory.config_file.exists()):
         return config.replicas
     cluster_map = load_cluster_map(directory)
     counts = [

@@ -13,7 +13,7 @@ from pycluster.runtime.parsing.units import SECOND_US, parse_duration_us
 from pycluster.supervisor.errors import InputError
 
 SCHEDULE_FILE_NAME = "backups.json"
-INTERVAL_DEFAULT = "24h"
+INTERVAL_DEFAULT, INTERVAL_S_DEFAULT = "24h", 24 * 3_600
 KEEP_COUNT_DEFAULT = 7
 INTERVAL_S_MIN = 60
 STORED_FAILURES_MAX = 100
@@ -97,9 +97,7 @@ class Schedule:
         chosen = self.folder if folder is None else folder
         if not (chosen or runs_elsewhere) and (every is not None or keep is not None):
             raise InputError("--backup-every and --backup-keep require --backup-dir")
-        every_s = (
-            self.every_s or _parse_interval_s(INTERVAL_DEFAULT) if every is None else _parse_interval_s(every)
-        )
+        every_s = self.every_s or INTERVAL_S_DEFAULT if every is None else _parse_interval_s(every)
         return attrs.evolve(self, folder=chosen, every_s=every_s, keep=self.keep if keep is None else keep)
 
     def with_failure(self, problem: str) -> Self:

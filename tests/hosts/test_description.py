@@ -85,7 +85,7 @@ def test_port_that_is_taken_on_another_host_is_refused_or_opened_later(hosts: tu
     first.up(*NODE, "--cluster-databases", "16")
     join = ("--bind", second.machine.address, "--join", f"{first.machine.address}:17000")
     preview = second.cli.succeed("up", "--dry-run", *join, "--secret-file", str(first.cli.path / "secret"))
-    assert "added 1 node" in preview
+    assert "would add 1 node" in preview
     assert (second.cli.path.exists(), len(first.cluster_map.hosts)) == (False, 1)
     second.join(first)
     wait_for_replicas(first, 1)

@@ -1,20 +1,20 @@
-"""Predicts the data that a configuration change evicts (lower memory limits) or deletes (closed ports)."""
+"""Predicts the data that a configuration change evicts (limits and policies) or deletes (closed ports)."""
 
 import math
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.runtime.parsing.info import PARSE_ERRORS, keys_by_database, parse_info_fields
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
-from pycluster.supervisor.configuration.memory import NOEVICTION
+from pycluster.supervisor.configuration.memory import NOEVICTION, PROTECT_SETTING, is_cache_policy
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes, port_overrides
+from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes, shard_settings
 from pycluster.supervisor.monitoring.connections.probe import execute, map_concurrently
 from pycluster.supervisor.monitoring.report.limits import describe_limit, describe_ports
 from pycluster.supervisor.monitoring.sample import NodeState, local_nodes, locate_node
@@ -58,7 +58,7 @@ def predict_impact(
 ) -> Impact:
     """Describe the effect of changing this host from `before` to `after`; blocks while it queries nodes.
 
-    Pass the cluster map as `all_hosts` if the change sets the cluster-wide `maxmemory`. The result then
+    Pass the cluster map as `all_hosts` if the change has cluster-wide eviction settings. The result then
     includes evictions on the other hosts. Pass `warns_of_oom` if nothing else checks that the data of
     `noeviction` nodes fits.
     """
@@ -68,19 +68,24 @@ def predict_impact(
     ports = {plan.plain_port for plan in plans if not plan.is_leaving}
     limits = {port: (maxmemory_bytes(before, port), maxmemory_bytes(after, port)) for port in ports}
     changed = {port for port, (old, new) in limits.items() if new not in (0, old)}
+    changed |= {port for port in ports if _evicts_more(before, after, port)}
     closed = {plan.plain_port for plan in plans if plan.plain_port} - ports
     if closed and has_other_hosts(directory):
         # This host's replicas may lag, so `predict_deletions` reports these ports.
         closed = set()
-    nodes = local_nodes(before, (plan for plan in plans if plan.plain_port in changed | closed))
-    nodes += _remote_nodes(after, all_hosts) if all_hosts else []
+    local = local_nodes(before, (plan for plan in plans if plan.plain_port in changed | closed))
+    nodes = [*local]
+    sets_limit = after.common.get("maxmemory") not in (None, before.common.get("maxmemory"))
+    for node in _remote_primaries(after, all_hosts) if all_hosts else ():
+        port = node.plan.plain_port
+        has_own = port in after.port_numbers("memcached") or "maxmemory" in after.port_settings.get(port, {})
+        if (sets_limit and not has_own and maxmemory_bytes(after, port)) or _evicts_more(before, after, port):
+            nodes.append(node)
 
     def measure(node: NodeState[None]) -> _MemoryUsage | None:
         is_stopped = node.plan in plans and adoption.running_node(directory, node.plan) is None
         return _memory_from_snapshot(directory, before, node.plan) if is_stopped else _query_memory(node)
 
-    if not nodes:
-        return Impact()
     usage = dict(zip(nodes, map_concurrently(measure, nodes), strict=True))
     notes, losses = [], []
     for port in sorted({node.plan.plain_port for node in nodes}):
@@ -90,19 +95,23 @@ def predict_impact(
             losses += _describe_deletion(label, list(port_usage.values()))
             continue
         limit = maxmemory_bytes(after, port)
-        old = limits[port][0] if port in limits else 0
+        old = 0 if sets_limit and port not in ports else maxmemory_bytes(before, port)
         is_lower = not 0 < old <= limit
         if is_lower:
             port_usage = {node: each and each.without_allowance() for node, each in port_usage.items()}
         if eviction_policy(after, port) == NOEVICTION:
             # Other hosts may have another policy.
-            remote = (each for node, each in port_usage.items() if node.plan.node_id not in existing)
+            remote = (each for node, each in port_usage.items() if node not in local)
             evictions = _describe_evictions(label, limit, (each for each in remote if each and each.evicts))
-            local = {node.name: each for node, each in port_usage.items() if node.plan.node_id in existing}
-            notes += _describe_oom(limit, local) if is_lower and warns_of_oom else []
+            used = {node.name: each.used_bytes for node, each in port_usage.items() if each and node in local}
+            if is_lower and warns_of_oom and (full := [name for name in used if used[name] > limit]):
+                problem = f"more than {describe_limit(limit)} in use and eviction is off"
+                notes.append(f"warning: {join_truncated(full)}: {problem}, so writes will fail with OOM")
         else:
-            evictions = _describe_evictions(label, limit, port_usage.values())
-            if is_lower and (unknown := [node.name for node, each in port_usage.items() if each is None]):
+            new_limit = limit if sets_limit or limit != old else None
+            evictions = _describe_evictions(label, new_limit, port_usage.values())
+            unknown = [node.name for node, each in port_usage.items() if each is None]
+            if unknown and (is_lower or _evicts_more(before, after, port)):
                 evictions.append(
                     f"cannot measure {join_truncated(unknown)}: any data above the limit will be evicted"
                 )
@@ -165,28 +174,26 @@ def describe_replica_overflow(config: ClusterConfig, primary: MemberRecord, plai
     )
 
 
-def _describe_oom(limit_bytes: int, usage: Mapping[str, _MemoryUsage | None]) -> list[str]:
-    """Warn about the nodes, by name, that would exceed a limit at which they evict nothing."""
-    full = [name for name, each in usage.items() if each is not None and each.used_bytes > limit_bytes]
-    problem = (
-        f"more than {describe_limit(limit_bytes)} in use and eviction is off, so writes will fail with OOM"
-    )
-    return [f"warning: {join_truncated(full)}: {problem}"] if full else []
+def _evicts_more(before: ClusterConfig, after: ClusterConfig, port: int) -> bool:
+    """Return whether a port with a memory limit may evict keys that it had to keep before."""
+    old, new = eviction_policy(before, port), eviction_policy(after, port)
+    guarded, kept = (shard_settings(each, port).values.get(PROTECT_SETTING) for each in (before, after))
+    is_wider = (old != new and not is_cache_policy(old)) or guarded not in (None, "", kept)
+    return is_wider and new != NOEVICTION and maxmemory_bytes(after, port) > 0
 
 
-def _describe_evictions(label: str, limit_bytes: int, usage: Iterable[_MemoryUsage | None]) -> list[str]:
+def _describe_evictions(label: str, limit: int | None, usage: Iterable[_MemoryUsage | None]) -> list[str]:
+    """Describe the data above `limit` bytes or, if that is None, above each node's current limit."""
     # Each shard counts once. A replica stands in for a primary on another host, which enforces its limit.
     measured = [each for each in usage if each is not None and each.keys != 0]
     primaries = [each for each in measured if each.is_primary]
     counted = {each.shard for each in primaries}
     primaries += {each.shard: each for each in measured if each.shard not in counted}.values()
-    excess = sum(min(max(each.used_bytes - limit_bytes, 0), each.data_bytes) for each in primaries)
-    total = sum(each.data_bytes for each in primaries)
-    return (
-        [f"{label}: up to {format_mib(excess)} of {format_mib(total)} of data will be evicted"]
-        if excess
-        else []
+    excess = sum(
+        min(max(each.used_bytes - (limit or each.limit_bytes), 0), each.data_bytes) for each in primaries
     )
+    total = format_mib(sum(each.data_bytes for each in primaries))
+    return [f"{label}: up to {format_mib(int(excess))} of {total} of data will be evicted"] if excess else []
 
 
 def _describe_deletion(label: str, usage: Sequence[_MemoryUsage | None]) -> list[str]:
@@ -199,17 +206,10 @@ def _describe_deletion(label: str, usage: Sequence[_MemoryUsage | None]) -> list
     return []
 
 
-def _remote_nodes(config: ClusterConfig, cluster_map: ClusterMap) -> list[NodeState[None]]:
-    """Return the primaries on other hosts to which the cluster-wide `maxmemory` applies."""
-    local = {plan.node_id for plan in config.nodes}
-    nodes = []
-    for shard in cluster_map.shards:
-        if shard.primary_id in local or shard.plain_port in config.port_numbers("memcached"):
-            continue
-        node = _remote_node(config, cluster_map.members_by_id[shard.primary_id], shard.plain_port)
-        if "maxmemory" not in port_overrides(config, node.plan) and maxmemory_bytes(config, shard.plain_port):
-            nodes.append(node)
-    return nodes
+def _remote_primaries(config: ClusterConfig, cluster_map: ClusterMap) -> list[NodeState[None]]:
+    local, members = {plan.node_id for plan in config.nodes}, cluster_map.members_by_id
+    shards = (each for each in cluster_map.shards if each.primary_id not in local)
+    return [_remote_node(config, members[each.primary_id], each.plain_port) for each in shards]
 
 
 def _remote_node(config: ClusterConfig, member: MemberRecord, plain_port: int) -> NodeState[None]:
@@ -264,4 +264,5 @@ def _memory_from_snapshot(
         used_bytes=used,
         data_bytes=used,
         keys=None,
+        limit_bytes=maxmemory_bytes(config, plan.plain_port) or math.inf,
     )

@@ -45,7 +45,7 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
         losses = _check_facts(directory, plan, cluster_map)
         if plan.seen.has_other_hosts:
             losses += predict_deletions(plan.before, plan.closed_shards, cluster_map)
-    all_hosts = cluster_map if "maxmemory" in plan.change.given else None
+    all_hosts = cluster_map if plan.change.given.keys() & EVICTION_SETTINGS else None
     impact = predict_impact(directory, plan.before, plan.result, all_hosts=all_hosts, warns_of_oom=True)
     impact = attrs.evolve(impact, losses=[*impact.losses, *losses])
     return plan, impact.with_decompression(decompression or _predict_decompression(directory, plan))
@@ -96,15 +96,8 @@ def _predict_decompression(directory: ClusterDirectory, plan: Plan) -> list[str]
     if COMPRESSION_SETTING not in plan.options.settings:
         return []
     before, after = plan.before, plan.result
-    is_changed = before.settings.get(COMPRESSION_SETTING) != after.settings.get(COMPRESSION_SETTING)
-    nodes = [
-        each
-        for each in nodes_switching_off(after, [COMPRESSION_SETTING])
-        if each in before.nodes
-        and (
-            is_changed
-            or starts_with_compression(directory, before, each)
-            or has_compression_marker(directory, each)
-        )
-    ]
+    nodes = [each for each in nodes_switching_off(after, [COMPRESSION_SETTING]) if each in before.nodes]
+    if before.settings.get(COMPRESSION_SETTING) == after.settings.get(COMPRESSION_SETTING):
+        marked = [each for each in nodes if has_compression_marker(directory, each)]
+        nodes = [each for each in nodes if each in marked or starts_with_compression(directory, before, each)]
     return predict_decompression(directory, before, after, nodes)

@@ -1,4 +1,4 @@
-"""Finds the options that the previous start command had and this one lacks. No I/O.
+"""Finds the options that earlier start commands had and this one lacks. No I/O.
 
 An option is named by its flag without dashes, by `port N`, or by `port N OPTION`.
 """
@@ -16,11 +16,17 @@ from pycluster.supervisor.changes.options.up_options import LOG_FORMAT_DEFAULT, 
 from pycluster.supervisor.configuration.cluster_config import TLS_AUTH_CLIENTS, ClusterConfig
 from pycluster.supervisor.configuration.facts import CACHE_POLICY, received_facts
 from pycluster.supervisor.configuration.memory import CACHE_POLICY_DEFAULT, POLICY_SETTING
-from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.configuration.settings import snapshot_defaults, trial_engine
 from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
-from pycluster.supervisor.duties.backup_schedule import INTERVAL_DEFAULT, KEEP_COUNT_DEFAULT
+from pycluster.supervisor.duties.backup_schedule import (
+    INTERVAL_DEFAULT,
+    INTERVAL_S_DEFAULT,
+    KEEP_COUNT_DEFAULT,
+)
 from pycluster.supervisor.hints import BIND_DEFAULT, format_command
+from pycluster.supervisor.wording import join_with_and
+
+_SECURITY_PREFIXES = (*PASSWORD_SETTINGS, USERS, "acl", "protected-mode", "rename-command", "tls")
 
 
 def option_names(options: UpOptions) -> tuple[str, ...]:
@@ -49,7 +55,7 @@ def option_names(options: UpOptions) -> tuple[str, ...]:
     return tuple(sorted(names))
 
 
-def is_start_command(options: UpOptions, seen: Observation) -> bool:
+def _is_start_command(options: UpOptions, config: ClusterConfig, seen: Observation) -> bool:
     """Return whether `options` are meant to be complete, unlike a bare `up` or a single change.
 
     On a running host, a start command has `--nodes` or `--port`, or repeats half of the previous one's flags.
@@ -61,44 +67,61 @@ def is_start_command(options: UpOptions, seen: Observation) -> bool:
         # The environment also gives passwords to a bare `up`.
         return bool({*names}.difference(PASSWORD_SETTINGS))
     flags = {name for name in seen.last_start.options if name.count(" ") < 2}
-    repeated = len(flags.intersection(names))
-    return repeated >= max(len(flags) / 2, 1 if options.is_detached else 2)
+    repeated = flags.intersection(names)
+    # The suggested command repeats many flags too, but only resets them or the options of their ports.
+    whole = repeated - {name.rpartition(" ")[0] for name in names}
+    stored = (name for name in whole if not name.startswith(("backup-", "follow", "placement")))
+    is_reset = not (options.is_detached or any(_removal(name, config, seen, ()) for name in stored))
+    return not is_reset and len(repeated) >= max(len(flags) / 2, 1 if options.is_detached else 2)
 
 
-def describe_kept_options(names: Collection[str], config: ClusterConfig, seen: Observation) -> list[str]:
-    """Return a message for each option of the previous start that is not in `names`, but still applies."""
+def review_kept_options(
+    options: UpOptions, config: ClusterConfig, seen: Observation
+) -> tuple[tuple[str, ...], list[str]]:
+    """Return the option names to record, and messages about the omitted options that `config` still has.
+
+    One command removes them together, because an intermediate state could be invalid or evict keys.
+    """
+    if not _is_start_command(options, config, seen):
+        return seen.last_start.options, []
+    names = option_names(options)
+    omitted = sorted({*seen.last_start.options}.difference(names))
+    kept = {name: removal for name in omitted if (removal := _removal(name, config, seen, omitted))}
+    groups: dict[tuple[str, str], dict[str, str]] = {}
+    for name, removal in kept.items():
+        label, effect = f"--{name}", " after `down`" if name == "bind" else ""
+        if name.startswith("port "):
+            _, number, *option = name.split(" ")
+            port = config.ports[int(number)]
+            label = ",".join([f"{port.option} {port}", *option])
+            effect = " and delete its data" if port.has_own_shard and not option else ""
+        elif name.startswith(_SECURITY_PREFIXES):
+            effect = ", which may lower security"
+        groups.setdefault((effect, removal if effect else ""), {})[label] = removal.removeprefix("up ")
     lines = []
-    for name in sorted({*seen.last_start.options}.difference(names)):
-        match name.split(" "):
-            case ["port", number, *option]:
-                if (port := config.ports.get(int(number))) is None or (
-                    option and f"port {number}" not in names
-                ):
-                    continue
-                label, removal = (
-                    ",".join([f"{port.option} {port}", *option]),
-                    _port_removal(config, port, *option),
-                )
-                effect = " and delete its data" if port.has_own_shard and not option else ""
-            case _:
-                label, removal = f"--{name}", _removal(name, config, seen)
-                effect = " after `down`" if name == "bind" else ""
-        if removal:
-            command = format_command(removal, seen.path)
-            lines.append(f"{label} is kept from the previous start; to remove it{effect}, run `{command}`")
-    return lines
+    for (effect, separate), removals in sorted(groups.items()):
+        command = format_command(separate or " ".join(["up", *removals.values()]), seen.path)
+        verb, pronoun = ("is", "it") if len(removals) == 1 else ("are", "them")
+        advice = f"to remove {pronoun}{effect}, run `{command}`"
+        lines.append(f"{join_with_and([*removals])} {verb} kept from an earlier start; {advice}")
+    return tuple(sorted({*names, *kept})), lines
 
 
-def _port_removal(config: ClusterConfig, port: Port, option: str = "") -> str:
+def _port_removal(config: ClusterConfig, omitted: Collection[str], number: str, option: str = "") -> str:
+    port = config.ports.get(int(number))
+    if port is None or port not in config.open_ports or (option and f"port {number}" in omitted):
+        return ""
     if not option:
-        return f"up {port.close_option}" if port in config.open_ports else ""
+        return f"up {port.close_option}"
     if option == "timeout" and port.timeout_ms != TIMEOUT_MS_DEFAULT:
         return f"up {port.option} {port},timeout={TIMEOUT_MS_DEFAULT / 1_000:g}"
     return f"up {port.option} {port},{option}=" if option in config.port_settings.get(port.number, ()) else ""
 
 
-def _removal(name: str, config: ClusterConfig, seen: Observation) -> str:
-    """Return the command that restores an option's default; empty if the option no longer has an effect."""
+def _removal(name: str, config: ClusterConfig, seen: Observation, omitted: Collection[str]) -> str:
+    """Return the command that restores an option's default; empty if it has no effect without `omitted`."""
+    if name.startswith("port "):
+        return _port_removal(config, omitted, *name.split(" ")[1:])
     if name == USERS:
         users = previously_defined_users(config)
         return shlex.join(["acl", "delete", *users]) if users else ""
@@ -107,13 +130,13 @@ def _removal(name: str, config: ClusterConfig, seen: Observation) -> str:
     if name in TLS_FILE_SETTINGS:
         files = [f"--{each} ''" for each in TLS_FILE_SETTINGS if config.settings.get(each)]
         return " ".join(["up", *files]) if files and not config.makes_certificates else ""
-    schedule = seen.schedule
+    schedule, has_backups = seen.schedule, seen.schedule.folder and "backup-dir" not in omitted
     flags: dict[str, tuple[object, object]] = {
         "backup-dir": (schedule.folder, ""),
-        "backup-every": (schedule.folder, INTERVAL_DEFAULT),
-        "backup-keep": (schedule.folder and schedule.keep != KEEP_COUNT_DEFAULT, KEEP_COUNT_DEFAULT),
+        "backup-every": (has_backups and schedule.every_s != INTERVAL_S_DEFAULT, INTERVAL_DEFAULT),
+        "backup-keep": (has_backups and schedule.keep != KEEP_COUNT_DEFAULT, KEEP_COUNT_DEFAULT),
         "follow": (seen.follower, ""),
-        "ack-replicas": (config.ack_replicas > 1, 1),
+        "ack-replicas": (config.ack_replicas > 1 and "consistency" not in omitted, 1),
         "announce-host": (config.announce_host, ""),
         "bind": (config.bind != BIND_DEFAULT and not seen.has_other_hosts, BIND_DEFAULT),
         "bus-port": (config.bus_port and not seen.has_other_hosts, 0),
@@ -125,17 +148,17 @@ def _removal(name: str, config: ClusterConfig, seen: Observation) -> str:
         "proxy-workers": (config.proxy_workers, 0),
         "tls-name": (config.tls_names, ""),
     }
-    if name in config.settings and name not in flags:
-        value = _default_of(name, config)
+    if name in config.settings and name not in flags and not (name == "maxmemory" and config.cache):
+        value = _default_of(name, config, omitted)
         flags[name] = (config.settings[name] != value, value)
     applies, default = flags.get(name, (False, ""))
     return shlex.join(["up", f"--{name}", str(default)]) if applies else ""
 
 
-def _default_of(name: str, config: ClusterConfig) -> str:
-    """Return the value that a setting would have if this cluster had been created without it."""
+def _default_of(name: str, config: ClusterConfig, omitted: Collection[str]) -> str:
+    """Return the value that a setting would have if this cluster had been created without `omitted`."""
     defaults = snapshot_defaults({})
-    if config.cache or received_facts(config).get(CACHE_POLICY):
+    if "cache" not in omitted and (config.cache or received_facts(config).get(CACHE_POLICY)):
         defaults[POLICY_SETTING] = CACHE_POLICY_DEFAULT
     if any(not each.plain_port for each in config.open_ports):
         defaults[CLUSTER_DATABASES] = str(DATABASES_DEFAULT)

@@ -44,12 +44,12 @@ def plan_start_users(
 ) -> StartUsers:
     """Merge the valid `options` of a start with the users of a stopped host."""
     declared, history = declarations(options, before.settings), record.users
-    if bool(before.with_settings(options).settings.get("aclfile")) != bool(before.settings.get("aclfile")):
+    after = before.with_settings(options, default_user="")
+    if bool(after.settings.get("aclfile")) != bool(before.settings.get("aclfile")):
         # The source of the users changes, so the history does not apply.
         record = attrs.evolve(record, users=UserHistory(declared=declared))
-        return StartUsers(
-            settings=dict(options), record=record.without_pending(without_facts(record.pending))
-        )
+        record = record.without_pending(without_facts(record.pending))
+        return StartUsers(settings=dict(options), record=record)
     if not options.keys() & USER_OPTIONS:
         return StartUsers(settings=dict(options), record=record)
     remaining: list[str] = []

@@ -181,7 +181,7 @@ class UpOptions:
         """Return an existing host's config with these options applied. Raises `InputError`."""
         placement = seen.placement
         self._check_fixed_values(seen.path, config, placement)
-        changed = self.with_settings(config)
+        changed = self.with_settings(config, seen.default_user)
         self.placement.check(changed, placement)
         can_grow = self.hosts.bus_port or config.bus_port or self.placement.is_auto
         _check_consistency(changed.settings, None if can_grow else config.replicas, up_options=self.settings)
@@ -256,9 +256,10 @@ class UpOptions:
         """The ports with their own shard to open or change."""
         return tuple(each.number for each in self.ports if each.has_own_shard and not each.is_closed)
 
-    def with_settings(self, config: ClusterConfig) -> ClusterConfig:
+    def with_settings(self, config: ClusterConfig, default_user: str | None = None) -> ClusterConfig:
         """Return an existing `config` with the general, memory and certificate options applied."""
-        return self.with_certificate(self._with_memory_settings(config).with_settings(self.settings))
+        config = self._with_memory_settings(config).with_settings(self.settings, default_user)
+        return self.with_certificate(config)
 
     def _with_memory_settings(self, config: ClusterConfig) -> ClusterConfig:
         """Return `config` with `--cache` and the per-port settings applied, but not the general settings."""

@@ -155,11 +155,40 @@ def test_restored_start_command_reports_the_options_that_it_lacks(is_running: bo
         settings={"maxmemory-policy": "allkeys-lfu"},
     )
     assert kept(newer, older, is_running=is_running) == [
-        "up --maxmemory-policy allkeys-s3fifo",
-        "up --redis-port 6379,maxmemory-policy=",
-        "up --cache-port 6380=0",
+        "up --maxmemory-policy allkeys-s3fifo --redis-port 6379,maxmemory-policy= --cache-port 6380=0",
     ]
     assert kept(newer, newer, is_running=is_running) == kept(newer, UpOptions(), is_running=is_running) == []
+
+
+def test_combined_removal_targets_the_final_state_and_excludes_harmful_removals() -> None:
+    settings = {"maxmemory-policy": "allkeys-lfu", "requirepass": "word"}
+    newer = port_options("redis:6379", cache="1gb", settings=settings, backups=BackupOptions("/b", "6h", 2))
+    plan = make_plan(newer, observation(None))
+    schedule = Schedule(folder="/b", every_s=6 * 3_600, keep=2)
+    for _start in range(2):
+        plan = make_plan(
+            UpOptions(nodes=6), observation(plan.config, last_start=plan.record, schedule=schedule)
+        )
+        assert [line.split(" up ")[1].removesuffix(" --dir here`") for line in plan.kept] == [
+            "--backup-dir '' --cache 0 --maxmemory-policy noeviction",
+            "--redis-port 6379=0",
+            "--requirepass ''",
+        ]
+
+
+def test_combined_removal_is_not_a_start_command() -> None:
+    newer = port_options("redis:6379,maxmemory=60mb", cache="1gb", settings={"hz": "20"})
+    assert kept(newer, port_options("redis:6379,maxmemory=", settings={"hz": "10"}), is_running=True) == []
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_replaced_acl_file_is_not_read(monkeypatch: pytest.MonkeyPatch, is_running: bool) -> None:
+    config = UpOptions(settings={"aclfile": "/users.acl"}).new_config()
+    seen = observation(config, default_user="default off", is_running=is_running)
+    with monkeypatch.context() as patch:
+        patch.delattr("pathlib.Path.read_bytes")
+        plan = make_plan(UpOptions(settings={"user": "ada on"}), seen)
+    assert plan.config.settings["user"] == "default off\nada on"
 
 
 def test_single_change_of_a_running_host_reports_no_kept_options() -> None:
