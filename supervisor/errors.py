@@ -43,6 +43,10 @@ class InvalidChangeError(RefusedChangeError, InputError):
     """A change was refused, and repeating it unmodified would not help."""
 
 
+class UnresponsiveHostsError(RefusedChangeError):
+    """No host has objected to a change, but some have not checked it."""
+
+
 class ConflictError(RefusedChangeError):
     """Another command has changed something that this change depends on. `names` lists those things."""
 

@@ -23,7 +23,7 @@ from pycluster.supervisor.changes.checks.exposure import (
     password_warnings,
 )
 from pycluster.supervisor.changes.checks.machine import budget_notes, memory_warnings
-from pycluster.supervisor.changes.live_settings import find_node_overrides, needs_restart
+from pycluster.supervisor.changes.live_settings import drop_node_overrides, needs_restart
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.changes.options.auto_nodes import auto_nodes_notes, unused_cores_notes
 from pycluster.supervisor.changes.options.placement_options import (
@@ -83,7 +83,7 @@ def describe_dry_run(directory: ClusterDirectory, options: UpOptions, *, rebuild
     running = (each for each in config.active_nodes if each.node_id in alive)
     if count := sum(needs_restart(plan.before, plan.result, each) for each in running):
         lines.append(f"would restart {pluralize(count, 'node')}; direct clients would have to reconnect")
-    overrides = find_node_overrides(directory, plan.before, plan.options.settings_for)
+    overrides = drop_node_overrides(directory, plan.before, plan.options.settings_for, dry_run=True)
     lines += describe_dropped_overrides(overrides)
     lines += [*describe_backups(plan), *_describe_follower(plan), *describe_placement_change(plan)]
     for pattern, replacement in _CONDITIONAL_FORMS.items():

@@ -39,7 +39,7 @@ def save(directory: Path, overrides: Mapping[str, str]) -> None:
         replace_file(path, rewrite(old, overrides, removed=removed), mode=0o600)
 
 
-def drop_overrides(directory: Path, names: Iterable[str]) -> list[str]:
+def drop_overrides(directory: Path, names: Iterable[str], *, dry_run: bool = False) -> list[str]:
     """Remove the overrides with these names or their aliases, and return the names that were present.
 
     Raises `ConfigFileError` or `OSError`.
@@ -48,12 +48,12 @@ def drop_overrides(directory: Path, names: Iterable[str]) -> list[str]:
     old = _read(path)
     dropped = {other for name in names for other in _name_and_aliases(name.lower())}
     found = sorted({each.name for each in parse(decode(old))} & dropped)
-    if found:
+    if found and not dry_run:
         replace_file(path, rewrite(old, {}, removed=dropped), mode=0o600)
     return found
 
 
-def update_password(directory: Path, password: str) -> bool:
+def update_password(directory: Path, password: str, *, dry_run: bool = False) -> bool:
     """Update the default user's password in the file, if the file stores users. Return whether the file
     changed.
 
@@ -64,7 +64,7 @@ def update_password(directory: Path, password: str) -> bool:
     old = _read(path)
     lines = "\n".join(each_line(settings_of(parse(decode(old))).get(USERS, "")))
     new = with_password(lines, password)
-    if new != lines:
+    if new != lines and not dry_run:
         replace_file(path, rewrite(old, {USERS: new}), mode=0o600)
     return new != lines
 

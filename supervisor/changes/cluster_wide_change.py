@@ -33,6 +33,7 @@ from pycluster.supervisor.errors import (
     InvalidChangeError,
     RefusedChangeError,
     SupervisorError,
+    UnresponsiveHostsError,
 )
 from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.wording import group_by_problem, join_with_and
@@ -74,7 +75,7 @@ def change_cluster_settings(
     """
 
     async def commit(cluster_map: ClusterMap, change: ChangeSettings) -> list[str]:
-        await _validate(directory, cluster_map, change)
+        await validate_on_hosts(directory, cluster_map, change)
         await _commit(directory, change)
         return await confirm_applied(directory, cluster_map, change.since)
 
@@ -139,8 +140,7 @@ def validate_cluster_settings(
     Returns the hosts' `SettingsReply.losses`, except those of `except_host`. `change_cluster_settings`
     assumes that they are confirmed.
     """
-    _check_utf8(change)
-    validations = trio.run(_validate, directory, cluster_map, change, except_host)
+    validations = trio.run(validate_on_hosts, directory, cluster_map, change, except_host)
     return [
         loss if len(cluster_map.hosts) == 1 else f"host {host.display_name}: {loss}"
         for host in cluster_map.hosts
@@ -194,9 +194,11 @@ def _check_utf8(change: ChangeSettings) -> None:
             raise InputError(f"{name}: the name or value is not valid UTF-8") from None
 
 
-async def _validate(
+async def validate_on_hosts(
     directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings, except_host: HostId = ""
 ) -> _Replies:
+    """Return the replies of the unfenced hosts to a change, or raise their `validation_error`."""
+    _check_utf8(change)
     hosts = [host for host in cluster_map.hosts if not host.is_fenced and host.host_id != except_host]
     requests = (ValidateSettings(host_id=host.host_id, change=change) for host in hosts)
     validations = await _query_hosts(directory, requests)
@@ -255,6 +257,8 @@ def validation_error(cluster_map: ClusterMap, validations: _Replies) -> Supervis
         is_failure = all(each.is_failure for each in refusals.values())
         text = "; ".join(_problem_lines(cluster_map, refusals))
         text = text if text.endswith("...") else text.removesuffix(".")
+        if all(each.problem == NO_SUPERVISOR_ERROR for each in refusals.values()):
+            return UnresponsiveHostsError(text)
         return (RefusedChangeError if is_failure else InvalidChangeError)(text)
     unresponsive = [
         host
@@ -266,8 +270,8 @@ def validation_error(cluster_map: ClusterMap, validations: _Replies) -> Supervis
     names = join_with_and([f"host {host.display_name}" for host in unresponsive])
     missing = {host.host_id for host in cluster_map.hosts if host.is_fenced or host in unresponsive}
     if 2 * len(missing.intersection(cluster_map.voters)) >= len(cluster_map.voters):
-        return RefusedChangeError(f"no quorum of voting hosts: no response from {names}")
-    return RefusedChangeError(
+        return UnresponsiveHostsError(f"no quorum of voting hosts: no response from {names}")
+    return UnresponsiveHostsError(
         f"no response from {names}",
         "retry in a few seconds, once the cluster has marked the missing hosts as unreachable",
     )

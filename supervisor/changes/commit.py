@@ -20,7 +20,7 @@ from pycluster.supervisor.changes.change_messages import (
 )
 from pycluster.supervisor.changes.cluster_wide_change import confirm_applied, wait_for_hosts
 from pycluster.supervisor.changes.initial_persistence import write_initial_files
-from pycluster.supervisor.changes.live_settings import find_node_overrides
+from pycluster.supervisor.changes.live_settings import drop_node_overrides
 from pycluster.supervisor.changes.plan import Plan, PlanOutcome
 from pycluster.supervisor.configuration.facts import facts_among
 from pycluster.supervisor.configuration.swaps import outstanding, without_facts
@@ -62,7 +62,7 @@ def commit(directory: ClusterDirectory, plan: Plan) -> None:
 
 def check_can_commit(directory: ClusterDirectory, plan: Plan) -> bool:
     """Return whether the supervisor accepts plans. Raises `SupervisorError` if it cannot apply this one."""
-    overrides = find_node_overrides(directory, plan.before, plan.options.settings_for)
+    overrides = drop_node_overrides(directory, plan.before, plan.options.settings_for, dry_run=True)
     if plan.placement or (plan.seen.has_other_hosts and plan.config.nodes != plan.before.nodes):
         # The placement and new nodes follow the swaps, and must not be the first to find the quorum missing.
         local_client(directory).query()
@@ -135,7 +135,8 @@ def _wait_for_other_hosts(directory: ClusterDirectory, plan: Plan, since: int) -
 def _describe_outcome(directory: ClusterDirectory, plan: Plan, outcome: PlanOutcome) -> list[str]:
     before, config = plan.before, plan.config
     lines = [*describe_plan(plan), *describe_dropped_overrides(outcome.dropped), *outcome.problems]
-    lines = lines or describe_reloads(plan)
+    committed = [f"{name} is now {each or 'none'}" for name, each in facts_among(plan.change.given).items()]
+    lines = lines or describe_reloads(plan) or ([] if plan.backups or plan.follower else committed)
     if outcome.restarted:
         # The proxy keeps its clients' connections open.
         has_proxy = before.port_numbers("redis", "cache")

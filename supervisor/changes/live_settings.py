@@ -300,28 +300,14 @@ def changed_settings(
     return {name: value for name, value in new.items() if old.get(name) != value or name in dropped}
 
 
-def find_node_overrides(
-    directory: ClusterDirectory, config: ClusterConfig, settings_for: Callable[[NodePlan], Mapping[str, str]]
-) -> dict[str, str]:
-    """Like `drop_node_overrides`, but change nothing."""
-    from pycluster.node.settings.override_file import read_overrides
-
-    found: dict[str, list[str]] = {}
-    for plan in filter(settings_for, config.nodes):
-        try:
-            saved = read_overrides(directory.node_directory(plan))
-        except ConfigFileError as exc:
-            raise InputError(f"{directory.node_directory(plan) / KEPT_NAME}: {exc}") from exc
-        for name in saved.keys() & settings_for(plan).keys():
-            found.setdefault(name, []).append(plan.name)
-    return {name: ", ".join(nodes) for name, nodes in found.items()}
-
-
 def drop_node_overrides(
-    directory: ClusterDirectory, config: ClusterConfig, settings_for: Callable[[NodePlan], Mapping[str, str]]
+    directory: ClusterDirectory,
+    config: ClusterConfig,
+    settings_for: Callable[[NodePlan], Mapping[str, str]],
+    *,
+    dry_run: bool = False,
 ) -> dict[str, str]:
-    """Remove the per-node overrides of settings that are now set for the cluster. CONFIG REWRITE saved these
-    overrides.
+    """Remove the overrides that CONFIG REWRITE has saved for settings that are now set for the cluster.
 
     Returns the removed setting names, each with the affected nodes. Raises `SupervisorError`.
     """
@@ -336,9 +322,9 @@ def drop_node_overrides(
         for name in [*given, *([USERS] if given.get("aclfile") else [])]:
             folder = directory.node_directory(plan)
             try:
-                found = bool(drop_overrides(folder, [name]))
+                found = bool(drop_overrides(folder, [name], dry_run=dry_run))
                 if name == "requirepass":
-                    found |= update_password(folder, given[name])
+                    found |= update_password(folder, given[name], dry_run=dry_run)
             except ConfigFileError as exc:
                 raise InputError(f"{folder / KEPT_NAME}: {exc}") from exc
             except OSError as exc:

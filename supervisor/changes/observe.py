@@ -55,6 +55,9 @@ def observe(directory: ClusterDirectory, options: UpOptions, *, is_running: bool
     try:
         state = load_persistent_state(directory)
     except SupervisorError:
+        needs_map = config.bus_port or config.common or options.placement != UpOptions().placement
+        if is_running and needs_map and options != UpOptions():
+            raise
         # The start of the bus reports an unreadable state file, or rebuilds it.
         return seen
     seen = attrs.evolve(seen, cluster_map=state.committed_map, host_id=state.host_id)

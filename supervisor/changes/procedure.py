@@ -64,7 +64,11 @@ def apply_options(
             return plan, launch(directory, plan, rebuild_state=rebuild_state, is_replacement=is_replacement)
         from pycluster.supervisor.changes.commit import commit
 
-        commit(directory, plan)
+        try:
+            commit(directory, plan)
+        except KeyboardInterrupt:
+            print_notes(["interrupted, but the supervisor may still apply the change; check with `status`"])
+            raise
         return plan, None
 
     directory.check_socket_paths()

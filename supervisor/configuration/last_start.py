@@ -5,9 +5,10 @@ from typing import Self
 
 import attrs
 
+from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, users_in_setting_names
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.facts import Facts
+from pycluster.supervisor.configuration.facts import DATABASES_COUNT, START_MARK_PREFIX, Facts
 from pycluster.supervisor.configuration.swaps import Swaps, conflicts, outstanding
 from pycluster.supervisor.configuration.user_history import UserHistory, effective_users, resolve
 
@@ -35,6 +36,18 @@ class LastStart:
     def pending_users(self) -> list[str]:
         """The users whose declarations await their commit."""
         return sorted(users_in_setting_names(self.pending))
+
+    @property
+    def pending_ports(self) -> Swaps:
+        """The pending facts that every host must check: those of the ports and their databases."""
+        prefixes = (f"{FACT_PREFIX}port ", FACT_PREFIX + DATABASES_COUNT)
+        return {name: each for name, each in self.pending.items() if name.startswith(prefixes)}
+
+    def users_set_by_starts(self, config: ClusterConfig) -> set[str]:
+        """Return the users whose entries in `config` come from a start of any host, not from a command."""
+        versions = {name: each.version for name, each in config.common.items()}
+        marked = [name for name in versions if versions.get(START_MARK_PREFIX + name) == versions[name]]
+        return {*users_in_setting_names([*marked, *self.pending.keys() - outstanding(config, self.pending)])}
 
     def with_pending(self, swaps: Swaps) -> Self:
         """Return a copy in which these swaps are pending too."""

@@ -31,12 +31,14 @@ class UserHistory:
     Attributes:
         declared: The declarations of the latest start that named each user.
         superseded: The rules that each user has had and lost since the host last started with current ones.
+        revoked: The password hashes that commands have removed. Unlike `superseded`, they outlast starts.
         refused: The changed declarations that would undo a newer change.
         is_inferred: An earlier release started the host, so `declared` is a guess and `superseded` has gaps.
     """
 
     declared: Mapping[str, str] = attrs.field(factory=dict)
     superseded: Mapping[str, list[str]] = attrs.field(factory=dict)
+    revoked: Mapping[str, list[str]] = attrs.field(factory=dict)
     refused: list[str] = attrs.field(factory=list)
     is_inferred: bool = False
 
@@ -44,16 +46,20 @@ class UserHistory:
         """Return whether a declaration restores superseded rules or a revoked password."""
         superseded = self.superseded.get(name, [])
         revoked = {login for rules in superseded for login in logins(rules)} - logins(current)
+        revoked.update(self.revoked.get(name, ()))
         return bool(revoked & logins(declaration)) or resolve(declaration, current) in superseded
 
-    def after_change(self, before: Mapping[str, str], after: Mapping[str, str]) -> Self:
-        """Remember the rules that a change replaces. The arguments are results of `effective_users`."""
-        superseded = dict(self.superseded)
+    def after_change(self, before: Mapping[str, str], after: Mapping[str, str], by_start: set[str]) -> Self:
+        """Remember the rules that a change replaces. The mappings are results of `effective_users`."""
+        superseded, revoked = dict(self.superseded), dict(self.revoked)
         for name in before.keys() | after.keys():
             if (rules := before.get(name, "")) != after.get(name, ""):
                 others = (each for each in superseded.get(name, ()) if each != rules)
                 superseded[name] = [*others, rules][-SUPERSEDED_RULES_MAX:]
-        return attrs.evolve(self, superseded=superseded)
+                known = [*revoked.get(name, ()), *(() if name in by_start else logins(rules))]
+                valid = logins(after.get(name, ""))
+                revoked[name] = [each for each in known if each not in valid][-SUPERSEDED_RULES_MAX:]
+        return attrs.evolve(self, superseded=superseded, revoked=revoked)
 
     def with_applied(self, names: Collection[str]) -> Self:
         """Record that these declarations are in effect.

@@ -23,8 +23,8 @@ from pycluster.supervisor.runner.services import Services
 
 log = logging.getLogger(__name__)
 
-USERS_TIMEOUT_S = 8.0
-"""How long a start waits for the commit of its users. The supervisor continues to try afterwards."""
+COMMIT_TIMEOUT_S = 8.0
+"""How long a start waits for the commit of its users and ports. The supervisor keeps trying afterwards."""
 
 
 async def announce(
@@ -41,10 +41,10 @@ async def announce(
     if not (has_adopted or problem or startup.awaited_hosts):
         # The nodes already serve clients, so changes of settings must not wait for the replicas.
         host.may_sync_settings.set()
-        await _commit_users(host)
+        await _commit_pending(host)
         await startup.wait_for_replicas()
     await startup.wait_for_lease()
-    await _commit_users(host)
+    await _commit_pending(host)
     forwarders = await trio.to_thread.run_sync(forwarder_capacities, directory, host.tree.config)
     report = await host.report()
     if awaited := startup.awaited_hosts:
@@ -59,10 +59,12 @@ async def announce(
     if warning := host.record.users_warning(host.tree.config, named, host.committer.error):
         log.warning("%s", warning)
         display.show_note(f"password  NOT changed: {warning}")
+    if host.committer.withdrawal:
+        display.show_note(f"options   NOT changed: {host.committer.withdrawal}")
     follower = await startup.wait_any(inf, host.tree.follower.reload) or StartResult()
     if follower.message:
         display.show_note(follower.message)
-    has_failed = claimed.applied.settings_rejected or follower.has_failed
+    has_failed = claimed.applied.settings_rejected or follower.has_failed or host.committer.withdrawal
     return report, not (unwritten or has_failed or report.password_problem)
 
 
@@ -78,10 +80,9 @@ async def _wait_for_initial_files(claimed: DirectoryClaim, host: Services) -> li
     return unwritten
 
 
-async def _commit_users(host: Services) -> None:
-    if host.record.value.pending_users and not (
-        host.startup.awaited_hosts or host.startup.stop_requested.is_set()
-    ):
+async def _commit_pending(host: Services) -> None:
+    is_pending = host.record.value.pending_users or host.record.value.pending_ports
+    if is_pending and not (host.startup.awaited_hosts or host.startup.stop_requested.is_set()):
         host.may_sync_settings.set()
-        with trio.move_on_after(USERS_TIMEOUT_S):
-            await host.committer.commit_users()
+        with trio.move_on_after(COMMIT_TIMEOUT_S):
+            await host.committer.commit_pending()

@@ -12,23 +12,25 @@ from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.supervisor.changes.cluster_wide_change import (
     commit_swaps,
     unapplied_problems,
-    validate_cluster_settings,
+    validate_on_hosts,
 )
 from pycluster.supervisor.changes.description.migration import resolve_disagreements
 from pycluster.supervisor.changes.description.reconciliation import compression_to_commit, facts_to_commit
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.facts import (
+    DATABASES_COUNT,
+    START_MARK_PREFIX,
     Facts,
     as_entries,
     facts_among,
     has_description,
     received_facts,
 )
+from pycluster.supervisor.configuration.port_facts import describe_ports
 from pycluster.supervisor.configuration.swaps import Swaps, conflicts, swaps_for, to_change, without_facts
-from pycluster.supervisor.directory.bus_state import load_cluster_map, load_persistent_state
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import RefusedChangeError, SupervisorError
+from pycluster.supervisor.directory.bus_state import load_persistent_state
+from pycluster.supervisor.errors import InvalidChangeError, RefusedChangeError, SupervisorError
 from pycluster.supervisor.runner.described_host import DescribedHost
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.settings_sync import SettingsSync
@@ -64,6 +66,8 @@ class Committer:
     _apply_error: str = ""
     error: str = ""
     """Why the last commit has failed; empty after a success."""
+    withdrawal: str = ""
+    """Describes the pending facts that a host has refused, if any."""
 
     @property
     def problem(self) -> str:
@@ -112,13 +116,12 @@ class Committer:
             self._committed_version = since + 1
         return since
 
-    async def commit_users(self) -> None:
-        """Return once each user that the start has changed is in effect or refused. This needs a quorum."""
+    async def commit_pending(self) -> None:
+        """Return once the users and ports of the start are committed or refused. This needs a quorum."""
         await self._settings.wait_for_version(0)
-        while self._record.value.pending_users:
+        while self._record.value.pending_users or self._record.value.pending_ports:
             await self._commit_backlog()
-            if self._record.value.pending_users:
-                await trio.sleep(RETRY_DELAY_S)
+            await trio.sleep(RETRY_DELAY_S if self.error else POLL_INTERVAL_S)
 
     async def wait_for_compression(self) -> None:
         """Wait until this host's primaries may switch over. Raises `SupervisorError` after a timeout."""
@@ -146,6 +149,9 @@ class Committer:
 
     def _wanted(self) -> Facts:
         pending = {name: each.value or "" for name, each in self._record.value.pending.items()}
+        if FACT_PREFIX + DATABASES_COUNT in pending:
+            # A higher count is already in effect, and a lower one must wait for its commit.
+            pending[FACT_PREFIX + DATABASES_COUNT] = ""
         return received_facts(self._tree.config) | facts_among(pending)
 
     def _compression(self) -> dict[str, str]:
@@ -153,15 +159,16 @@ class Committer:
 
     async def _commit_backlog(self) -> None:
         """Commit the pending swaps and the entries that only this host has. A failure sets `error`."""
-        directory, config = self._tree.directory, self._tree.config
+        directory, config, error = self._tree.directory, self._tree.config, ""
         try:
             self._record.store(self._record.value)
             settings = swaps_for(config, self._compression()) | without_facts(self._record.value.pending)
             self._is_committing_settings = bool(settings)
-            # A host that refuses a user must not keep the facts from being committed.
-            error = await trio.to_thread.run_sync(
-                _find_refusal, directory, config, settings, abandon_on_cancel=True
-            )
+            try:
+                await self._validate(config, settings)
+            except RefusedChangeError as exc:
+                # A host that refuses a user must not keep the facts from being committed.
+                error = exc.reason
             async with self._lock:
                 since = await self._commit_with_facts({} if error else settings)
             if settings and since is not None:
@@ -180,6 +187,11 @@ class Committer:
             return await self.commit(settings)
         state = await trio.to_thread.run_sync(load_persistent_state, self._tree.directory)
         config = self._tree.config.with_cluster_wide_settings(state.committed_map.settings)
+        if len(state.committed_map.hosts) > 1:
+            await self._check_pending_ports(config)
+            users = to_change(config, settings).given.keys() & self._record.value.pending.keys()
+            marks = {START_MARK_PREFIX + name: str(config.common_version) for name in users}
+            settings = {**settings, **swaps_for(config, marks)}
         record = self._record.value
         own, cluster = self._host.describe(state.host_id), received_facts(config)
         facts = facts_to_commit(own, cluster, state.committed_map, state.host_id)
@@ -193,6 +205,23 @@ class Committer:
             self._record.store(self._record.value.completed(self._stated, own, cluster))
             self._stated = None
         return since
+
+    async def _check_pending_ports(self, config: ClusterConfig) -> None:
+        """Withdraw the pending ports if a host refuses them. Raises `SupervisorError` if one cannot check."""
+        swaps = self._record.value.pending_ports
+        try:
+            await self._validate(config, swaps)
+        except InvalidChangeError as refusal:
+            self.withdrawal = f"this host returns to the cluster's ports and databases: {refusal.reason}"
+            log.warning("%s", self.withdrawal)
+            # Otherwise this host would keep and commit the facts that the cluster lacks.
+            added = (swaps.keys() & as_entries(describe_ports(config))) - config.common.keys()
+            removals = swaps_for(config, dict.fromkeys(added, ""))
+            self._record.store(self._record.value.without_pending(swaps).with_pending(removals))
+
+    async def _validate(self, config: ClusterConfig, swaps: Swaps) -> None:
+        if (change := to_change(config, swaps)).given:
+            await validate_on_hosts(self._tree.directory, await self._tree.load_map(), change)
 
     async def _apply(self) -> None:
         # Apply nothing before this host has compared its facts with the cluster's, because its own values may
@@ -211,13 +240,3 @@ class Committer:
         if error not in ("", self._apply_error):
             log.warning("cannot apply the cluster's description: %s", error)
         self._apply_error = error
-
-
-def _find_refusal(directory: ClusterDirectory, config: ClusterConfig, swaps: Swaps) -> str:
-    """Return why the hosts do not accept these settings and users, or an empty string. Blocks."""
-    try:
-        if swaps:
-            validate_cluster_settings(directory, load_cluster_map(directory), to_change(config, swaps))
-    except RefusedChangeError as exc:
-        return exc.reason
-    return ""

@@ -8,11 +8,12 @@ import attrs
 import trio
 
 from pycluster.runtime.user_lines import users_in_setting_names
+from pycluster.supervisor.changes.checks.databases import cluster_databases_count
 from pycluster.supervisor.changes.live_settings import drop_node_overrides
 from pycluster.supervisor.changes.observe import read_duties
 from pycluster.supervisor.changes.plan import PlanOutcome
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.facts import facts_among
+from pycluster.supervisor.configuration.facts import DATABASES_COUNT, facts_among
 from pycluster.supervisor.configuration.port_facts import closed_shards
 from pycluster.supervisor.configuration.swaps import Swap, Swaps, outstanding, to_change, without_facts
 from pycluster.supervisor.directory import config_file
@@ -96,7 +97,9 @@ class PlanHandler:
             since = await self._committer.commit(swaps)
         except SupervisorError as exc:
             # A pending close would delete data that is written after its confirmation.
-            deletes_data = closed_shards(facts_among(to_change(before, swaps).given))
+            facts = facts_among(to_change(before, swaps).given)
+            count = cluster_databases_count(before.settings)
+            deletes_data = closed_shards(facts) or int(facts.get(DATABASES_COUNT) or count) < count
             if isinstance(exc, ConflictError | InputError) or without_facts(writes) or deletes_data:
                 raise
             warnings = [

@@ -37,9 +37,8 @@ class StartRecord:
         """Remember replaced users and settle the pending entries, before a changed config is stored."""
         record = self.value
         if any(before.settings.get(name) != after.settings.get(name) for name in USER_OPTIONS):
-            users = record.users.after_change(
-                effective_users(before.settings), effective_users(after.settings)
-            )
+            old, new = effective_users(before.settings), effective_users(after.settings)
+            users = record.users.after_change(old, new, record.users_set_by_starts(after))
             record = attrs.evolve(record, users=users)
         for name in conflicts(after, record.pending):
             log.warning(

@@ -4,6 +4,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
+import pytest
 from hosts.machines import Host, connect, wait_for_placement, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
@@ -96,6 +97,11 @@ def test_port_that_is_taken_on_another_host_is_refused_or_opened_later(hosts: tu
         assert f"{second.machine.address}:17000: port 6380 is in use" in refused.stderr
         assert (first.cli.config, second.cli.config) == configs
 
+        first.cli.kill_supervisor()
+        refused = first.cli.run("up", "--detach", "--cache-port", "6380")
+        assert (refused.returncode, "port 6380 is in use" in refused.stdout) == (1, True)
+        wait_until(lambda: not timeouts(first), "the withdrawal")
+
         # A host without a supervisor cannot check the port.
         second.cli.kill_supervisor()
         assert "--cache applies only to this host" in up(first, "--cache-port", "6380", "--cache", "200mb")
@@ -137,3 +143,24 @@ def test_automatic_placement_gives_a_new_port_its_replica_on_another_host(hosts:
     assert [len(host.cli.config.nodes_of_port("6379")) for host in (first, second)] == [1, 1]
     up(second, "--redis-port", "6379=0")
     assert [(host.cli.config.ports, len(host.cli.config.nodes)) for host in (first, second)] == [({}, 2)] * 2
+
+
+@pytest.mark.extended("the unit tests of a start's users and databases")
+def test_start_undoes_the_password_of_a_start_but_not_of_a_command(hosts: tuple[Host, ...]) -> None:
+    first, second, _ = hosts
+    first.up(*NODE, "--requirepass", "a", "--cluster-databases", "16")
+    second.join(first, "--requirepass", "a")
+    wait_for_replicas(first, 1)
+
+    def start(host: Host, password: str, *args: str) -> int:
+        host.cli.kill_supervisor()
+        return host.cli.run("up", "--detach", "--requirepass", password, *args).returncode
+
+    assert [start(first, "b"), start(second, "b"), start(second, "a")] == [0, 0, 0]
+    up(first, "--requirepass", "c")
+    assert [start(second, "c"), start(second, "a")] == [0, 1]
+    assert start(second, "c", "--cluster-databases", "4") == 0
+    wait_until(
+        lambda: all(host.cli.config.settings["cluster-databases"] == "4" for host in (first, second)),
+        "the lower count",
+    )

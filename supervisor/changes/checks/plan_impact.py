@@ -9,7 +9,6 @@ from pycluster.supervisor.changes.checks.data_loss import (
     predict_new_replicas,
 )
 from pycluster.supervisor.changes.checks.databases import cluster_databases_count
-from pycluster.supervisor.changes.checks.settings_validation import check_nodes
 from pycluster.supervisor.changes.cluster_wide_change import validate_cluster_settings
 from pycluster.supervisor.changes.compression_migration import has_compression_marker
 from pycluster.supervisor.changes.plan import Plan
@@ -18,6 +17,7 @@ from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.facts import facts_among
 from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS
 from pycluster.supervisor.configuration.port_entries import port_entries
+from pycluster.supervisor.configuration.port_facts import port_of
 from pycluster.supervisor.configuration.swaps import outstanding, without_facts
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.diagnostics.decompression import (
@@ -26,7 +26,7 @@ from pycluster.supervisor.diagnostics.decompression import (
     starts_with_compression,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, InvalidChangeError, RefusedChangeError
+from pycluster.supervisor.errors import InvalidChangeError, UnresponsiveHostsError
 from pycluster.supervisor.wording import join_with_and
 
 
@@ -40,9 +40,9 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
         try:
             if outstanding(plan.config, without_facts(plan.swaps)):
                 decompression = validate_cluster_settings(directory, cluster_map, plan.settings_change)
-        except RefusedChangeError as refusal:
-            plan = _with_local_settings(directory, plan, refusal)
-        losses = _check_facts(directory, plan, cluster_map)
+        except UnresponsiveHostsError as refusal:
+            plan = _with_local_settings(plan, refusal)
+        plan, losses = _check_facts(directory, plan, cluster_map)
         if plan.seen.has_other_hosts:
             losses += predict_deletions(plan.before, plan.closed_shards, cluster_map)
     all_hosts = cluster_map if plan.change.given.keys() & EVICTION_SETTINGS else None
@@ -51,44 +51,42 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
     return plan, impact.with_decompression(decompression or _predict_decompression(directory, plan))
 
 
-def _with_local_settings(directory: ClusterDirectory, plan: Plan, refusal: RefusedChangeError) -> Plan:
+def _with_local_settings(plan: Plan, refusal: UnresponsiveHostsError) -> Plan:
     """Plan again with the settings on this host only, or raise `refusal` if they must be cluster-wide."""
     names = [*plan.settings_change.given]
     seen = attrs.evolve(plan.seen, host_settings={*plan.seen.host_settings, *names})
     local = make_plan(plan.options, seen)
     if outstanding(local.config, without_facts(local.swaps)):
         raise refusal
-    try:
-        check_nodes(directory, local.result, names)
-    except InputError:
-        raise refusal from None
-    note = f"applying {join_with_and(names)} to this host only, because the cluster-wide change failed"
+    note = f"warning: applying {join_with_and(names)} to this host only"
     return attrs.evolve(plan, swaps=local.swaps, notes=[*plan.notes, f"{note}: {refusal.reason}"])
 
 
-def _check_facts(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMap) -> list[str]:
-    """Validate the ports on the other hosts, and return their evictions. This needs no quorum."""
+def _check_facts(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMap) -> tuple[Plan, list[str]]:
+    """Validate the ports on the other hosts. Return the plan with any warning, and their evictions."""
     change = plan.change
     if not (plan.seen.has_other_hosts and facts_among(change.given)) or plan.options.has_only_duties:
-        return []
+        return plan, []
     limits = [each for each in port_entries(change.taken_back) if each.setting in EVICTION_SETTINGS]
     if plan.seen.older_processes and any(each.port for each in limits):
         # Release 0.6.0 would apply the port's previous limit between the override and the new option.
         reason = "a port's option cannot replace a limit from CONFIG SET while release 0.6.0 is running"
         raise InvalidChangeError(reason, "finish the upgrade first")
-    needs_room = any(name.endswith((" replica", " maxmemory")) for name in change.given)
     if cluster_map.placement.is_auto:
         given = {name: value for name, value in change.given.items() if not name.endswith(" replica")}
         change = attrs.evolve(change, given=given)
     try:
-        return validate_cluster_settings(directory, cluster_map, change, except_host=plan.seen.host_id)
-    except InvalidChangeError:
-        raise
-    except RefusedChangeError as exc:
+        return plan, validate_cluster_settings(directory, cluster_map, change, except_host=plan.seen.host_id)
+    except UnresponsiveHostsError as exc:
         if cluster_databases_count(plan.config.settings) < cluster_databases_count(plan.before.settings):
             raise
-        unknown = f"cannot check whether the other hosts evict keys to make room for the port: {exc.reason}"
-        return [unknown] if needs_room else []
+        needs_quorum = plan.config.nodes != plan.before.nodes or plan.closed_shards or plan.placement
+        effect = "the command fails" if needs_quorum else "only this host changes"
+        note = f"warning: {exc.reason}. While a quorum is missing, {effect}"
+    names = [name for name in facts_among(plan.change.given) if port_of(name) not in plan.closed_shards]
+    needs_room = any(name.endswith((" replica", " maxmemory")) for name in names)
+    unknown = "cannot check whether the other hosts evict keys to make room for the port"
+    return attrs.evolve(plan, notes=[*plan.notes, note]), [unknown] if needs_room else []
 
 
 def _predict_decompression(directory: ClusterDirectory, plan: Plan) -> list[str]:

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import attrs
 
-from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES
+from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES, cluster_databases_count
 from pycluster.supervisor.changes.description.duties import BACKUP_COUNT, BACKUP_INTERVAL, describe_duties
 from pycluster.supervisor.changes.description.options import stated_facts, without_port_options
 from pycluster.supervisor.changes.observation import Observation
@@ -85,9 +85,13 @@ class StartReview:
     def _filter_databases(self, options: UpOptions, before: ClusterConfig) -> UpOptions:
         settings = {**options.settings}
         if count := settings.pop(CLUSTER_DATABASES, None):
-            _changed, outdated = self._compare({DATABASES_COUNT: count}, describe_ports(before))
+            changed, outdated = self._compare({DATABASES_COUNT: count}, describe_ports(before))
             if outdated:
                 self._warn([f"--{CLUSTER_DATABASES}"])
+                return attrs.evolve(options, settings=settings)
+            if int(count) < cluster_databases_count(before.settings):
+                self.changed |= changed
+                self.warnings.append(f"--{CLUSTER_DATABASES} {count} applies once all hosts have accepted it")
                 return attrs.evolve(options, settings=settings)
         return options
 

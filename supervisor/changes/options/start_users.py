@@ -63,7 +63,7 @@ def plan_start_users(
     keeps_list = not (USERS in options or history.is_inferred)
     kept = {name: each for name, each in history.declared.items() if keeps_list or name == DEFAULT_USER}
     notes = [
-        f"user {name} has changed since the previous start; applying that on all hosts"
+        f"user {name} has changed since the previous start; proposing that to all hosts"
         for name in record.pending_users
         if is_cluster_wide(before, name, has_hosts=has_hosts)
     ]

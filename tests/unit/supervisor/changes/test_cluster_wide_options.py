@@ -5,6 +5,7 @@ from pathlib import Path
 import attrs
 import pytest
 from unit.supervisor.planning import running_host
+from unit.supervisor.port_options import port_options
 
 from pycluster.supervisor.changes.change_messages import describe_plan
 from pycluster.supervisor.changes.checks import plan_impact
@@ -13,7 +14,12 @@ from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, ClusterWideValue
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InputError, InvalidChangeError, RefusedChangeError, SupervisorError
+from pycluster.supervisor.errors import (
+    InvalidChangeError,
+    RefusedChangeError,
+    SupervisorError,
+    UnresponsiveHostsError,
+)
 
 
 def config_with(cluster_wide: dict[str, str] | None = None, /, **settings: str) -> ClusterConfig:
@@ -65,36 +71,39 @@ def test_users_apply_cluster_wide_and_omitted_users_are_deleted() -> None:
     assert "secret" not in "".join([*messages, *plan.change.given.values()])
 
 
-def test_change_falls_back_to_local_host_if_another_host_rejects_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    def reject(*_: object) -> list[str]:
-        raise RefusedChangeError("host two is of an earlier version")
+def test_change_falls_back_to_local_host_if_another_is_unresponsive(monkeypatch: pytest.MonkeyPatch) -> None:
+    def reject(*_: object, **_options: object) -> list[str]:
+        raise UnresponsiveHostsError("no response from host two")
 
     monkeypatch.setattr(plan_impact, "validate_cluster_settings", reject)
     plan = check(plan_for(config_with(), hz="20"))
     assert (plan.change.given, plan.config.settings["hz"]) == ({}, "20")
     [messages] = plan.notes
-    assert messages == (
-        "applying hz to this host only, because the cluster-wide change failed: host two is of an "
-        "earlier version"
+    assert messages == "warning: applying hz to this host only: no response from host two"
+    port_plan = make_plan(
+        port_options("cache:6380"), running_host(attrs.evolve(config_with(), bus_port=17000))
     )
+    assert "only this host changes" in check(port_plan).notes[-1]
     # A setting that is already cluster-wide changes on all hosts or on none.
     with pytest.raises(SupervisorError):
         check(plan_for(config_with({"hz": "10"}), hz="20"))
 
 
-def test_change_that_a_local_node_refuses_has_no_local_fallback(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("error", [InvalidChangeError, RefusedChangeError])
+def test_change_that_a_host_refuses_has_no_local_fallback(
+    error: type[Exception], monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse(*_: object) -> list[str]:
-        raise InvalidChangeError("7000: eviction is off")
+        raise error("7000: eviction is off")
 
     monkeypatch.setattr(plan_impact, "validate_cluster_settings", refuse)
-    monkeypatch.setattr(plan_impact, "check_nodes", refuse)
-    with pytest.raises(InputError, match="eviction is off"):
+    with pytest.raises(error, match="eviction is off"):
         check(plan_for(config_with(), maxmemory="14mb"))
 
 
 def test_password_change_has_no_local_fallback(monkeypatch: pytest.MonkeyPatch) -> None:
     def time_out(*_: object) -> list[str]:
-        raise RefusedChangeError("no answer from host two")
+        raise UnresponsiveHostsError("no answer from host two")
 
     monkeypatch.setattr(plan_impact, "validate_cluster_settings", time_out)
     with pytest.raises(RefusedChangeError):

@@ -1,9 +1,13 @@
 """Per-database statistics of a node, and command rates between samples."""
 
+import attrs
 import pytest
+from unit.supervisor.planning import OWN_HOST, TWO_HOSTS, observation
 
 from pycluster.cli.commands.status import describe_database
 from pycluster.runtime import clock
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.monitoring.meters import CommandRateMeter
 from pycluster.supervisor.monitoring.node_info import DatabaseState, NodeInfo
 
@@ -28,3 +32,11 @@ def test_command_rate_is_measured_since_previous_sample(monkeypatch: pytest.Monk
     # A new incarnation of the node counts from zero again.
     [other] = meter.read("b", {0: DatabaseState(commands_count=10)}, uptime_s=1)
     assert other.commands_per_s == 10
+
+
+def test_start_keeps_its_databases_until_a_lower_count_is_committed() -> None:
+    config = attrs.evolve(UpOptions(settings={"cluster-databases": "16"}).new_config(), bus_port=17000)
+    seen = observation(config, cluster_map=TWO_HOSTS, host_id=OWN_HOST)
+    plan = make_plan(UpOptions(settings={"cluster-databases": "4"}), seen)
+    assert plan.config.settings["cluster-databases"] == "16"
+    assert [each.value for each in plan.record.pending_ports.values()] == ["4"]

@@ -11,6 +11,7 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, ClusterWideValue
+from pycluster.supervisor.configuration.facts import START_MARK_PREFIX
 from pycluster.supervisor.configuration.user_history import (
     SUPERSEDED_RULES_MAX,
     UserHistory,
@@ -136,6 +137,32 @@ def test_file_from_an_earlier_rotation_is_refused_until_it_is_corrected(host: Ho
     host.assert_users(requirepass="c")
 
 
+def test_password_that_a_command_revoked_is_refused_until_a_command_restores_it(host: Host) -> None:
+    host.create(requirepass="a")
+    host.acl_set("default", "resetpass >b")
+    for current in "bcb":
+        host.start(requirepass=current)
+        host.start(requirepass="a")
+        host.assert_users(requirepass=current, is_refused=True)
+    host.acl_set("default", "resetpass >a")
+    for current in "da":
+        host.start(requirepass=current)
+        host.assert_users(requirepass=current)
+
+
+def test_password_from_the_start_of_another_host_can_be_rolled_back(host: Host) -> None:
+    host.create(requirepass="a")
+    entry = ClusterWideValue(value=effective_users({"requirepass": "b"})["default"], version=1)
+    common = {
+        "user default": entry,
+        f"{START_MARK_PREFIX}user default": ClusterWideValue(value="0", version=1),
+    }
+    host.change(attrs.evolve(host.config, common=common))
+    for current in "ba":
+        host.start(requirepass=current)
+        host.assert_users(requirepass=current)
+
+
 def test_revoked_permissions_are_refused_while_other_changes_apply(host: Host) -> None:
     host.create(user="bob on >b")
     host.acl_set("bob", "~* +@all")
@@ -181,7 +208,7 @@ def test_corrupt_history_is_an_error(host: Host) -> None:
 def test_history_is_bounded() -> None:
     history = UserHistory()
     for number in range(2 * SUPERSEDED_RULES_MAX):
-        history = history.after_change({"bob": f"on ~{number}"}, {})
+        history = history.after_change({"bob": f"on ~{number}"}, {}, set())
     assert len(history.superseded["bob"]) == SUPERSEDED_RULES_MAX
 
 
