@@ -134,8 +134,7 @@ def _with_retries(
 def validate_cluster_settings(
     directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings, *, except_host: HostId = ""
 ) -> list[str]:
-    """Run the checks of `change_cluster_settings` on every host without changing anything; raises the same
-    errors.
+    """Run the checks of `change_cluster_settings` on every host and raise its errors. Changes nothing.
 
     Returns the hosts' `SettingsReply.losses`, except those of `except_host`. `change_cluster_settings`
     assumes that they are confirmed.
@@ -184,9 +183,7 @@ async def wait_for_hosts(
 
 
 def _check_utf8(change: ChangeSettings) -> None:
-    """Raise InputError for command-line bytes that cannot be stored in the cluster map, which holds only
-    text.
-    """
+    """Raise `InputError` for command-line bytes that are not text, which the cluster map cannot store."""
     for name, value in change.given.items():
         try:
             (name + value).encode()

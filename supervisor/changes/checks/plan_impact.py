@@ -35,7 +35,8 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
     cluster_map = plan.seen.cluster_map
     if plan.seen.joiner and cluster_map:
         return plan, predict_new_replicas(plan.config, plan.config.nodes, cluster_map)
-    losses, decompression = [], []
+    losses: list[str] = []
+    decompression = []
     if plan.seen.is_running and cluster_map:
         try:
             if outstanding(plan.config, without_facts(plan.swaps)):

@@ -30,7 +30,7 @@ def directory(tmp_path: Path) -> ClusterDirectory:
 
 def test_running_host_plans_no_change_without_its_cluster_map(directory: ClusterDirectory) -> None:
     directory.write_config(attrs.evolve(CONFIG, bus_port=17000))
-    assert plan_options(directory, UpOptions(), is_running=True).is_empty
+    assert not plan_options(directory, UpOptions(), is_running=True).swaps
     with pytest.raises(SupervisorError, match=r"bus\.state"):
         plan_options(directory, UpOptions(settings={"hz": "20"}), is_running=True)
 
