@@ -8,14 +8,15 @@ import trio
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.requests.request_handler import Request
-from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, NO_QUORUM_ERROR
-from pycluster.cluster.host import Host
+from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.map.cluster_map import HostId, Incarnation
 from pycluster.cluster.messages.constants import COORDINATOR_CLOSED_ERROR, COORDINATOR_UNREACHABLE_ERROR
 from pycluster.cluster.messages.incarnations import MoveRequest, SwitchoverReply, SwitchoverRequest
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.messages.membership import MembershipReply, MembershipRequest
 from pycluster.cluster.messages.requests import CancelTransfer, RequestDone
+from pycluster.cluster.messages.settings import ChangeSettingsRequest
+from pycluster.cluster.placement.messages import ChangePlacement, PlacementQuery
 from pycluster.cluster.wire import wire_names
 from pycluster.runtime.frames import FrameError
 
@@ -25,6 +26,8 @@ Connect = Callable[[HostId], Awaitable[PeerStream]]
 """Connects to another host."""
 FinalReply = RequestDone | MembershipReply | SwitchoverReply
 """The final reply to a forwarded request."""
+_OptionsRequest = ChangeSettingsRequest | ChangePlacement | PlacementQuery
+"""Requests that go to the winner of an election. The preceding command may have just restarted the buses."""
 
 
 @message_class
@@ -44,25 +47,26 @@ class RequestForwarder:
     """Forwards one session's requests while another host is the coordinator.
 
     Args:
-        host: The state machine, which tracks the current coordinator.
+        runner: Runs the state machine, which tracks the current coordinator.
         connect: Connects to another host. None if there are no other hosts.
         tasks: A nursery that outlives the session.
         incarnation: The requesting incarnation, or None for the supervisor or the CLI.
         send: Sends replies to the requester.
-        wait_until: Waits until a condition on the host's state is true.
+        handle_locally: Starts a request that has waited for an election which this host has won.
     """
 
     def __init__(
         self,
-        host: Host,
+        runner: HostRunner,
         connect: Connect | None,
         tasks: trio.Nursery,
         incarnation: Incarnation | None,
         send: Callable[[object], Awaitable[None]],
-        wait_until: Callable[[Callable[[], bool]], Awaitable[None]],
+        handle_locally: Callable[[Request], None],
     ) -> None:
-        self._host = host
-        self._wait_until = wait_until
+        self._handle_locally = handle_locally
+        self._runner = runner
+        self._host = runner.host
         self._connect = connect
         self._tasks = tasks
         self._incarnation = incarnation
@@ -73,7 +77,8 @@ class RequestForwarder:
         """Forward `message` if another host must handle it, and return whether it was forwarded."""
         if self._connect is None or self._host.is_coordinator or not isinstance(message, CoordinatorRequest):
             return False
-        if not self._knows_coordinator() and self._host.host_id in self._host.cluster_map.voters:
+        is_candidate = not self._knows_coordinator() and self._host.host_id in self._host.cluster_map.voters
+        if is_candidate and not isinstance(message, _OptionsRequest):
             # This host is a voter and may become the coordinator shortly.
             return False
         number = getattr(message, "request_id", 0)
@@ -106,9 +111,17 @@ class RequestForwarder:
         try:
             with scope:
                 with trio.move_on_after(COMMIT_TIMEOUT_S):
-                    await self._wait_until(self._knows_coordinator)
+                    await self._runner.wait_until(
+                        lambda: self._knows_coordinator() or self._host.is_coordinator
+                    )
+                if self._host.is_coordinator and isinstance(message, _OptionsRequest):
+                    try:
+                        self._handle_locally(message)
+                    except MessageError as exc:
+                        await self._send(_error_reply(message, number, str(exc)))
+                    return
                 if not self._knows_coordinator():
-                    await self._send(_error_reply(message, number, NO_QUORUM_ERROR))
+                    await self._send(_error_reply(message, number, self._runner.commit_error))
                     return
                 try:
                     async with await connect(self._host.coordinator) as stream:

@@ -67,10 +67,13 @@ class SessionManager:
         requests are cancelled when the session closes.
         """
         runner = self._runner
-        forwarding = RequestForwarder(
-            runner.host, self._get_connect(), self.handler.tasks, incarnation, send_reply, runner.wait_until
-        )
-        with self.open_local(send_reply) as requests, closing(forwarding) as forwarder:
+        connect, tasks = self._get_connect(), self.handler.tasks
+        with (
+            self.open_local(send_reply) as requests,
+            closing(
+                RequestForwarder(runner, connect, tasks, incarnation, send_reply, requests.handle)
+            ) as forwarder,
+        ):
 
             def try_handle(message: object) -> bool:
                 if forwarder.try_forward(message):
