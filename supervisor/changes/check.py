@@ -116,11 +116,7 @@ def _check_existing_host(directory: ClusterDirectory, plan: Plan) -> None:
         _check_multi_host_rules(plan)
     if config.bus_port != before.bus_port:
         check_bus_port(config)
-    try:
-        check_added_ports(before, config)
-    except InputError:
-        # The supervisor may have just opened the port for another host's command.
-        check_added_ports(directory.load_config() or before, config)
+    check_added_ports(before, config)
     check_databases(directory, before, config)
     check_maxmemory_shares(directory, before, plan.result)
     if before.settings.get(MAXCLIENTS) != config.settings.get(MAXCLIENTS):

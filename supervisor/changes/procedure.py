@@ -26,7 +26,7 @@ from pycluster.supervisor.directory.change_lock import change_lock
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
 from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
-from pycluster.supervisor.errors import ConflictError, InputError
+from pycluster.supervisor.errors import HOST_CONFIG_NAME, ConflictError, InputError
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.connections.supervisor_wait import wait_for_supervisor
 
@@ -58,7 +58,15 @@ def apply_options(
         is_running = not is_replacement and has_supervisor(directory)
         if is_running and not allow_running:
             raise InputError(already_running_message(directory))
-        plan, impact = check_plan(directory, plan_options(directory, options, is_running=is_running))
+        plan = plan_options(directory, options, is_running=is_running)
+        try:
+            plan, impact = check_plan(directory, plan)
+        except InputError as exc:
+            # Another command may have just opened the same port. The supervisor stores it before it responds.
+            is_shared = is_running and plan.seen.has_other_hosts and has_supervisor(directory)
+            if is_shared and observe(directory, options, is_running=True).config != plan.before:
+                raise ConflictError(HOST_CONFIG_NAME) from exc
+            raise
         confirm_impact(impact, assume_yes=assume_yes)
         if not is_running:
             return plan, launch(directory, plan, rebuild_state=rebuild_state, is_replacement=is_replacement)

@@ -7,7 +7,7 @@ from functools import partial
 import attrs
 import trio
 
-from pycluster.cluster.map.fact_names import FACT_PREFIX
+from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES
 from pycluster.supervisor.changes.cluster_wide_change import wait_for_hosts
 from pycluster.supervisor.changes.live_settings import ack_replicas_delta
 from pycluster.supervisor.changes.plan import PlanOutcome
@@ -62,11 +62,11 @@ class Reconfiguration:
         entries = await sync.prepare_entries(before, after)
         self._record.record_change(before, after)
         self._commit_config(after)
-        if turn_since is not None and all(name.startswith(FACT_PREFIX) for name in entries):
-            # A preceding host restarts a primary only once its replica here reports the new version.
-            await sync.apply_to_nodes(before, attrs.evolve(before, common_version=after.common_version))
         rejected = {name for each in self._tree.nodes for name in sync.progress_of(each).errors}
         change = partial(sync.apply_to_nodes, dropped={*stale, *entries, *rejected.intersection(retried)})
+        if turn_since is not None and ack_replicas_delta(before, after) >= 0:
+            # A preceding host restarts a primary only once its replica here reports the new version.
+            await change(before, _with_databases_of(before, wanted))
         result = await change(before, after) if ack_replicas_delta(before, after) > 0 else None
         failures = []
         if bus_startup_settings(before) != bus_startup_settings(after):
@@ -124,3 +124,11 @@ class Reconfiguration:
             self._tree.open_ports(self._tree.config)
             raise
         self._tree.apply_config(config)
+
+
+def _with_databases_of(current: ClusterConfig, wanted: ClusterConfig) -> ClusterConfig:
+    """Return `wanted` with the current number of databases, which a node cannot change without a restart."""
+    settings = {name: value for name, value in wanted.given.items() if name != CLUSTER_DATABASES}
+    if CLUSTER_DATABASES in current.given:
+        settings[CLUSTER_DATABASES] = current.given[CLUSTER_DATABASES]
+    return attrs.evolve(wanted, settings=settings)

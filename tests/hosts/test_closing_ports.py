@@ -75,7 +75,7 @@ def test_returning_host_replaces_the_nodes_of_a_reopened_port(hosts: tuple[Host,
     up(second, "--plain-port", "6379=0", "--memcached-port", "0", "--yes")
     for port in (6379, 11211):
         assert_closed(third, port)
-    up(third, "--plain-port", "6379", "--cluster-databases", "8")
+    up(third, "--plain-port", "6379", "--cluster-databases", "8", "--hz", "20")
     execute(third, 6379, "SET new 1")
     execute(third, 6380, "SET key value", database=7)
 
