@@ -67,7 +67,7 @@ class Committer:
     error: str = ""
     """Why the last commit has failed; empty after a success."""
     withdrawal: str = ""
-    """Describes the pending facts that a host has refused, if any."""
+    """Describes the pending facts that a host has refused, until the next plan."""
 
     @property
     def problem(self) -> str:
@@ -77,7 +77,7 @@ class Committer:
             each.base_version for name, each in pending.items() if name.startswith(FACT_PREFIX)
         ):
             return f"a change of this host's options has not reached the other hosts: {self.error}"
-        return self._apply_error
+        return self._apply_error or self.withdrawal
 
     async def run(self) -> None:
         """Reconcile after each change of the cluster-wide settings and after failures, until cancelled."""
@@ -102,6 +102,7 @@ class Committer:
         async with self._lock:
             try:
                 yield
+                self.withdrawal = ""
             finally:
                 self._idle.cancel()
 
@@ -214,6 +215,10 @@ class Committer:
         except InvalidChangeError as refusal:
             self.withdrawal = f"this host returns to the cluster's ports and databases: {refusal.reason}"
             log.warning("%s", self.withdrawal)
+            # The next start tries the same options again.
+            names = (name.removeprefix(FACT_PREFIX) for name in swaps)
+            current = {name: received_facts(config).get(name, "") for name in names}
+            self._stated = self._stated and {**self._stated, **current}
             # Otherwise this host would keep and commit the facts that the cluster lacks.
             added = (swaps.keys() & as_entries(describe_ports(config))) - config.common.keys()
             removals = swaps_for(config, dict.fromkeys(added, ""))

@@ -97,10 +97,12 @@ def test_port_that_is_taken_on_another_host_is_refused_or_opened_later(hosts: tu
         assert f"{second.machine.address}:17000: port 6380 is in use" in refused.stderr
         assert (first.cli.config, second.cli.config) == configs
 
-        first.cli.kill_supervisor()
-        refused = first.cli.run("up", "--detach", "--cache-port", "6380")
-        assert (refused.returncode, "port 6380 is in use" in refused.stdout) == (1, True)
-        wait_until(lambda: not timeouts(first), "the withdrawal")
+        for _attempt in range(2):
+            first.cli.kill_supervisor()
+            refused = first.cli.run("up", "--detach", "--cache-port", "6380")
+            assert (refused.returncode, "port 6380 is in use" in refused.stdout) == (1, True)
+            wait_until(lambda: not timeouts(first), "the withdrawal")
+        assert "port 6380 is in use" in first.cli.run("status").stdout
 
         # A host without a supervisor cannot check the port.
         second.cli.kill_supervisor()

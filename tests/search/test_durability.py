@@ -67,7 +67,7 @@ def test_promoted_replica_answers_queries(tmp_path, received_in):
         assert found(replica, "@tag:{new}") == ["doc:new"]
 
 
-def test_extended_definitions_are_refused_while_a_replica_of_release_0_4_0_is_connected(tmp_path):
+def test_extended_definitions_do_not_depend_on_the_capabilities_of_replicas(tmp_path):
     with running_node(tmp_path) as node:
         run(node, "FT.CREATE idx SCHEMA t TEXT")
         with Wire(node.port) as replica:
@@ -76,9 +76,7 @@ def test_extended_definitions_are_refused_while_a_replica_of_release_0_4_0_is_co
             replica.send_raw(encode((b"PSYNC", b"?", b"-1")))
             wait_until(lambda: node.client.info("replication")["connected_slaves"] == 1, "the replica")
             for command in ("FT.SYNUPDATE idx group a b", "FT.CREATE other FILTER @n>1 SCHEMA t TEXT"):
-                with pytest.raises(redis.ResponseError, match="finish the upgrade"):
-                    run(node, command)
-            assert run(node, "FT.CREATE other SCHEMA t TEXT") == b"OK"
+                assert run(node, command) == b"OK"
 
 
 def test_query_gets_an_error_instead_of_a_partial_result_until_a_loaded_index_is_rebuilt(tmp_path):

@@ -231,6 +231,8 @@ def _node_problem(after: ClusterConfig, plan: NodePlan, pid: int, names: Sequenc
     if "maxmemory" in names and 0 < limit_bytes < used_bytes and is_noeviction and not is_no_worse:
         evicts = memory.get("maxmemory_policy", "noeviction") != "noeviction"
         hint = " (the policy would become noeviction; set another with --maxmemory-policy)" if evicts else ""
+        if plan.plain_port:
+            hint = f"; give port {plan.plain_port} more memory, or delete some of its keys first"
         return (
             f"{used_bytes / 2**20:.1f} MiB are used and eviction is off, so a limit of "
             f"{effective_settings(after, plan)['maxmemory']} would make the node reject writes{hint}"

@@ -104,7 +104,8 @@ def review_kept_options(
         verb, pronoun = ("is", "it") if len(removals) == 1 else ("are", "them")
         advice = f"to remove {pronoun}{effect}, run `{command}`"
         lines.append(f"{join_with_and([*removals])} {verb} kept from an earlier start; {advice}")
-    return tuple(sorted({*names, *kept})), lines
+    # The schedule has no effect without a folder, but applies again with one.
+    return tuple(sorted({*names, *kept} | ({"backup-every", "backup-keep"} & {*omitted}))), lines
 
 
 def _port_removal(config: ClusterConfig, omitted: Collection[str], number: str, option: str = "") -> str:

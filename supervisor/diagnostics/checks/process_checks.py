@@ -33,7 +33,7 @@ def check_supervisor(host: HostState) -> Iterator[Finding]:
     report, process = host.report, host.supervisor
     if isinstance(report, ClusterReport):
         if problem := report.description_problem:
-            remedy = Remedy("fix the cause; the supervisor then catches up")
+            remedy = Remedy("fix the cause; the supervisor then catches up, but repeat a refused `up`")
             yield Finding("description", "this host", problem, remedy)
         if problem := report.password_problem:
             remedy = Remedy(

@@ -182,7 +182,8 @@ def test_memory_limit_below_unevictable_memory_is_rejected(
     queue = ", ".join(plan.name for plan in before.nodes if plan.plain_port)
     for after in (before.with_cache_budget("450mb"), before.with_plain_port(6381, [7100, 7101])):
         with pytest.raises(
-            InputError, match=f"^{queue}: .* 75mb would make the node reject writes. Nothing has changed"
+            InputError,
+            match=f"^{queue}: .* 75mb would make the node reject writes; give port .*Nothing has changed",
         ):
             settings_validation.check_maxmemory_shares(directory, before, after)
     after = before.with_cache_budget("540mb")
