@@ -84,7 +84,7 @@ def test_only_copy_of_a_shard_is_not_discarded_automatically(release: Release) -
     release.wait_until_resolved(lambda: [each for each in new_pods if "only copy" not in each.probe().stdout])
     cluster_map = release.cluster_map(min(release.pods.keys() - lost))
     assert (len(cluster_map.hosts), cluster_map.placement.lost) == (7, ())
-    [command] = re.findall(r"`(.*?)`", new_pods[-1].probe().stdout)
+    [command] = re.findall(r"`(.*?)`", new_pods[-1].probe().stdout.splitlines()[0])
     [primary] = [cluster_map.members_by_id[each.primary_id] for each in cluster_map.shards if each.plain_port]
     refused = survivor.execute("pycluster", "recover", "--lost", primary.host_id, "--yes")
     assert "another host has its address" in refused.stderr

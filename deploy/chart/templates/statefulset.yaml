@@ -170,7 +170,7 @@ spec:
                   exec 3<>/dev/tcp/127.0.0.1/9121 || exit 1
                   printf 'GET /ready HTTP/1.0\r\n\r\n' >&3
                   read -r _ status _ <&3
-                  tail -n 1 <&3
+                  sed '1,/^\r$/d' <&3
                   [ "$status" = 200 ]
           lifecycle:
             preStop:
