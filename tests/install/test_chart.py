@@ -3,6 +3,8 @@
 import base64
 import itertools
 import re
+import socket
+import subprocess
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -29,6 +31,21 @@ def everything() -> Objects:
 def test_helm_lint_passes() -> None:
     result = helm("lint", "--strict", str(CHART), "--set", EVERYTHING)
     assert result.returncode == 0, result.stdout
+
+
+def test_readiness_probe_prints_the_reason_and_the_findings(everything: Objects) -> None:
+    container = everything["StatefulSet", "pycluster"]["spec"]["template"]["spec"]["containers"][0]
+    *shell, script = container["readinessProbe"]["exec"]["command"]
+    body = b"the reason\nwarning: a finding\n"
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        script = script.replace("9121", str(listener.getsockname()[1]))
+        with (
+            subprocess.Popen([*shell, script], stdout=subprocess.PIPE) as probe,
+            listener.accept()[0] as peer,
+        ):
+            peer.sendall(b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\r\n" + body)
+            peer.shutdown(socket.SHUT_WR)
+            assert (probe.communicate()[0], probe.returncode) == (body, 1)
 
 
 def test_references_between_objects_resolve(everything: Objects) -> None:
