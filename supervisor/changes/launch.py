@@ -12,7 +12,6 @@ from pycluster.supervisor.changes.change_messages import (
     describe_plan,
     multi_host_advice,
 )
-from pycluster.supervisor.changes.compression_migration import migrate_compression
 from pycluster.supervisor.changes.joining import write_joined_state
 from pycluster.supervisor.changes.live_settings import (
     ApplyResult,
@@ -31,6 +30,7 @@ from pycluster.supervisor.directory.bus_state import (
     prepare_state,
     write_initial_state,
 )
+from pycluster.supervisor.directory.compression_migration import migrate_compression
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock

@@ -10,7 +10,6 @@ from pycluster.supervisor.changes.checks.data_loss import (
 )
 from pycluster.supervisor.changes.checks.databases import cluster_databases_count
 from pycluster.supervisor.changes.cluster_wide_change import validate_cluster_settings
-from pycluster.supervisor.changes.compression_migration import has_compression_marker
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
@@ -25,6 +24,7 @@ from pycluster.supervisor.diagnostics.decompression import (
     predict_decompression,
     starts_with_compression,
 )
+from pycluster.supervisor.directory.compression_migration import has_compression_marker
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InvalidChangeError, UnresponsiveHostsError
 from pycluster.supervisor.wording import join_with_and
