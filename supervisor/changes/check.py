@@ -87,26 +87,21 @@ def check_host(directory: ClusterDirectory, plan: Plan) -> list[str]:
     )
 
 
-def check_membership(directory: ClusterDirectory, config: ClusterConfig) -> None:
-    """Raise `SupervisorError` if this host has learned that it was removed from the cluster."""
+def check_membership(directory: ClusterDirectory, config: ClusterConfig, *, is_joining: bool = False) -> None:
+    """Raise `SupervisorError` if this host was removed from the cluster, or has founded a second one."""
+    stop = f"run `{format_command('down', directory.path)}`"
     if config.bus_port and is_removed(directory):
-        stop = (
-            f"run `{format_command('down', directory.path)}`, and "
-            if adoption.is_up(directory, config)
-            else ""
+        first = f"{stop}, and " if adoption.is_up(directory, config) else ""
+        raise SupervisorError(f"this host {REMOVED_PROBLEM}; {first}delete {directory.path} to join again")
+    if is_joining and read_probation(directory.path):
+        raise InputError(
+            f"this host has founded a second cluster; {stop} and delete {directory.path} before you join"
         )
-        raise SupervisorError(f"this host {REMOVED_PROBLEM}; {stop}delete {directory.path} to join again")
 
 
 def _check_existing_host(directory: ClusterDirectory, plan: Plan) -> None:
     before, config, stop = plan.before, plan.config, format_command("down", directory.path)
     check_running_processes(directory, before)
-    check_membership(directory, before)
-    if plan.options.hosts.join and read_probation(directory.path):
-        raise InputError(
-            f"this host has founded a second cluster; run `{stop}` and delete {directory.path} before "
-            "you join"
-        )
     if config.bind != before.bind and adoption.is_up(directory, before):
         raise InputError(
             f"cannot change the bind address ({before.bind}) of a running cluster; run `{stop}` first"

@@ -13,7 +13,7 @@ from contextlib import contextmanager, nullcontext
 import attrs
 
 from pycluster.supervisor.changes.change_messages import already_running_message
-from pycluster.supervisor.changes.check import check_config, check_host, check_options
+from pycluster.supervisor.changes.check import check_config, check_host, check_membership, check_options
 from pycluster.supervisor.changes.launch import DirectoryClaim, launch
 from pycluster.supervisor.changes.observe import observe
 from pycluster.supervisor.changes.options.up_options import UpOptions
@@ -111,6 +111,8 @@ def has_supervisor(directory: ClusterDirectory) -> bool:
 def plan_options(directory: ClusterDirectory, options: UpOptions, *, is_running: bool) -> Plan:
     """Observe and plan. Raises `InputError` if the options do not describe a valid config."""
     check_options(options)
+    if config := directory.load_config():
+        check_membership(directory, config, is_joining=bool(options.hosts.join))
     plan = make_plan(options, observe(directory, options, is_running=is_running))
     with _naming_kept_options(plan):
         check_config(plan)

@@ -14,6 +14,7 @@ from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, 
 from pycluster.supervisor.configuration.memory import NOEVICTION, total_memory_bytes
 from pycluster.supervisor.configuration.port_entries import names_at_port
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.compression_migration import has_compression_marker
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import (
     effective_settings,
@@ -87,7 +88,8 @@ def nodes_switching_off(after: ClusterConfig, names: Collection[str]) -> list[No
 def starts_with_compression(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> bool:
     """Return whether a node would compress after a restart. Raises `SupervisorError`."""
     try:
-        return is_compression_on(settings_at_startup(directory, config, plan).values)
+        settings = settings_at_startup(directory, config, plan).values
+        return is_compression_on(settings) or has_compression_marker(directory, plan)
     except (ConfigFileError, OSError) as exc:
         raise SupervisorError(f"cannot read the saved settings of node {plan.name}: {exc}") from exc
 

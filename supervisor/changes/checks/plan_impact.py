@@ -24,7 +24,6 @@ from pycluster.supervisor.diagnostics.decompression import (
     predict_decompression,
     starts_with_compression,
 )
-from pycluster.supervisor.directory.compression_migration import has_compression_marker
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InvalidChangeError, UnresponsiveHostsError
 from pycluster.supervisor.wording import join_with_and
@@ -97,6 +96,5 @@ def _predict_decompression(directory: ClusterDirectory, plan: Plan) -> list[str]
     before, after = plan.before, plan.result
     nodes = [each for each in nodes_switching_off(after, [COMPRESSION_SETTING]) if each in before.nodes]
     if before.settings.get(COMPRESSION_SETTING) == after.settings.get(COMPRESSION_SETTING):
-        marked = [each for each in nodes if has_compression_marker(directory, each)]
-        nodes = [each for each in nodes if each in marked or starts_with_compression(directory, before, each)]
+        nodes = [each for each in nodes if starts_with_compression(directory, before, each)]
     return predict_decompression(directory, before, after, nodes)
