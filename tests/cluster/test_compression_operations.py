@@ -506,8 +506,10 @@ def test_node_whose_data_fitted_uncompressed_applies_a_lower_limit(tmp_path: Pat
         server.terminate()
         assert server.wait(EXIT_TIMEOUT_S) == 0
     if route == "restart":
-        with running_server(*roomy), redis.Redis(port=port) as client:
+        with running_server(*roomy) as server, redis.Redis(port=port) as client:
             assert (client.dbsize(), client.delete("key:0")) == (KEYS, 1)
+            server.terminate()
+            assert server.wait(EXIT_TIMEOUT_S) == 0
     with running_server(*options), redis.Redis(port=port) as client:
         wait_until(lambda: client.dbsize() < KEYS - 1, "eviction")
 
