@@ -134,9 +134,10 @@ def check_plan(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impact]:
 
 @contextmanager
 def _naming_kept_options(plan: Plan) -> Iterator[None]:
-    """Add the kept options to an `InputError`, because they may have caused it."""
+    """Add the kept options to the `InputError` of a memory change, because they share the same budget."""
     try:
         yield
     except InputError as exc:
-        exc.args = (". ".join([exc.reason, *plan.kept]),)
+        if plan.options.affects_memory:
+            exc.args = (". ".join([exc.reason, *plan.kept]),)
         raise
