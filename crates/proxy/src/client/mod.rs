@@ -54,6 +54,8 @@ use schedule::Schedule;
 const INPUT_PAUSE_BYTES: usize = 256 << 10;
 /// How long a node's answer to whether a profile must log in applies to further clients.
 const ACCESS_CACHE_US: u64 = 100_000;
+/// A node accepts ten arguments before a login, and the token of a write takes four of them.
+const SMALL_REQUEST_ARGS_MAX: usize = 6;
 
 /// Whether a client may send commands other than a login. The nodes still check each command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -449,6 +451,7 @@ impl Client {
 /// Returns whether `bytes` is exactly one request, which a client may send before it has logged in.
 fn is_small_request(bytes: &[u8]) -> bool {
     let limits = RequestLimits { unauthenticated: true, ..RequestLimits::default() };
-    let progress = Parser::default().advance(bytes, &limits);
-    matches!(progress, Ok(Progress::Complete { consumed }) if consumed == bytes.len())
+    let mut parser = Parser::default();
+    matches!(parser.advance(bytes, &limits), Ok(Progress::Complete { consumed }) if consumed == bytes.len())
+        && parser.args(bytes).len() <= SMALL_REQUEST_ARGS_MAX
 }
