@@ -8,6 +8,7 @@ import pytest
 from hosts.machines import Host, connect, wait_for_placement, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
+from pycluster.supervisor.changes.checks.ports import bind_errno
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.duties.backup_schedule import Schedule
 
@@ -100,8 +101,12 @@ def test_port_that_is_taken_on_another_host_is_refused_or_opened_later(hosts: tu
         for _attempt in range(2):
             first.cli.kill_supervisor()
             refused = first.cli.run("up", "--detach", "--cache-port", "6380")
-            assert (refused.returncode, "port 6380 is in use" in refused.stdout) == (1, True)
+            assert (refused.returncode, "port 6380 is in use" in refused.stdout) == (1, True), refused.stderr
             wait_until(lambda: not timeouts(first), "the withdrawal")
+            wait_until(
+                lambda: first.machine.run(lambda: bind_errno(first.machine.address, 6380)) is None,
+                "the closed listener",
+            )
         assert "port 6380 is in use" in first.cli.run("status").stdout
 
         # A host without a supervisor cannot check the port.
