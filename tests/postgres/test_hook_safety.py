@@ -28,6 +28,7 @@ from pycluster.client.patterns.database import (
     statement_hooks,
     statement_tracking,
     transactions,
+    watched_connection,
     written_tables,
 )
 
@@ -86,14 +87,15 @@ def test_failing_hook_neither_reaches_the_application_nor_leaves_a_stale_value(s
             return [[session.scalar(sa.text(COUNTER))]]
 
     for owner, name in (
-        (transactions, "classify"),
+        (watched_connection, "classify"),
         (transactions, "join"),
+        (watched_connection, "join"),
         (statement_hooks, "classify"),
         (statement_tracking, "find_reads"),
         (sqlalchemy_hooks, "_watch"),
-        (transactions.WatchedConnection, "start"),
-        (transactions.WatchedConnection, "checks"),
-        (transactions.WatchedConnection, "uses_snapshot"),
+        (watched_connection.WatchedConnection, "start"),
+        (watched_connection.WatchedConnection, "checks"),
+        (watched_connection.WatchedConnection, "uses_snapshot"),
     ):
         (reads := shop.cached(read)).warm()
         with (
@@ -105,7 +107,7 @@ def test_failing_hook_neither_reaches_the_application_nor_leaves_a_stale_value(s
                 session.execute(sa.text(INCREMENT))
             assert reads.function() == read() == [list(*shop.database.execute(COUNTER))], name
         shop.db.sync()
-        if owner is not transactions:  # a loader's statements do not need these
+        if owner not in (transactions, watched_connection):  # a loader's statements do not need these
             with (
                 mock.patch.object(owner, name, side_effect=TypeError),
                 mock.patch.object(statement_tracking, "_shapes", {}),

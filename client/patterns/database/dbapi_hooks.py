@@ -13,7 +13,8 @@ from pycluster.client.patterns.database import statement_hooks
 from pycluster.client.patterns.database.statement_hooks import Statement
 from pycluster.client.patterns.database.statement_tracking import CacheCall
 from pycluster.client.patterns.database.statements import Effects
-from pycluster.client.patterns.database.transactions import WatchedConnection, is_snapshot_level
+from pycluster.client.patterns.database.transactions import is_snapshot_level
+from pycluster.client.patterns.database.watched_connection import WatchedConnection
 
 _STATEMENTS: Final = {"callproc": "CALL", "copy_expert": "COPY", "copy_from": "COPY", "copy_to": "COPY"}
 SENDING_METHODS: Final = frozenset({"execute", "executemany", *_STATEMENTS})

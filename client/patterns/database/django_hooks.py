@@ -24,13 +24,8 @@ from pycluster.client.patterns.database import (
     transactions,
 )
 from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, WatchedCursor
-from pycluster.client.patterns.database.transactions import (
-    CURRENT,
-    SNAPSHOT,
-    WatchedConnection,
-    contained,
-    hook_failed,
-)
+from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, contained, hook_failed
+from pycluster.client.patterns.database.watched_connection import HAS_WRITTEN_SQL, WatchedConnection
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import recordings
 from pycluster.client.patterns.freshness.tracker import TransactionState
@@ -49,7 +44,7 @@ def has_uncommitted_writes(wrapper: Any) -> bool:
         return False
     if (watched := _watch(wrapper)) is None or not watched.in_transaction():
         return False
-    return bool(wrapper.needs_rollback or _query_value(wrapper, watched, transactions.HAS_WRITTEN_SQL))
+    return bool(wrapper.needs_rollback or _query_value(wrapper, watched, HAS_WRITTEN_SQL))
 
 
 def _watch(wrapper: Any) -> WatchedConnection | None:

@@ -6,7 +6,7 @@ from typing import Any
 
 from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg, unwrap
 from pycluster.client.patterns.database.installation import require
-from pycluster.client.patterns.database.transactions import WatchedConnection
+from pycluster.client.patterns.database.watched_connection import WatchedConnection
 
 
 def watch(connection: Any, driver: Any) -> WatchedConnection | None:

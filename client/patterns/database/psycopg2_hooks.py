@@ -21,12 +21,8 @@ from pycluster.client.patterns.database.dbapi_hooks import (
     find_watched,
     watched_by_id,
 )
-from pycluster.client.patterns.database.transactions import (
-    contained,
-    joined_transactions,
-    plain_statements,
-    record_commit,
-)
+from pycluster.client.patterns.database.transactions import contained, joined_transactions, record_commit
+from pycluster.client.patterns.database.watched_connection import plain_statements
 from pycluster.client.patterns.freshness.commits import record_table_commit
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.tracker import known_servers

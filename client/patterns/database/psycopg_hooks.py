@@ -23,12 +23,11 @@ from pycluster.client.patterns.database import statement_hooks, written_tables
 from pycluster.client.patterns.database.dbapi_hooks import unwrap
 from pycluster.client.patterns.database.statement_hooks import Statement, around
 from pycluster.client.patterns.database.statements import Effects
-from pycluster.client.patterns.database.transactions import (
+from pycluster.client.patterns.database.transactions import contained, joined_transactions
+from pycluster.client.patterns.database.watched_connection import (
     HAS_WRITTEN_SQL,
     READ,
     WatchedConnection,
-    contained,
-    joined_transactions,
     plain_statements,
 )
 from pycluster.client.patterns.freshness.commits import record_table_commit

@@ -13,7 +13,8 @@ from pycluster.client.patterns.database import statement_hooks
 from pycluster.client.patterns.database.dbapi_hooks import find_watched, is_recorded
 from pycluster.client.patterns.database.references import find_references
 from pycluster.client.patterns.database.statements import Effects, classify
-from pycluster.client.patterns.database.transactions import WatchedConnection, contained
+from pycluster.client.patterns.database.transactions import contained
+from pycluster.client.patterns.database.watched_connection import WatchedConnection
 from pycluster.client.patterns.freshness.loads import process_loads
 
 _Noted: TypeAlias = tuple[WatchedConnection, Effects] | None

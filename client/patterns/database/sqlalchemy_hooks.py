@@ -19,14 +19,8 @@ from pycluster.client.patterns.database import (
     transactions,
 )
 from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg, unwrap
-from pycluster.client.patterns.database.transactions import (
-    CURRENT,
-    SNAPSHOT,
-    WRITING,
-    WatchedConnection,
-    contained,
-    hook_failed,
-)
+from pycluster.client.patterns.database.transactions import CURRENT, SNAPSHOT, WRITING, contained, hook_failed
+from pycluster.client.patterns.database.watched_connection import HAS_WRITTEN_SQL, WatchedConnection
 from pycluster.client.patterns.freshness.loads import process_loads, running_loads
 from pycluster.client.patterns.freshness.recording import recordings
 from pycluster.client.patterns.freshness.tracker import TransactionState, known_databases
@@ -52,7 +46,7 @@ def has_uncommitted_writes(source: Any) -> bool:
         return bool(is_changed) or any(map(has_uncommitted_writes, _connections_of(source)))
     if isinstance(source, Engine) or (watched := _watch(source)) is None or not watched.in_transaction():
         return False
-    return bool(source.exec_driver_sql(transactions.HAS_WRITTEN_SQL).scalar())
+    return bool(source.exec_driver_sql(HAS_WRITTEN_SQL).scalar())
 
 
 def _connections_of(session: Session) -> set[Connection]:

@@ -17,7 +17,8 @@ from pycluster.client.patterns.database.statement_tracking import (
     track,
 )
 from pycluster.client.patterns.database.statements import UNKNOWN, Effects, classify
-from pycluster.client.patterns.database.transactions import WatchedConnection, contained
+from pycluster.client.patterns.database.transactions import contained
+from pycluster.client.patterns.database.watched_connection import WatchedConnection
 from pycluster.client.patterns.freshness.loads import process_loads, running_loads
 from pycluster.client.patterns.freshness.recording import discard_recordings, reject_recordings
 

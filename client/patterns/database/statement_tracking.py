@@ -27,7 +27,7 @@ from pycluster.client.patterns.database.statement_tags import (
     dependency_keys,
     followed_tables,
 )
-from pycluster.client.patterns.database.transactions import WatchedConnection
+from pycluster.client.patterns.database.watched_connection import WatchedConnection
 from pycluster.client.patterns.freshness.loads import calling_line, enclosing_loads
 from pycluster.client.patterns.freshness.recording import (
     ROW_TAGS_MAX,
