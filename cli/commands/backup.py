@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import attrs
 import click
 
 from pycluster.cli.options.common import directory_option, password_file_option
@@ -126,7 +125,7 @@ def _write_backup(
     `clients` is keyed by plain port. Port 0 stands for the sharded keyspace.
     """
     from pycluster.transfer.backup.manifest import Manifest
-    from pycluster.transfer.backup.saved_settings import port_settings_of, portable_settings
+    from pycluster.transfer.backup.saved_settings import portable_settings, with_keyspace_settings
     from pycluster.transfer.backup.snapshotter import Snapshotter
     from pycluster.transfer.backup.sources import fetch_settings, fetch_users
 
@@ -145,10 +144,7 @@ def _write_backup(
         data_sets = []
         for port, client in clients.items():
             data = snapshotter.take_snapshots(client, port)
-            if config and port in config.plain_ports:
-                is_memcached = port in config.port_numbers("memcached")
-                data = attrs.evolve(data, settings=port_settings_of(config, port), is_memcached=is_memcached)
-            data_sets.append(data)
+            data_sets.append(with_keyspace_settings(data, config) if config else data)
         manifest = Manifest(
             release=VERSION,
             unix_ms=started_ms,

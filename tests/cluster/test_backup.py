@@ -479,6 +479,14 @@ def test_restore_settings_applies_cache_size_and_per_port_settings(command_line:
     command_line.succeed("restore", f"{folder}2", "--settings", "--match", "none")
     assert command_line.config.settings["save"] == "900 1"
 
+    with redis.Redis(port=port) as client:
+        client.config_set("hz", 23)
+        command_line.succeed("backup", f"{folder}3")
+        assert "CONFIG SET" not in command_line.run("restore", f"{folder}3", "--settings").stderr
+        client.config_set("hz", 10)
+    warnings = command_line.run("restore", f"{folder}3", "--settings").stderr
+    assert f"port {port} is not restored; repeat it with `CONFIG SET hz 23`" in warnings
+
 
 @pytest.mark.extended("test_settings_that_widen_eviction_are_detected")
 def test_restore_settings_never_silently_evicts_keys(

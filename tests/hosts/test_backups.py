@@ -16,6 +16,7 @@ from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.supervisor.diagnostics.hosts import lease_problem
+from pycluster.transfer.backup.manifest import Manifest
 
 PLAIN_PORT, NEW_PORT = 6379, 6380
 DUMPS = [f"port-{PLAIN_PORT}.rdb", "slots-0-16383.rdb"]
@@ -130,13 +131,15 @@ def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
         )
         assert [path.name for path in folder.iterdir()] == ["healthy"]
         # The partitioned host misses the creation of this shard, and cannot open its port when it returns.
-        survivor.cli.succeed("up", "--plain-port", str(NEW_PORT))
+        survivor.cli.succeed("up", "--plain-port", f"{NEW_PORT},maxmemory=50mb")
         survivor.machine.run(lambda: connect(survivor.machine.address, NEW_PORT).set("key", "after-the-cut"))
     wait_until(lambda: len(lost.cluster_map.shards) == 3, "the new shard in the cluster map")
     wait_until(lambda: not lease_problem(lost.cli.directory), "a new lease")
     assert NEW_PORT not in lost.cli.config.plain_ports
     lost.cli.succeed("backup", str(folder / "healed"))
     assert dumps_with(folder / "healed", "after-the-cut") == sorted([*DUMPS, f"port-{NEW_PORT}.rdb"])
+    manifest = Manifest.from_bytes((folder / "healed" / "backup.json").read_bytes())
+    assert {each.plain_port: each.settings for each in manifest.data}[NEW_PORT] == {"maxmemory": "50mb"}
 
 
 @pytest.mark.extended("the drain is slow, and `cluster/test_backup.py` covers a removed node")

@@ -28,7 +28,12 @@ from pycluster.transfer.backup.functions_and_users import (
 from pycluster.transfer.backup.key_restorer import TIMEOUT_S
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.restore_plan import RestorePlan, RestoreTarget
-from pycluster.transfer.backup.saved_settings import Settings, describe_changes, differing_settings
+from pycluster.transfer.backup.saved_settings import (
+    Settings,
+    describe_changes,
+    describe_client_settings,
+    differing_settings,
+)
 from pycluster.transfer.backup.target_state import (
     TargetState,
     query_state,
@@ -63,6 +68,8 @@ class ConfigRestorer:
         data = [data for data, _endpoint in self._plan.targets]
         _directory, config = open_cluster(self._plan.path)
         differing = differing_settings(config, self._backup.manifest, data)
+        for warning in (line for each in data for line in describe_client_settings(config, each)):
+            self._warn(warning)
         if differing.names and not self._plan.settings:
             self._kept_settings = [*differing.names]
             return Settings()

@@ -76,6 +76,7 @@ class DataSet:
         parts: its RDB files.
         functions: library code by library name, with undecodable bytes as surrogates.
         settings: the plain port's own settings.
+        client_settings: the values that clients changed with `CONFIG SET` at its ports.
         is_memcached: whether the port served only memcached clients.
     """
 
@@ -83,6 +84,7 @@ class DataSet:
     parts: tuple[Part, ...]
     functions: Mapping[str, str] = attrs.field(factory=dict)
     settings: Mapping[str, str] = attrs.field(factory=dict)
+    client_settings: Mapping[str, str] = attrs.field(factory=dict)
     is_memcached: bool = False
 
     @property

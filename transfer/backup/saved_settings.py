@@ -1,16 +1,21 @@
 """Selects the settings that a backup stores, and those that a restore must apply to the target. No I/O."""
 
+import shlex
 from collections.abc import Iterable, Mapping
 
 import attrs
 
-from pycluster.node.settings.layers import Source
+from pycluster.node.settings.layers import Resolved, Source
 from pycluster.runtime.setting_scopes import PER_HOST_SETTINGS, PER_NODE_SETTINGS, SECRET_SETTINGS
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.configuration.facts import received_facts
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
+from pycluster.supervisor.configuration.port_entries import PortEntry
+from pycluster.supervisor.configuration.port_facts import with_port_facts
 from pycluster.supervisor.configuration.settings import STOP_WRITES_SETTING
+from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 
 
@@ -49,10 +54,14 @@ def portable_settings(config: ClusterConfig) -> dict[str, str]:
     """Return the settings that were set explicitly, by `up` or `config set`, and are neither secret nor
     host-specific.
     """
+    return _portable_values(config.resolved, {*Source} - {Source.DEFAULT})
+
+
+def _portable_values(settings: Resolved, sources: set[Source]) -> dict[str, str]:
     return {
         name: value
-        for name, value in config.settings.items()
-        if config.resolved.source(name) is not Source.DEFAULT
+        for name, value in settings.values.items()
+        if settings.source(name) in sources
         and name not in (*SECRET_SETTINGS, *PER_HOST_SETTINGS, *PER_NODE_SETTINGS)
     }
 
@@ -63,6 +72,29 @@ def port_settings_of(config: ClusterConfig, port: int) -> dict[str, str]:
     """
     defaults = {POLICY_SETTING: NOEVICTION} if port in config.port_numbers("redis") else {}
     return defaults | config.port_settings.get(port, {})
+
+
+def with_keyspace_settings(data: DataSet, config: ClusterConfig) -> DataSet:
+    """Return `data` with its port's kind and settings, even if this host has not opened the port."""
+    port = data.plain_port
+    if port and port not in config.plain_ports:
+        config = with_port_facts(config, received_facts(config))
+    return attrs.evolve(
+        data,
+        settings=port_settings_of(config, port),
+        client_settings=_portable_values(shard_settings(config, port), {Source.CLIENT}),
+        is_memcached=port in config.port_numbers("memcached"),
+    )
+
+
+def describe_client_settings(config: ClusterConfig, data: DataSet) -> list[str]:
+    """Return a warning for each value that a client set in the source, and that the target lacks."""
+    current = shard_settings(config, data.plain_port).values
+    return [
+        f"a client's change to {PortEntry(data.plain_port, name).scope} is not restored; repeat it with "
+        f"`CONFIG SET {shlex.join([name, value])}`"
+        for name, value in _diff_settings(data.client_settings, current).items()
+    ]
 
 
 def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable[DataSet]) -> Settings:

@@ -3,6 +3,7 @@
 import pytest
 
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.facts import as_entries
 from pycluster.supervisor.configuration.settings import STOP_WRITES_SETTING
 from pycluster.transfer.backup.early_settings import split_early_settings
 from pycluster.transfer.backup.manifest import DataSet, Manifest
@@ -11,6 +12,7 @@ from pycluster.transfer.backup.saved_settings import (
     describe_changes,
     differing_settings,
     portable_settings,
+    with_keyspace_settings,
 )
 
 
@@ -42,6 +44,19 @@ def test_only_secrets_and_per_host_settings_are_omitted() -> None:
     portable = {"rdb-del-sync-files": "yes", "import-mode": "no", "max-new-tls-connections-per-cycle": "2"}
     names = ("requirepass", "tls-key-file-pass", "aclfile", "cluster-config-file", "availability-zone")
     assert portable_settings(cluster(portable | dict.fromkeys(names, "x"))) == portable
+
+
+def test_settings_of_a_port_that_this_host_has_not_opened_are_saved() -> None:
+    facts = {"port 6379": "redis", "port 6379 setting maxmemory": "50mb", "port 11211": "memcached 11211 0"}
+    by_clients = {"port 6379 hz": "23", "port 6379 masterauth": "secret", "port 0 save": ""}
+    config = cluster({}, {**as_entries(facts), **by_clients})
+    slots, redis, memcached = (
+        with_keyspace_settings(DataSet(plain_port=port, parts=()), config) for port in (0, 6379, 11211)
+    )
+    assert (slots.settings, slots.client_settings) == ({}, {"save": ""})
+    assert redis.settings == {"maxmemory": "50mb", "maxmemory-policy": "noeviction"}
+    assert redis.client_settings == {"hz": "23"}
+    assert (redis.is_memcached, memcached.is_memcached) == (False, True)
 
 
 def test_restore_leaves_already_matching_settings_unchanged() -> None:
