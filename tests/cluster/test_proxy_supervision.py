@@ -9,9 +9,10 @@ import threading
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+import psutil
 import pymemcache
 import pytest
 import redis
@@ -205,15 +206,28 @@ def stopped_worker(proxy: ProcessIdentity) -> Iterator[None]:
         assert ptrace(PTRACE_DETACH, thread, None, None) == 0
 
 
+def count_listeners(proxy: ProcessIdentity) -> int:
+    """Count the file descriptors of the listening TCP sockets, including the acceptor's duplicates."""
+    connections, links = psutil.Process(proxy.pid).net_connections("tcp"), {}
+    for path in Path(f"/proc/{proxy.pid}/fd").iterdir():
+        with suppress(FileNotFoundError):  # closed since the listing
+            links[int(path.name)] = path.readlink()
+    listening = {links.get(each.fd) for each in connections if each.status == psutil.CONN_LISTEN}
+    return sum(link in listening for link in links.values())
+
+
 @pytest.mark.extended
 def test_restart_replaces_a_proxy_with_a_hung_worker(command_line: CommandLine) -> None:
     port = start(command_line, "--proxy-workers", "1", *NO_WATCHDOG)
     proxy = proxy_of(command_line)
     with Connection(port) as client, ThreadPoolExecutor(1) as pool:
         assert client.request("INCR counter") == ":1"
+        listeners = count_listeners(proxy)
         with stopped_worker(proxy):
             restarting = pool.submit(command_line.succeed, "restart", "proxy")
             wait_until(lambda: proxy_of(command_line) != proxy, "the takeover")
+            # Both processes accept for a moment, and the hung worker would never serve its new client.
+            wait_until(lambda: count_listeners(proxy) < listeners, "the old acceptor to close its listener")
             assert request(port, "INCR counter") == ":2"
         restarting.result()
     assert not proxy.is_alive()
