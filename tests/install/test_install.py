@@ -5,7 +5,6 @@ import shutil
 import subprocess
 import sys
 import sysconfig
-import tarfile
 import zipfile
 from pathlib import Path
 
@@ -117,8 +116,8 @@ def wheel(folder: Path, source: Path) -> Path:
 @pytest.fixture(scope="module")
 def repository(folder: Path, source: Path) -> str:
     """The URL of a git repository with the same files."""
-    with tarfile.open(source) as archive:
-        archive.extractall(folder / "repository", filter="data")
+    (folder / "repository").mkdir()
+    _run("tar", "--extract", "--no-same-owner", "--file", source, cwd=folder / "repository")
     (root,) = (folder / "repository").iterdir()
     identity = ("-c", "user.name=test", "-c", "user.email=test@localhost")
     _run("git", "init", "--quiet", cwd=root)
