@@ -487,6 +487,15 @@ def test_restore_settings_applies_cache_size_and_per_port_settings(command_line:
     warnings = command_line.run("restore", f"{folder}3", "--settings").stderr
     assert f"port {port} is not restored; repeat it with `CONFIG SET hz 23`" in warnings
 
+    command_line.succeed("config", "set", "eviction-protect", "job:*")
+    command_line.succeed("backup", f"{folder}4", "--from", f"127.0.0.1:{port}")
+    assert json.loads(Path(f"{folder}4/backup.json").read_text())["settings"] == {
+        "maxmemory": str(20 << 20),
+        "maxmemory-policy": "noeviction",
+        "eviction-protect": "job:*",
+        "save": "900 1",
+    }
+
 
 @pytest.mark.extended("test_settings_that_widen_eviction_are_detected")
 def test_restore_settings_never_silently_evicts_keys(

@@ -68,8 +68,11 @@ class ConfigRestorer:
         data = [data for data, _endpoint in self._plan.targets]
         _directory, config = open_cluster(self._plan.path)
         differing = differing_settings(config, self._backup.manifest, data)
-        for warning in (line for each in data for line in describe_client_settings(config, each)):
-            self._warn(warning)
+        is_changing = self._plan.settings and differing.names
+        after = configs_before_and_after(self._plan.path, differing)[1] if is_changing else config
+        for each in data:
+            for warning in describe_client_settings(after, each, applies_settings=self._plan.settings):
+                self._warn(warning)
         if differing.names and not self._plan.settings:
             self._kept_settings = [*differing.names]
             return Settings()

@@ -1,12 +1,17 @@
 """Selects the settings that a backup stores, and those that a restore must apply to the target. No I/O."""
 
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 
 import attrs
 
 from pycluster.node.settings.layers import Resolved, Source
-from pycluster.runtime.setting_scopes import PER_HOST_SETTINGS, PER_NODE_SETTINGS, SECRET_SETTINGS
+from pycluster.runtime.setting_scopes import (
+    PER_HOST_SETTINGS,
+    PER_NODE_SETTINGS,
+    PER_PORT_SETTINGS,
+    SECRET_SETTINGS,
+)
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
@@ -71,7 +76,10 @@ def port_settings_of(config: ClusterConfig, port: int) -> dict[str, str]:
     receives its data would otherwise inherit the cluster's policy.
     """
     defaults = {POLICY_SETTING: NOEVICTION} if port in config.port_numbers("redis") else {}
-    return defaults | config.port_settings.get(port, {})
+    # A client's limit is not taken from the `--cache` budget, unlike a port's option.
+    names = {*PER_PORT_SETTINGS} - ({"maxmemory"} if config.cache else set())
+    by_clients = {name: value for name, value in _client_settings(config, port).items() if name in names}
+    return defaults | config.port_settings.get(port, {}) | by_clients
 
 
 def with_keyspace_settings(data: DataSet, config: ClusterConfig) -> DataSet:
@@ -81,26 +89,41 @@ def with_keyspace_settings(data: DataSet, config: ClusterConfig) -> DataSet:
         config = with_port_facts(config, received_facts(config))
     return attrs.evolve(
         data,
-        settings=port_settings_of(config, port),
-        client_settings=_portable_values(shard_settings(config, port), {Source.CLIENT}),
+        settings=port_settings_of(config, port) if port else {},
+        client_settings=_client_settings(config, port),
         is_memcached=port in config.port_numbers("memcached"),
     )
 
 
-def describe_client_settings(config: ClusterConfig, data: DataSet) -> list[str]:
-    """Return a warning for each value that a client set in the source, and that the target lacks."""
-    current = shard_settings(config, data.plain_port).values
-    return [
-        f"a client's change to {PortEntry(data.plain_port, name).scope} is not restored; repeat it with "
-        f"`CONFIG SET {shlex.join([name, value])}`"
-        for name, value in _diff_settings(data.client_settings, current).items()
+def describe_client_settings(after: ClusterConfig, data: DataSet, *, applies_settings: bool) -> list[str]:
+    """Return a warning for each value from `CONFIG SET` in which the restored target differs from `data`."""
+    current = shard_settings(after, data.plain_port)
+    scope = PortEntry(data.plain_port, "").scope
+    missing = [
+        f"a client's change to {scope} is not restored; repeat it with `CONFIG SET {shlex.join(setting)}`"
+        for setting in _diff_settings(data.client_settings, current.values).items()
+    ]
+    return missing + [
+        f"a client's `CONFIG SET {shlex.join([name, value])}` still applies to {scope}, and takes precedence "
+        "over the backup's settings; change it with CONFIG SET"
+        for name, value in _client_settings(after, data.plain_port).items()
+        if applies_settings and name not in data.client_settings
     ]
 
 
-def differing_settings(config: ClusterConfig, manifest: Manifest, data: Iterable[DataSet]) -> Settings:
+def _client_settings(config: ClusterConfig, port: int) -> dict[str, str]:
+    return _portable_values(shard_settings(config, port), {Source.CLIENT})
+
+
+def differing_settings(config: ClusterConfig, manifest: Manifest, data: Sequence[DataSet]) -> Settings:
     """Return the backup's settings that are missing or different in the cluster. ``data`` is what will be
     restored.
     """
+    if "://" in manifest.source and data and data[0].plain_port:
+        # The memory settings of a `--from` source belong to the port that receives its keys.
+        own = {name: value for name, value in manifest.settings.items() if name in PER_PORT_SETTINGS}
+        data = [attrs.evolve(data[0], settings=own)]
+        manifest = attrs.evolve(manifest, settings=_diff_settings(manifest.settings, own))
     by_port = {
         each.plain_port: _diff_settings(each.settings, port_settings_of(config, each.plain_port))
         for each in data

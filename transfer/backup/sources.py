@@ -14,7 +14,9 @@ from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.runtime.polling import poll
 from pycluster.runtime.setting_scopes import BACKED_UP_SETTINGS
-from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
+from pycluster.supervisor.configuration.memory import POLICY_SETTING, PROTECT_SETTING
+from pycluster.supervisor.configuration.settings import SAVE_POINTS_DEFAULT, setting_default
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.databases import database_client
 from pycluster.transfer.errors import SourceError
@@ -212,16 +214,16 @@ def fetch_users(client: Cluster[bytes]) -> tuple[str, ...]:
 
 
 def fetch_settings(client: Cluster[bytes]) -> dict[str, str]:
-    """Return the exposed `BACKED_UP_SETTINGS`, and `value-compression` if it is on. Raises ClusterError."""
+    """Return the eviction policy, and the exposed settings that are not defaults. Raises ClusterError."""
     settings: dict[str, str] = {}
-    for name in (*BACKED_UP_SETTINGS, COMPRESSION_SETTING):
+    for name in (*BACKED_UP_SETTINGS, COMPRESSION_SETTING, PROTECT_SETTING):
         try:
             reply = client.execute("CONFIG", "GET", name, node=client.primaries[0])
         except ResponseError:
             # Managed services may disable CONFIG GET.
             continue
         settings |= {decode(key): decode(value) for key, value in reply_to_dict(reply).items()}
-    if not is_compression_on(settings):
-        # A restore never switches it off, and releases before 0.5.0 would reject the unknown setting.
-        settings.pop(COMPRESSION_SETTING, None)
-    return settings
+    # Even the default policy is stored, because it protects the keys from the target's eviction.
+    defaults = {name: setting_default(name) for name in settings if name != POLICY_SETTING}
+    defaults["save"] = SAVE_POINTS_DEFAULT
+    return {name: value for name, value in settings.items() if value != defaults.get(name)}

@@ -10,6 +10,7 @@ from pycluster.transfer.backup.manifest import DataSet, Manifest
 from pycluster.transfer.backup.saved_settings import (
     Settings,
     describe_changes,
+    describe_client_settings,
     differing_settings,
     portable_settings,
     with_keyspace_settings,
@@ -57,6 +58,27 @@ def test_settings_of_a_port_that_this_host_has_not_opened_are_saved() -> None:
     assert redis.settings == {"maxmemory": "50mb", "maxmemory-policy": "noeviction"}
     assert redis.client_settings == {"hz": "23"}
     assert (redis.is_memcached, memcached.is_memcached) == (False, True)
+
+
+def test_client_value_replaces_the_port_option_in_a_backup() -> None:
+    facts = {"port 6379": "redis", "port 6379 setting maxmemory-policy": "allkeys-lru"}
+    config = cluster({}, {**as_entries(facts), "port 6379 maxmemory-policy": "noeviction"})
+    data = with_keyspace_settings(DataSet(plain_port=6379, parts=()), config)
+    assert data.settings == {"maxmemory-policy": "noeviction"}
+
+
+def test_client_value_that_overrides_the_restored_settings_is_reported() -> None:
+    target, data = cluster({}, {"port 0 timeout": "7"}), DataSet(parts=())
+    [warning] = describe_client_settings(target, data, applies_settings=True)
+    assert "`CONFIG SET timeout 7` still applies to the sharded nodes" in warning
+    assert describe_client_settings(target, data, applies_settings=False) == []
+
+
+def test_memory_limit_of_a_server_applies_only_to_the_port_that_receives_its_keys() -> None:
+    stored = {"maxmemory": "40mb", "appendonly": "yes"}
+    manifest = Manifest(release="", unix_ms=0, source="redis://host:6379", data=(), settings=stored)
+    settings = differing_settings(cluster({}), manifest, [DataSet(plain_port=6379, parts=())])
+    assert (settings.shared, settings.by_port) == ({"appendonly": "yes"}, {6379: {"maxmemory": "40mb"}})
 
 
 def test_restore_leaves_already_matching_settings_unchanged() -> None:
