@@ -12,7 +12,10 @@ PRELUDES = {
     # Celery and Django have no type annotations.
     "celery.md": "# mypy: allow-untyped-decorators\nimport celery\napp = celery.Celery()\n",
     "django.md": "# mypy: allow-untyped-decorators\n",
-    "postgresql.md": "# mypy: allow-untyped-decorators, allow-subclassing-any\n",
+    # Django's metaclass adds `Model.objects`, which pyright cannot infer. mypy checks the other attributes.
+    "postgresql.md": """# mypy: allow-untyped-decorators, allow-subclassing-any
+# pyright: reportAttributeAccessIssue=false
+""",
     # Later examples use the client that the first example creates.
     "client.md": "from pycluster.client import Cluster\ncluster = Cluster()\n",
     "client-search.md": """from pycluster.client import Cluster

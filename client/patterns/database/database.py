@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from typing import Any, Final, Generic, Protocol, TypeVar, cast
+from typing import Any, Final, Generic, Protocol, TypeVar, cast, overload
 
 import anyio.to_thread
 
@@ -36,6 +36,12 @@ class StepRunner(Protocol[Done_co]):
         """Run the steps. An async cache returns a coroutine."""
 
 
+class DjangoCache(Protocol):
+    """A Django cache backend, or its proxy ``django.core.cache.cache``, which declares only this method."""
+
+    def __contains__(self, key: str, /) -> bool: ...
+
+
 class Database(DependencySource, Generic[Done_co]):
     """A PostgreSQL database whose changes invalidate cached values. Requires ``pycluster follow``.
 
@@ -57,8 +63,13 @@ class Database(DependencySource, Generic[Done_co]):
         UsageError: an argument is invalid.
     """
 
-    def __init__(self, cache: StepRunner[Done_co], name: str, *, max_lag: Duration = 2) -> None:
+    @overload
+    def __init__(self, cache: StepRunner[Done_co], name: str, *, max_lag: Duration = 2) -> None: ...
+    @overload
+    def __init__(self: Database[None], cache: DjangoCache, name: str, *, max_lag: Duration = 2) -> None: ...
+    def __init__(self, cache: StepRunner[Done_co] | DjangoCache, name: str, *, max_lag: Duration = 2) -> None:
         libraries.adapt_cache(cache)
+        cache = cast("StepRunner[Done_co]", cache)
         if not hasattr(cache, "enabled"):
             raise UsageError(
                 f"expected a Cache, an AsyncCache or a Django cache, got a {type(cache).__name__}"
