@@ -1,5 +1,8 @@
 """A full cache, for the events whose peak memory is checked."""
 
+import mmap
+from itertools import chain
+
 from pycluster.chaos.matrix.deployments import FULL_MAXMEMORY_BYTES
 from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
@@ -43,7 +46,9 @@ class FullCache(Workload):
         with self._client.pipeline() as pipeline:
             for _ in range(count):
                 size = VALUE_BYTES[self._written_count // BATCH % len(VALUE_BYTES)]
-                pipeline.setrange(f"{self.name}:{self.unique()}", size, "x")
+                # Write to every page, because untouched zeros are not resident until a snapshot is loaded.
+                writes = (("SET", "u8", 8 * offset, 1) for offset in range(size, -1, -mmap.PAGESIZE))
+                pipeline.execute_command("BITFIELD", f"{self.name}:{self.unique()}", *chain(*writes))
                 self._written_count += 1
             pipeline.execute()
 
