@@ -79,4 +79,6 @@ def apply_settings(path: Path, settings: Settings) -> None:
     """
     if settings.names:
         directory, _config = open_cluster(path)
-        apply_options(directory, settings.options(), allow_running=True)
+        # A value may differ only because of a client's `CONFIG SET`, which the options do not replace.
+        if not plan_options(directory, settings.options(), is_running=True).is_empty:
+            apply_options(directory, settings.options(), allow_running=True)
