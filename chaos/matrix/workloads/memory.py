@@ -47,7 +47,7 @@ class FullCache(Workload):
             for _ in range(count):
                 size = VALUE_BYTES[self._written_count // BATCH % len(VALUE_BYTES)]
                 # Write to every page, because untouched zeros are not resident until a snapshot is loaded.
-                writes = (("SET", "u8", 8 * offset, 1) for offset in range(size, -1, -mmap.PAGESIZE))
+                writes = (("SET", "u8", str(8 * offset), "1") for offset in range(size, -1, -mmap.PAGESIZE))
                 pipeline.execute_command("BITFIELD", f"{self.name}:{self.unique()}", *chain(*writes))
                 self._written_count += 1
             pipeline.execute()

@@ -88,7 +88,7 @@ async def dependent() -> None:
     assert_type(await async_db.sync(), None)
     assert_type(await db.sync_async(), None)
     cache.cached(ttl=60, depends=db.rows("orders"))  # type: ignore[arg-type]
-    Database(Cluster(), "shop")  # type: ignore[arg-type]
+    Database(Cluster(), "shop")  # type: ignore[call-overload]
 
 
 def save(key: str, value: int) -> None: ...
