@@ -203,7 +203,10 @@ def describe_key(wire: Wire, encodings: dict[tuple[bytes, bytes], bytes]) -> lis
         properties += [fields[name].raw for name in fields if not name.text.startswith(NOT_IN_PAYLOADS)]
         for group in wire.call(b"XINFO", b"GROUPS", KEY):
             name = group.items[1].text
-            properties.append(group.raw)
+            # `lag` is not in a payload. We compute it as Valkey does, which can differ from Redis 8.8.
+            properties.append(
+                group.raw.rpartition(b"$3\r\nlag\r\n")[0] if encodings is REDIS_8_ENCODINGS else group.raw
+            )
             properties.append(wire.call(b"XPENDING", KEY, name).raw)
             properties += [
                 consumer.items[1].raw + consumer.items[3].raw
