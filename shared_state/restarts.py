@@ -9,6 +9,8 @@ from typing import TypeVar
 import attrs
 
 RESTARTS_FILE_NAME = "restarts.jsonl"
+RESTART_PROGRESS_FILE_NAME = "restart.json"
+"""The progress of a rolling restart that another host has requested."""
 KILLED, SPARED, RESUMED = "killed", "spared", "resumed"
 
 

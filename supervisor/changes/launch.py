@@ -35,6 +35,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.start_file import store_last_start
+from pycluster.supervisor.directory.volatile_state import discard_volatile_state
 from pycluster.supervisor.duties.follower_settings import store_settings
 from pycluster.supervisor.errors import (
     HOST_CONFIG_NAME,
@@ -122,6 +123,7 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
     """Update the files of an existing cluster, some of whose nodes may still be running."""
     directory, plan = claim.directory, claim.plan
     before, config = plan.before, plan.config
+    discard_volatile_state(directory)
     if adoption.running_bus(directory) is None:
         prepare_state(directory, config, rebuild=rebuild_state)
     plan.options.hosts.direct_bus(directory.path)

@@ -74,11 +74,12 @@ def bus_has_current_settings(directory: ClusterDirectory, config: ClusterConfig)
 
 def running_helpers(directory: ClusterDirectory) -> list[ProcessIdentity]:
     """Return the running relay, metrics, proxy and follower processes."""
-    found = map(lock_holder, _helper_records(directory).values())
+    found = map(lock_holder, helper_records(directory).values())
     return [identity for identity in found if identity is not None]
 
 
-def _helper_records(directory: ClusterDirectory) -> dict[str, Path]:
+def helper_records(directory: ClusterDirectory) -> dict[str, Path]:
+    """Return the paths of the helper processes' pid records, by process name."""
     return {
         "relay": directory.relay_pid_file,
         "metrics": directory.metrics_pid_file,
@@ -114,7 +115,7 @@ def processes_in_other_namespace(directory: ClusterDirectory, config: ClusterCon
     """Return the names of running processes that are invisible here because they are in another PID
     namespace.
     """
-    records = {"bus": directory.bus_pid_file, **_helper_records(directory)}
+    records = {"bus": directory.bus_pid_file, **helper_records(directory)}
     records |= {plan.name: directory.node_record_file(plan) for plan in config.nodes}
     return [name for name, path in records.items() if lock_holder(path) is None and is_locked(path)]
 
@@ -122,7 +123,7 @@ def processes_in_other_namespace(directory: ClusterDirectory, config: ClusterCon
 def processes_with_deleted_records(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
     """Return the running processes whose records were deleted from this directory, by record name."""
     prefix, suffix = f"{directory.path.resolve()}/", " (deleted)"
-    helpers = _helper_records(directory).values()
+    helpers = helper_records(directory).values()
     records = (
         *(path.name for path in (directory.supervisor_lock_path, directory.bus_pid_file, *helpers)),
         "/node.json",

@@ -2,7 +2,7 @@
 
 In a new directory, `cluster.json` is written last and atomically; a directory without it contains no cluster.
 Each running process writes its own pid record (`node.json`, `bus.pid`, `supervisor.lock`), so that later
-processes can find it.
+processes can find it. `volatile_state` must reset every file that stores a process ID or a boot-clock time.
 
 `ClusterDirectory` describes the supervisor's files. Other modules define these:
 
@@ -11,7 +11,8 @@ processes can find it.
 - `backups.json`: the backup schedule and the failed backups.
 - `restart.json`: the progress of a restart that another host has requested.
 - `nodes/PORT/node.conf`: the settings saved by CONFIG REWRITE.
-- `nodes/PORT/moved.json`, `persistence.on`, `persistence.off`: records of which data files are obsolete.
+- `nodes/PORT/moved.json`: the shards that the node has left.
+- `nodes/PORT/*.obsolete-*`: the data files from before persistence was turned off.
 - `proxy.sock`, `relay.sock`: the control sockets of the proxy and the relay.
 - `conf-PORT.sock`: the socket at which the supervisor assigns settings to a node.
 - `node-PORT.sock`, `hosts.sock`: pub/sub links to a node, and to the bus for other hosts.

@@ -95,4 +95,7 @@ def read_record(path: Path) -> dict[str, Any]:
 def lock_holder(record: Path) -> ProcessIdentity | None:
     """Return the running process that a pid record names, or None."""
     identity = ProcessIdentity.from_record(read_record(record))
-    return identity if identity is not None and is_locked(record) else None
+    if identity is None or not is_locked(record):
+        return None
+    # In a copied directory, a new process may have locked the original's record since the first read.
+    return identity if identity.to_record().items() <= read_record(record).items() else None

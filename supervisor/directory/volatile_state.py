@@ -1,0 +1,44 @@
+"""Discards the stored process IDs and boot-clock times when a stopped host starts.
+
+Such values are meaningless after a reboot, in a new container and in a copy of the directory. The kernel's
+boot ID reveals only a reboot, but in all three cases no process holds the lock on its pid record.
+"""
+
+from contextlib import closing
+
+from pycluster.node.file_names import NODE_RECORD_FILE_NAME
+from pycluster.runtime.lifecycle.shutdown_marker import remove_shutdown_marker
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
+from pycluster.shared_state.restarts import RESTART_PROGRESS_FILE_NAME
+from pycluster.supervisor.directory.adoption import helper_records
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.records import FileLock, is_locked
+from pycluster.supervisor.errors import translate_file_errors
+
+_PARTIAL_SNAPSHOT_PATTERN = "nodes/*/temp-[0-9]*.rdb"
+"""A node keeps such a file if any process has the ID in the file's name."""
+
+
+def discard_volatile_state(directory: ClusterDirectory) -> None:
+    """Expire the lease and remove all stored process IDs, unless a process of this host is still running.
+
+    The caller must hold the supervisor's lock. No fsync is needed, because the start after a power failure
+    repeats these steps. Raises `SupervisorError`.
+    """
+    path = directory.path
+    with translate_file_errors(f"cannot write to {path}"):
+        records = [directory.bus_pid_file, *helper_records(directory).values()]
+        records += path.glob(f"nodes/*/{NODE_RECORD_FILE_NAME}")
+        if any(map(is_locked, records)):
+            return
+        for lock in map(FileLock, records):
+            if lock.path.exists() and lock.acquire():
+                lock.release()  # leaves the record empty
+        remove_shutdown_marker(path)
+        for file in (path / RESTART_PROGRESS_FILE_NAME, *path.glob(_PARTIAL_SNAPSHOT_PATTERN)):
+            file.unlink(missing_ok=True)
+        # The page is not deleted, because a missing page means that the host needs no lease.
+        if (path / PAGE_FILE_NAME).exists():
+            with closing(LeasePage(path / PAGE_FILE_NAME)) as page:
+                page.write(0)
+                page.set_error_message("")
