@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from pycluster.cluster.consensus.persistent_state import PersistentState
-from pycluster.runtime.files import sync_directory
+from pycluster.runtime.files import replace_file
 from pycluster.shared_state.state_format import (
     LegacyState,
     ParsedStateFile,
@@ -50,17 +50,11 @@ class StateFile:
         `body`.
         """
         area_bytes, seq = area_bytes_for(body), self._seq + 1
-        temporary = self.path.with_suffix(".tmp")
-        with temporary.open("wb") as file:
-            file.write(encode_header(area_bytes, version))
-            # Write real zeros instead of leaving a hole, so that later saves cannot fail on a full disk.
-            file.write(bytes(2 * area_bytes))
-            file.seek(area_offset(seq, area_bytes))
-            file.write(encode_area(seq, body))
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(self.path)
-        sync_directory(self.path.parent)
+        # Write real zeros instead of leaving a hole, so that later saves cannot fail on a full disk.
+        content = bytearray(encode_header(area_bytes, version) + bytes(2 * area_bytes))
+        area, offset = encode_area(seq, body), area_offset(seq, area_bytes)
+        content[offset : offset + len(area)] = area
+        replace_file(self.path, bytes(content))
         self._seq, self._area_bytes, self._version = seq, area_bytes, version
 
 

@@ -28,4 +28,6 @@ def main(path: Path) -> None:
 
 
 if __name__ == "__main__":
+    # The bus closes this input once it has written the first record.
+    sys.stdin.read()
     main(Path(sys.argv[1]))

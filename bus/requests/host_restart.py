@@ -6,19 +6,24 @@ installed version. It reports its progress to both the current bus and the resta
 """
 
 import json
+import logging
 import subprocess
 import sys
+import threading
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from pycluster.cluster.messages.host_requests import RestartStatus
+from pycluster.runtime.files import replace_file
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.parsing.text import split_lines
+from pycluster.shared_state.restarts import RESTART_PROGRESS_FILE_NAME
 
-RECORD_FILE_NAME = "restart.json"
+log = logging.getLogger(__name__)
+
 LOG_FILE_NAME = "restart.log"
-OUTPUT_BYTES_MAX = 500
+OUTPUT_CHARS_MAX = 500
 """How much output to report from a restart process that exited early."""
 
 
@@ -26,7 +31,7 @@ class RestartRecord:
     """The contents of ``restart.json``. Only one process writes the file at a time."""
 
     def __init__(self, directory: Path, process: ProcessIdentity) -> None:
-        self._path = directory / RECORD_FILE_NAME
+        self._path = directory / RESTART_PROGRESS_FILE_NAME
         self._fields: dict[str, Any] = {**process.to_record(), "lines": [], "is_over": False, "problem": ""}
 
     def add_line(self, line: str) -> None:
@@ -40,25 +45,29 @@ class RestartRecord:
         self.write()
 
     def write(self) -> None:
-        """Write the file atomically."""
-        new = self._path.with_suffix(".new")
-        new.write_text(json.dumps(self._fields))
-        new.replace(self._path)
+        """Replace the file atomically and durably. Raises `OSError`."""
+        replace_file(self._path, json.dumps(self._fields).encode())
 
 
 def read_restart_progress(directory: Path) -> RestartStatus | None:
-    """Return the progress of the last remotely requested restart, or None if there was none."""
+    """Return the progress of the last remotely requested restart, or None if it has no valid record."""
+    path = directory / RESTART_PROGRESS_FILE_NAME
     try:
-        fields = json.loads((directory / RECORD_FILE_NAME).read_text())
+        fields = json.loads(path.read_text())
+        is_alive = ProcessIdentity.from_record(fields) is not None
+        if not is_alive:
+            # The process may have recorded its result and exited since the first read.
+            fields = json.loads(path.read_text())
     except FileNotFoundError:
         return None
-    is_alive = ProcessIdentity.from_record(fields) is not None
-    if not is_alive:
-        # The process may have recorded its result and exited since the first read.
-        fields = json.loads((directory / RECORD_FILE_NAME).read_text())
+    except ValueError as exc:
+        # Releases before 0.8.0 did not fsync the file, so a power failure could truncate it.
+        log.warning("ignoring %s: %s", path, exc)
+        return None
     problem = fields["problem"]
     if not fields["is_over"] and not is_alive:
-        output = (directory / LOG_FILE_NAME).read_bytes()[-OUTPUT_BYTES_MAX:].decode(errors="replace")
+        log_file = directory / LOG_FILE_NAME
+        output = log_file.read_text(errors="replace")[-OUTPUT_CHARS_MAX:] if log_file.exists() else ""
         last = next(
             (line for line in reversed(split_lines(output)) if line.strip()), "the process was killed"
         )
@@ -83,27 +92,39 @@ class HostRestarter:
             str(directory),
         )
         self._process: subprocess.Popen[bytes] | None = None
+        self._start_lock = threading.Lock()
 
     def begin(self) -> RestartStatus:
         """Restart all of this host's processes, or return the progress of a restart that is already
-        running.
+        running. Blocks. Raises `OSError`.
         """
-        current = read_restart_progress(self._directory)
-        if current is not None and not current.is_done:
-            return current
+        with self._start_lock:
+            current = read_restart_progress(self._directory)
+            if current is not None and not current.is_done:
+                return current
+            self._start_process()
+            return RestartStatus()
+
+    def _start_process(self) -> None:
         with (self._directory / LOG_FILE_NAME).open("wb") as output:
             self._process = subprocess.Popen(
                 self._command,
-                stdin=subprocess.DEVNULL,
+                stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=output,
                 # Use a new session, so that the child survives this process.
                 start_new_session=True,
             )
-        identity = ProcessIdentity.from_pid(self._process.pid)
-        if identity is not None:
-            RestartRecord(self._directory, identity).write()
-        return RestartStatus()
+        assert self._process.stdin is not None
+        # The process waits until its input is closed, so the record never has two writers.
+        with self._process.stdin:
+            try:
+                if identity := ProcessIdentity.from_pid(self._process.pid):
+                    RestartRecord(self._directory, identity).write()
+            except OSError:
+                self._process.kill()
+                self._process.wait()
+                raise
 
     def state(self) -> RestartStatus:
         """Return the progress of the restart."""

@@ -89,7 +89,10 @@ class HostQueryHandler:
                 )
             if isinstance(query, HistoryRequest) and query.waits_for_pending:
                 await self._wait_for_history()
-            return await trio.to_thread.run_sync(self._handle_locally, query)
+            try:
+                return await trio.to_thread.run_sync(self._handle_locally, query)
+            except OSError as exc:
+                return _error_reply(query, str(exc))
         if connect is None:
             return _error_reply(query, "the query was addressed to a different host")
         try:
@@ -107,13 +110,10 @@ class HostQueryHandler:
     def _handle_locally(
         self, query: HistoryRequest | RestartHost | RestartStatusRequest
     ) -> HistoryReply | RestartStatus:
-        """Handle a query addressed to this host. Blocks."""
+        """Handle a query addressed to this host. Blocks. Raises `OSError`."""
         match query:
             case HistoryRequest():
-                try:
-                    return HistoryReply(lines=tuple(self._read_history(query)))
-                except OSError as exc:
-                    return HistoryReply(problem=str(exc))
+                return HistoryReply(lines=tuple(self._read_history(query)))
             case RestartHost():
                 log.info("restarting this host at the request of another host")
                 return self._restarter.begin()

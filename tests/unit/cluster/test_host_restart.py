@@ -4,6 +4,7 @@ import os
 import sys
 from pathlib import Path
 
+import pytest
 from support.waiting import wait_until
 
 from pycluster.bus.requests.host_restart import HostRestarter, RestartRecord, read_restart_progress
@@ -39,3 +40,14 @@ def test_restart_that_finishes_while_its_progress_is_read_is_not_a_failure(tmp_p
     record.write()
     monkeypatch.setattr(ProcessIdentity, "from_record", lambda _fields: record.finish())
     assert read_restart_progress(tmp_path) == RestartStatus(is_done=True)
+
+
+@pytest.mark.parametrize("content", [b"", b'{"pid": 1', bytes(80)], ids=["empty", "truncated", "zeroed"])
+def test_record_damaged_by_a_power_failure_is_ignored(tmp_path: Path, content: bytes) -> None:
+    (tmp_path / "restart.json").write_bytes(content)
+    restarts = HostRestarter(tmp_path, ["cat"])
+    assert restarts.state().is_done
+    assert restarts.begin() == RestartStatus()
+    wait_until(lambda: restarts.state().is_done, "the restart process to exit")
+    (tmp_path / "restart.log").unlink()
+    assert "exited early" in restarts.state().problem
