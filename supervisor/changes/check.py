@@ -145,11 +145,6 @@ def _check_multi_host_rules(plan: Plan) -> None:
         raise InputError(
             "this host needs a bus port, because the cluster has other hosts; set one with --bus-port"
         )
-    if plan.closed_shards and seen.older_processes:
-        raise InputError(
-            f"cannot close port {plan.closed_shards[0]} while release 0.6.0 runs in "
-            f"{join_truncated(seen.older_processes)}; finish the upgrade first"
-        )
     for port in {*plan.options.opened_shard_ports} & {*before.plain_ports} & {*closed_shards(seen.facts)}:
         if seen.is_running and not seen.facts.get(f"port {port}"):
             raise InputError(f"port {port} is still being closed on this host; try again in a moment")

@@ -32,8 +32,6 @@ class Observation:
         unreadable: The error of each kind of duty whose file is corrupt.
         host_settings: The settings that stay local to this host, such as those that differ between hosts.
         remote_policies: The eviction policies of `remote_primaries`, as far as they are known.
-        older_processes: The hosts and local processes of release 0.6.0, which ignore closed shards and the
-            described number of databases.
     """
 
     path: Path
@@ -51,7 +49,6 @@ class Observation:
     unreadable: Mapping[str, SupervisorError] = attrs.field(factory=dict)
     host_settings: Collection[str] = ()
     remote_policies: Mapping[int, str] = attrs.field(factory=dict)
-    older_processes: tuple[str, ...] = ()
 
     @property
     def has_other_hosts(self) -> bool:

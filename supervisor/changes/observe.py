@@ -23,7 +23,6 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.configuration.users import find_default_user_line
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
-from pycluster.supervisor.diagnostics.versions import known_versions
 from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -73,7 +72,6 @@ def observe(directory: ClusterDirectory, options: UpOptions, *, is_running: bool
         config=config,
         host_settings=_settings_differing_by_host(config, state.committed_map, changed),
         remote_policies=query_policies(config, primaries),
-        older_processes=_older_processes(directory, config) if seen.has_other_hosts else (),
     )
 
 
@@ -96,13 +94,6 @@ def _free_ports(bind: str, after: int, count: int) -> set[int]:
     """Find ports for `count` nodes, and spare ones in case client ports have the same numbers."""
     free = (port for port in range(after + 1, PORT_MAX + 1) if bind_errno(bind, port) is None)
     return {*islice(free, count + PORTS_MAX)} if count else set()
-
-
-def _older_processes(directory: ClusterDirectory, config: ClusterConfig) -> tuple[str, ...]:
-    from pycluster.supervisor.monitoring.host import HostState
-
-    versions = known_versions(HostState(directory, config))
-    return tuple(name for name, version in versions.items() if version.startswith("0.6."))
 
 
 def read_duties(

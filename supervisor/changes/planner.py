@@ -106,7 +106,7 @@ def _with_implied_options(
     """Add the databases of a new cache port, and the overrides that keep ports from starting to evict."""
     adds_cache_port = options.port_numbers("cache") - {*before.port_numbers("cache")}
     has_databases = CLUSTER_DATABASES in with_port_facts(before, seen.facts).settings
-    if adds_cache_port and not (has_databases or seen.older_processes):
+    if adds_cache_port and not has_databases:
         options = attrs.evolve(
             options, settings={CLUSTER_DATABASES: str(DATABASES_DEFAULT), **options.settings}
         )
@@ -119,8 +119,6 @@ def _with_implied_options(
             overrides[port] = {**overrides.get(port, {}), POLICY_SETTING: NOEVICTION}
             removal = f"--plain-port {port},{POLICY_SETTING}="
             notes.append(f"port {port} keeps {NOEVICTION} as a per-port override; remove it with `{removal}`")
-    if seen.older_processes and CLUSTER_DATABASES in options.settings:
-        notes.append(f"warning: repeat --{CLUSTER_DATABASES} on each host that still runs release 0.6.0")
     return attrs.evolve(options, port_settings=overrides), notes
 
 

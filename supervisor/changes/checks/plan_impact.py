@@ -15,7 +15,6 @@ from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.facts import facts_among
 from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS
-from pycluster.supervisor.configuration.port_entries import port_entries
 from pycluster.supervisor.configuration.port_facts import port_of
 from pycluster.supervisor.configuration.swaps import outstanding, without_facts
 from pycluster.supervisor.confirmation import Impact
@@ -25,7 +24,7 @@ from pycluster.supervisor.diagnostics.decompression import (
     starts_with_compression,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import InvalidChangeError, UnresponsiveHostsError
+from pycluster.supervisor.errors import UnresponsiveHostsError
 from pycluster.supervisor.wording import join_with_and
 
 
@@ -67,11 +66,6 @@ def _check_facts(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMa
     change = plan.change
     if not (plan.seen.has_other_hosts and facts_among(change.given)) or plan.options.has_only_duties:
         return plan, []
-    limits = [each for each in port_entries(change.taken_back) if each.setting in EVICTION_SETTINGS]
-    if plan.seen.older_processes and any(each.port for each in limits):
-        # Release 0.6.0 would apply the port's previous limit between the override and the new option.
-        reason = "a port's option cannot replace a limit from CONFIG SET while release 0.6.0 is running"
-        raise InvalidChangeError(reason, "finish the upgrade first")
     if cluster_map.placement.is_auto:
         given = {name: value for name, value in change.given.items() if not name.endswith(" replica")}
         change = attrs.evolve(change, given=given)

@@ -116,7 +116,7 @@ async def test_repeated_join_adds_the_host_once(tmp_path: Path, no_fsync: None) 
     StateFile(tmp_path / STATE_FILE_NAME).save(initial_state(before, before.voters[0]))
     config = {"secret": SECRET, "bus_secret": SECRET, "settings": {}}
     await trio.Path(tmp_path / "cluster.json").write_text(json.dumps(config))
-    joiner = PeerIdentity(host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port, version="0.6.0")
+    joiner = PeerIdentity(host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port, version="0.7.0")
     replies: list[JoinReply] = []
 
     async def join(node_id: str) -> None:
@@ -211,11 +211,11 @@ async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[Bus
             "this is cluster cccccccc, not eeeeeeee",
         ),
         (PeerIdentity(host_id=HOSTS[0], cluster_id=CLUSTER_ID), SECRET, "the same host id"),
-        (PeerIdentity(host_id="d" * 40, bus_port=1), SECRET, "host dddddddd runs a release before 0.6.0"),
+        (PeerIdentity(host_id="d" * 40, bus_port=1), SECRET, "host dddddddd runs a release before 0.7.0"),
         (
             PeerIdentity(host_id=HOSTS[1], cluster_id=CLUSTER_ID, bus_port=1, version="0.5.0"),
             SECRET,
-            "runs a release before 0.6.0. Stop the older hosts",
+            "runs a release before 0.7.0. Stop the older hosts",
         ),
     ],
 )
