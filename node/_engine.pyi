@@ -495,13 +495,21 @@ class Engine:
         Files written from now on include the version. Raises `EngineError`.
         """
 
+    def require_full_sync(self) -> None:
+        """Close a replica's link, and set ``needs_full_sync`` until a full sync or a promotion.
+
+        Raises `EngineError`.
+        """
+
     def replication(self) -> dict[str, Any]:
         """Return this node's replication state.
 
         ``role`` is ``primary`` or ``replica``. ``replication_id``, ``second_replication_id`` (None if absent)
         and ``second_offset`` identify the history. ``offset`` is the length of the replication stream in
         bytes, and ``psync_offset`` is the offset to request with PSYNC. ``place`` is the replication
-        position, which also advances for changes made while there is no stream.
+        position, which also advances for changes made while there is no stream. ``needs_full_sync`` is true
+        if the data may differ from the primary's at that position. ``stored_keys`` counts all keys, including
+        the hidden keys of a slot migration.
 
         ``replicas`` has one dict per replica, with ``address`` (its listening ``host:port``), ``state``
         (``wait_bgsave``, ``send_bulk`` or ``online``), ``offset`` (acknowledged), ``lag_s`` (seconds since

@@ -38,8 +38,15 @@ from pycluster.supervisor.monitoring.connections import control
     help="Do not save first: data that is on no replica and not on disk is lost. Waits up to a "
     "minute for a full sync in progress.",
 )
+@click.option(
+    "--resync",
+    is_flag=True,
+    help="Restart only the replication of the replica NODE, with a full sync from its primary.",
+)
 @directory_option
-def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, path: Path) -> None:
+def restart(
+    *, node: str | None, rolling: bool, all_hosts: bool, force: bool, path: Path, resync: bool = False
+) -> None:
     """Restart a node, or upgrade with a rolling restart.
 
     NODE is a port, a node id or `proxy`. A primary first switches over to a replica. If no replica is in
@@ -55,6 +62,7 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
       pycluster restart --rolling --all-hosts
     """
     from pycluster.supervisor.monitoring.convergence import wait_for_view
+    from pycluster.supervisor.runner.rolling_restart.resync import resync_replica
 
     ignore_hangup()
     if all_hosts and not rolling:
@@ -63,7 +71,16 @@ def restart(*, node: str | None, rolling: bool, all_hosts: bool, force: bool, pa
         raise InputError("specify either a NODE, or --rolling to restart all nodes")
     if force and rolling:
         raise InputError("--force applies to a single node and cannot be combined with --rolling")
+    if resync and (rolling or force):
+        raise InputError(
+            "--resync applies to a single replica and cannot be combined with --rolling or --force"
+        )
     directory, config = open_cluster(path)
+    if resync and node is not None:
+        plan = config.find_node(node)
+        resync_replica(config, plan)
+        click.echo(f"{plan.name} has completed a full sync")
+        return
     if node == "proxy" and config.proxy_ports:
         with control.require_supervisor(path, "the proxy cannot be restarted"):
             control.request(directory.control_socket, {"t": "RestartProxy"})

@@ -58,12 +58,13 @@ class Candidates:
         pool = [
             each for each in pool if not any(_precedes(self.reported[each], other) for other in survivors)
         ]
-        # On a tie, prefer the previous primary's node, then a node that has loaded its data, one whose search
-        # indexes are complete, and then one with newer settings.
+        # On a tie, prefer the previous primary's node, then a node whose data is exact, one that has loaded
+        # its data, one whose search indexes are complete, and then one with newer settings.
         candidates = sorted(
             pool,
             key=lambda each: (
                 each.node_id != shard.primary_id,
+                self.reported[each].needs_full_sync,
                 self.reported[each].is_syncing,
                 self.reported[each].backfill is not None,
                 -(self.reported[each].settings_version or 0),
@@ -124,6 +125,14 @@ def collect_candidates(
             incarnation
             for incarnation, data in reported.items()
             if _was_up_to_date(incarnation, data, shard, incarnations, rules, is_host_down)
+        )
+    end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
+    if end is not None and end.is_persisted and not rules.accepts_loss:
+        # The primary's files have the data that such a replica may lack.
+        eligible = frozenset(
+            each
+            for each in eligible
+            if each.node_id == shard.primary_id or not reported[each].needs_full_sync
         )
     barred = frozenset(
         incarnation

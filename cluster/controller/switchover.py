@@ -48,6 +48,7 @@ class SwitchoverOutcome(enum.Enum):
     INDEXING_STALLED = Obstacle.INDEXING_STALLED.value
     OUTDATED_SETTINGS = Obstacle.OUTDATED_SETTINGS.value
     REFUSES_WRITES = Obstacle.REFUSES_WRITES.value
+    REPLICA_DIFFERS = "the replica's data differs from the primary's; try again after its full sync"
     TIMED_OUT = "no replica caught up in time"
     PRIMARY_DOWN = "the primary is down"
     COORDINATOR_REPLACED = COORDINATOR_CHANGED_ERROR
@@ -118,13 +119,16 @@ class Switchover:
             for incarnation in sorted(self._candidates)
             if (report := incarnations.live_report(incarnation)) is not None
         ]
-        # When a replica reports its offset, it also reports again whether it is ready.
-        replicas = self._best_prepared(candidates, primary_report)
+        # When a replica reports its offset, it also reports again whether it is ready and has the same keys.
+        equal = [each for each in candidates if not (each.data and each.data.needs_full_sync)]
+        replicas = self._best_prepared(equal, primary_report)
         if not replicas or now_ms >= self.deadline_ms:
             if replicas:
                 self.outcome = SwitchoverOutcome.TIMED_OUT
+            elif equal:
+                self.outcome = _unprepared_outcome(equal, primary_report)
             elif candidates:
-                self.outcome = _unprepared_outcome(candidates, primary_report)
+                self.outcome = SwitchoverOutcome.REPLICA_DIFFERS
             else:
                 self.outcome = self._no_candidate_outcome(shard, members, incarnations)
             # The new entry version also releases the fenced replicas.
@@ -145,7 +149,10 @@ class Switchover:
             return Decision(change=_promote(shard, best, in_sync), offsets=offsets)
         directives = tuple(
             NodeDirective(
-                incarnation=report.incarnation, fence_version=shard.entry_version, until_offset=offset
+                incarnation=report.incarnation,
+                fence_version=shard.entry_version,
+                until_offset=offset,
+                keys_count=primary_report.data.paused_keys_count,
             )
             for report in replicas
             if report.data is not None and report.data.fence_version != shard.entry_version

@@ -100,6 +100,8 @@ class ReplicationState:
             `IN_SYNC_LAG_MAX_MS` ago. None if its data is another shard's.
         write_error: The reason why it would refuse writes as a primary, such as a full disk; empty if none.
         no_failover: As a replica, it may only be promoted manually.
+        paused_keys_count: While it is paused, the number of its keys, including those that are migrating.
+        needs_full_sync: Its data may differ from the primary's at the same position.
         is_syncing: It is receiving a full sync, or loading its snapshot from disk.
         probe: The result of its latest probe round; None if it has not probed.
         backfill: Its incomplete search indexes; None if there are none.
@@ -107,8 +109,11 @@ class ReplicationState:
         settings_version: The latest `ClusterSettings.version` that it has applied completely.
         is_memory_only: It has no persistence, and none of its data came from a file.
         has_persistence: It writes snapshots or an AOF. True if not reported.
-        files_settings_version: The last `ClusterSettings.version` under which persistence maintained the
+        files_settings_version: The latest map version at which persistence is known to have maintained the
             files that it loaded. None for other files, and once it has rejoined its shard.
+        obsolete_version, obsolete_offset: The position at which an earlier incarnation began to serve without
+            persistence. 0 if none did, and once it has rejoined its shard.
+        evicts_any_key: It has an `allkeys-*` policy.
     """
 
     upstream_run_id: RunId | None = None
@@ -134,6 +139,11 @@ class ReplicationState:
     is_memory_only: bool = attrs.field(default=False, metadata={LATER: True})
     has_persistence: bool = attrs.field(default=True, metadata={LATER: True})
     files_settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
+    obsolete_version: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    obsolete_offset: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    evicts_any_key: bool = attrs.field(default=False, metadata={LATER: True})
+    paused_keys_count: int | None = attrs.field(default=None, metadata={LATER: True})
+    needs_full_sync: bool = attrs.field(default=False, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:
@@ -273,6 +283,8 @@ class NodeDirective:
         fence_version: Stop replicating from the primary and report the offset. The value is the shard entry
             version for which the fence holds; 0 for no fence.
         until_offset: Apply the fence once this offset is reached; 0 to apply it when no more data arrives.
+        keys_count: The primary's `paused_keys_count` at `until_offset`. A replica with another count reports
+            that it needs a full sync.
         pause_version: Pause writes and report the offset. The value is a shard entry version too.
         proposed_in_sync_set: A proposed in-sync set. Require enough acknowledgements from these replicas as
             well, and report when they have every acknowledged write.
@@ -291,6 +303,7 @@ class NodeDirective:
     proposed_in_sync_set: tuple[RunId, ...] = ()
     probe: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     save: SaveRequest | None = attrs.field(default=None, metadata={LATER: True})
+    keys_count: int | None = attrs.field(default=None, metadata={LATER: True})
     discards_leftovers: bool = attrs.field(default=False, metadata={LATER: True})
 
 

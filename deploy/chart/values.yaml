@@ -204,6 +204,9 @@ podDisruptionBudget:
 # `helm upgrade` fails if it would stop a ready pod while another pod is down. Set to true to upgrade anyway and risk an outage.
 allowUpgradeWithUnreadyPods: false
 
+# Confirms that the replicas of release 0.7.0 have had a full sync before the upgrade (docs/guides/upgrade-notes.md).
+replicasResynced: false
+
 rbac:
   # Let the pods read and restore the size of their StatefulSet. Without this, only `helm upgrade` scales down safely.
   create: true

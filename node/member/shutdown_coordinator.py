@@ -54,11 +54,8 @@ CLUSTER_STOP_POLLS_MAX = 15
 """How many times to poll for a full stop before concluding that no full stop is in progress."""
 
 
-_TRANSIENT_ERRORS = (
-    SwitchoverOutcome.LOADING.value,
-    SwitchoverOutcome.NO_REPLICA.value,
-    *_PATIENCE_S,
-)
+_PROGRESSING_ERRORS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.REPLICA_DIFFERS.value, *_PATIENCE_S)
+_TRANSIENT_ERRORS = (SwitchoverOutcome.NO_REPLICA.value, *_PROGRESSING_ERRORS)
 _COORDINATOR_DECISIONS = frozenset(
     outcome.value for outcome in SwitchoverOutcome if outcome is not SwitchoverOutcome.COORDINATOR_REPLACED
 )
@@ -146,7 +143,7 @@ class ShutdownCoordinator:
                     log.warning("switching over although %s", problem)
                     needs_indexes = False
                     continue
-                if problem in (SwitchoverOutcome.LOADING.value, *_PATIENCE_S) or (
+                if problem in _PROGRESSING_ERRORS or (
                     problem == SwitchoverOutcome.NO_REPLICA.value and self._is_sending_full_sync
                 ):
                     last_progress_s = now_s

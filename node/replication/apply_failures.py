@@ -13,20 +13,13 @@ class ApplyFailures:
     """The items in one primary's stream that this node could not apply.
 
     Attributes:
-        needs_full_sync: The node has missed data that only a full sync can restore.
         has_given_up: A full sync did not help, and another one would not either.
     """
 
     _seen: set[str] = attrs.field(factory=set, init=False)
-    needs_full_sync: bool = attrs.field(default=False, init=False)
     has_given_up: bool = attrs.field(default=False, init=False)
 
     def record(self, item: str) -> None:
         """Record that a command or a part of a snapshot could not be applied."""
         self.has_given_up = item in self._seen or len(self._seen) == FULL_SYNCS_MAX
         self._seen.add(item)
-        self.needs_full_sync = True
-
-    def record_synced(self) -> None:
-        """Record a successful full sync."""
-        self.needs_full_sync = False

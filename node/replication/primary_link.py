@@ -151,11 +151,8 @@ class PrimaryLink:
 
         With ``retry_if_stopped``, a link that has stopped is retried with a full sync.
         """
-        if primary != self._primary:
+        if primary != self._primary or (retry_if_stopped and self.is_stopped):
             self._set_primary(primary)
-        elif retry_if_stopped and self.is_stopped:
-            self._set_primary(primary)
-            self._apply_failures.needs_full_sync = True
 
     async def promote_replica(self, replica: PrimaryAddress) -> str | None:
         """Promote one of this node's replicas and replicate from it. Return the replica's reason for
@@ -195,12 +192,12 @@ class PrimaryLink:
                 self.on_change()
             elif event == "not-run":
                 self._apply_failures.record(" ".join(details))
+                self._engine.require_full_sync()
             elif event in ("snapshot-received", "synced", "counting-changed", "export-changed", "degraded"):
                 if event == "synced":
                     self._synced.set()
                     self._synced = trio.Event()
                     self._is_synced = True
-                    self._apply_failures.record_synced()
                     warn_if_replica_over_limit(self._engine)
                 self.on_change()
             elif event == "promoted":
@@ -287,6 +284,8 @@ class PrimaryLink:
                 return "the primary has changed"
             # Flush any pending events, which belong to an earlier link.
             self.handle_events()
+            if not start.full and self._engine.replication()["needs_full_sync"]:
+                return "a full sync was requested during the handshake"
             self._down = trio.Event()
             self._is_synced = not start.full
             stream.transfer_tls(self._engine)
@@ -323,7 +322,8 @@ class PrimaryLink:
     def _replica_info(self, primary: PrimaryAddress) -> ReplicaInfo:
         # Read the credentials on every attempt, because CONFIG SET may have changed them.
         user, password = self._setting("primaryuser"), self._setting("primaryauth")
-        state, needs_full_sync = self._engine.replication(), self._apply_failures.needs_full_sync
+        state = self._engine.replication()
+        needs_full_sync = state["needs_full_sync"]
         return ReplicaInfo(
             listening_port=int(self._setting("replica-announce-port")) or self._listening_port,
             announced_host=self._setting("replica-announce-ip"),

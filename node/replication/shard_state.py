@@ -97,6 +97,7 @@ class ShardState:
         self.saver = ShardSaver(engine)
         self.settings_version: int | None = None
         self.files_settings_version: int | None = None
+        self.obsolete_cutoff = (0, 0)
         self.discard_requested = trio.Event()
         """Set when the coordinator has found that the loaded data is a leftover."""
         self.backfills = BackfillMonitor(engine)
@@ -121,6 +122,8 @@ class ShardState:
         is_loading = bool(state.get("is_loading_snapshot"))
         is_syncing, probe = is_loading or state.get("link") == "loading", self.reachability.report
         is_persistent = has_persistence(self._engine)
+        policy = self._engine.config_get("maxmemory-policy")["maxmemory-policy"]
+        evicts_any_key = policy.startswith("allkeys-")
         if self._origin.is_foreign:
             # The data is from another shard, so report no replication position.
             return ReplicationState(
@@ -130,6 +133,7 @@ class ShardState:
                 is_syncing=is_syncing,
                 probe=probe,
                 is_memory_only=not is_persistent and not self._engine.dbsize(),
+                evicts_any_key=evicts_any_key,
                 settings_version=self.settings_version,
             )
         data_version, history, offset, _ = state["place"]
@@ -143,6 +147,8 @@ class ShardState:
             written_unix_ms=self._written_ms,
             fence_version=self._fence_version,
             pause_version=self._pause_version,
+            paused_keys_count=state["stored_keys"] if self._pause_version else None,
+            needs_full_sync=state["needs_full_sync"],
             caught_up_set=self._next_in_sync_set,
             supports_migration=self._export is not None,
             export=None if self._export is None else self._export.report(),
@@ -157,6 +163,9 @@ class ShardState:
             is_memory_only=not is_persistent and (self._has_synced or self._written_ms is None),
             has_persistence=is_persistent,
             files_settings_version=self.files_settings_version,
+            obsolete_version=self.obsolete_cutoff[0],
+            obsolete_offset=self.obsolete_cutoff[1],
+            evicts_any_key=evicts_any_key,
             settings_version=self.settings_version,
         )
 
@@ -175,7 +184,7 @@ class ShardState:
         if self._is_loaded and (self._is_primary or is_linked_to_primary):
             self._engine.set_data_version(self._entry_version, self._shard_id)
         if is_linked or self._is_primary:
-            self.files_settings_version = None
+            self.files_settings_version, self.obsolete_cutoff = None, (0, 0)
         if is_linked and not self._is_linked:
             self._has_synced = True
             self._origin.record_complete_copy()
@@ -195,7 +204,7 @@ class ShardState:
                 self._export.handle_directive(directive)
             return
         if directive.discards_leftovers:
-            if self.files_settings_version is not None and not has_persistence(self._engine):
+            if self.files_settings_version is not None:
                 self.discard_requested.set()
             return
         if directive.save is not None:
@@ -287,9 +296,23 @@ class ShardState:
                 if directive.fence_version >= self._entry_version:
                     self._fence_version = directive.fence_version
                     self._link.stand_by()
+                    self._compare_with_primary(directive)
                 else:
                     self._engine.set_switchover_candidate(False)
             self.report_state_change()
+
+    def _compare_with_primary(self, fence: NodeDirective) -> None:
+        """Require a full sync if the paused primary has another number of keys at the same offset."""
+        state = self._engine.replication()
+        if state["offset"] == fence.until_offset and fence.keys_count not in (None, state["stored_keys"]):
+            log.error(
+                "refusing the promotion and requesting a full sync: this replica has %d keys at offset %d, "
+                "but its primary has %d",
+                state["stored_keys"],
+                fence.until_offset,
+                fence.keys_count,
+            )
+            self._engine.require_full_sync()
 
     async def _extend_in_sync_set(self, replicas: tuple[RunId, ...]) -> None:
         """Also require acknowledgements from these replicas, and wait until they have every previously

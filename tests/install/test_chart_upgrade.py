@@ -26,6 +26,7 @@ def upgrade_error(
     pods: str = "ready ready ready",
     size: str = "8Gi",
     managers: Sequence[object] = (),
+    version: str = "0.8.0",
 ) -> str:
     """Return the error of an upgrade with these options, or "" if it is accepted."""
     spec = {
@@ -33,7 +34,8 @@ def upgrade_error(
         "template": {"spec": {"volumes": []}},
         "volumeClaimTemplates": [{"spec": {"resources": {"requests": {"storage": size}}}}],
     }
-    metadata = {"name": "pycluster", "namespace": "default", "managedFields": managers}
+    labels = {"app.kubernetes.io/version": version}
+    metadata = {"name": "pycluster", "namespace": "default", "labels": labels, "managedFields": managers}
     objects: list[dict[str, Any]] = [
         {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}
     ]
@@ -62,6 +64,11 @@ def test_upgrade_that_would_stop_a_second_pod_is_refused(tmp_path: Path, pods: s
 @pytest.mark.parametrize("pods", ["ready ready ready", "ready ready unready", "unready missing unready"])
 def test_upgrade_that_replaces_the_unready_pods_first_is_accepted(tmp_path: Path, pods: str) -> None:
     assert upgrade_error(tmp_path, pods=pods) == ""
+
+
+def test_upgrade_from_0_7_is_refused_until_the_replicas_have_resynced(tmp_path: Path) -> None:
+    assert "full sync" in upgrade_error(tmp_path, version="0.7.0")
+    assert upgrade_error(tmp_path, "--set", "replicasResynced=true", version="0.7.0") == ""
 
 
 def test_upgrade_with_an_unready_pod_can_be_forced(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 `scripts/upgrade` runs this file. It has no `test_` prefix, so the normal test run does not collect it.
 """
 
+import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
@@ -25,6 +26,7 @@ from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.duties.backup_schedule import Schedule
+from pycluster.supervisor.runner.rolling_restart import resync
 
 NODES, REPLICAS = 4, 1
 PASSWORD = "a password"
@@ -208,7 +210,6 @@ def test_hosts_share_one_description_through_an_upgrade_and_a_rollback(
     switch(second, installed[1], CHECKOUT)
     second.cli.succeed("up", "--cache-port", "6381")
     wait_until(lambda: 6381 in first.cli.config.port_numbers("cache"), "the older host to open the port")
-    assert "finish the upgrade first" in second.cli.run("up", "--redis-port", "6379=0", "--yes").stderr
 
     switch(first, installed[0], CHECKOUT)
     wanted = ((6379,), [6380, 6381], "noeviction", 3_600, 2)
@@ -246,6 +247,45 @@ def test_data_that_fits_only_when_compressed_survives_the_upgrade(
             assert (node.dbsize(), node.info("memory")["value_compression"]) == (4_000, "yes")
 
 
+@pytest.mark.timeout(0)
+@pytest.mark.parametrize(
+    ("procedure", "settings"),
+    [
+        ("primary first", ()),
+        ("primary first", ("--appendonly", "yes", "--consistency", "acknowledged")),
+        ("replica first", ()),
+        ("containers", ()),
+    ],
+)
+def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
+    before: Path, hosts: tuple[Host, ...], tmp_path: Path, procedure: str, settings: tuple[str, ...]
+) -> None:
+    (installed := tmp_path / "installed").symlink_to(before / ".venv")
+    first, second = both = [
+        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, installed))
+        for host in hosts[:2]
+    ]
+    first.up("--nodes", "1", "--replicas", "0", "--replica-read-only", "no", *settings)
+    second.join(first, "--nodes", "1")
+    wait_for_replicas(first, 1)
+    with first.node() as primary, second.node() as replica:
+        primary.set("session", "renewed")
+        wait_until(replica.dbsize, "the key on the replica")
+        replica.flushdb()
+
+    if procedure == "containers":
+        command = [*first.cli.command_prefix, str(installed / "bin/python"), "-", str(first.cli.path)]
+        subprocess.run(command, input=Path(resync.__file__).read_bytes(), check=True)
+    else:
+        install(installed, CHECKOUT / ".venv")
+        (first if procedure == "primary first" else second).cli.succeed(
+            "restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S
+        )
+    for host in both:
+        with host.node() as node:
+            assert (node.dbsize(), node.function_list()) == (1, [])
+
+
 def install(symlink: Path, environment: Path) -> None:
     """Point the symlink `symlink` at another environment. Running processes keep their version."""
     new = symlink.with_suffix(".new")
@@ -276,8 +316,8 @@ def test_revoked_password_stays_revoked_through_upgrades_and_a_rollback(before: 
     script = ("up", "--detach", *shape, "--requirepass", "revoked")
     old.succeed(*script)
     try:
-        config, refused = new.config, new.run("up", "--hz", "20")
-        assert (refused.returncode, "older version" in refused.stderr, new.config) == (2, True, config)
+        new.succeed("up", "--hz", "20")
+        assert new.config.settings["hz"] == "20"
         assert "is already running" in new.run(*script).stderr
         for number, (running, starting) in enumerate([(old, new), (new, old), (old, new)]):
             running.succeed("up", "--requirepass", f"current {number}")

@@ -280,10 +280,7 @@ fn run_from_primary(
         return Outcome::Done;
     }
     let Core { keyspace, server, .. } = core;
-    let local = std::mem::replace(&mut keyspace.effects.expiries_are_local, false);
-    let outcome = execute(keyspace, server, session, reply, args, entry, None, first_key);
-    keyspace.effects.expiries_are_local = local;
-    outcome
+    execute(keyspace, server, session, reply, args, entry, None, first_key)
 }
 
 /// For EXEC, returns the slot shared by all keys that the transaction uses and watches, if there is one.

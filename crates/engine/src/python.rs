@@ -417,6 +417,10 @@ impl Engine {
         self.core().set_data_version(version, shard_id).map_err(to_py_err)
     }
 
+    fn require_full_sync(&mut self) -> PyResult<()> {
+        self.core().require_full_sync().map_err(to_py_err)
+    }
+
     fn replication<'py>(&mut self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         replication::replication_to_dict(py, self.core().core())
     }

@@ -6,13 +6,11 @@ from pycluster.node.replication.apply_failures import FULL_SYNCS_MAX, ApplyFailu
 def test_repeatedly_failing_command_triggers_only_one_full_sync() -> None:
     failures = ApplyFailures()
     failures.record("VADD")
-    assert (failures.needs_full_sync, failures.has_given_up) == (True, False)
-    failures.record_synced()
-    assert not failures.needs_full_sync
+    assert not failures.has_given_up
     failures.record("ARSET")
     assert not failures.has_given_up
     failures.record("VADD")
-    assert (failures.needs_full_sync, failures.has_given_up) == (True, True)
+    assert failures.has_given_up
 
 
 def test_full_syncs_caused_by_failing_commands_are_bounded() -> None:

@@ -52,6 +52,16 @@ impl Engine {
         Ok(())
     }
 
+    /// Makes this replica's next link start with a full sync.
+    ///
+    /// # Errors
+    /// The engine is closed, or setting a timer failed.
+    pub fn require_full_sync(&mut self) -> Result<(), EngineError> {
+        self.ensure_open()?;
+        self.core.server.require_full_sync(&mut self.core.keyspace);
+        Ok(self.reactor.run_post_batch(&mut self.core)?)
+    }
+
     /// Promotes this node to primary (`REPLICAOF NO ONE`). Blocks while the snapshot of a full sync is loaded.
     ///
     /// # Errors

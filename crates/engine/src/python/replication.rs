@@ -24,6 +24,8 @@ pub(super) fn replication_to_dict<'py>(py: Python<'py>, core: &Core) -> PyResult
     fields.set_item("psync_offset", offset + 1)?;
     fields.set_item("place", position_to_tuple(server.replication_info(&core.keyspace)))?;
     fields.set_item("is_loading_snapshot", replication.is_loading_snapshot)?;
+    fields.set_item("needs_full_sync", replication.needs_full_sync)?;
+    fields.set_item("stored_keys", core.keyspace.stored_len())?;
     if let Some(upstream) = &replication.upstream {
         fields.set_item("host", &upstream.host)?;
         fields.set_item("port", upstream.port)?;

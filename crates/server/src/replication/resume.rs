@@ -11,8 +11,10 @@ pub fn loaded_position(snapshot: &Loader) -> Option<ReplicationInfo> {
     let number = |name: &[u8]| snapshot.aux_value(name).and_then(parse_i64);
     let db = number(b"repl-stream-db").and_then(|db| usize::try_from(db).ok());
     let followed_id = text(b"repl-id").filter(|id| is_replication_id(id));
-    if let Some((position, _)) = text(POSITION_FIELD.as_bytes()).and_then(ReplicationInfo::parse_position) {
-        return Some(ReplicationInfo { db, is_resumable: followed_id.is_some(), ..position });
+    if let Some((position, rest)) = text(POSITION_FIELD.as_bytes()).and_then(ReplicationInfo::parse_position)
+    {
+        let is_exact = rest.and_then(|rest| rest.split(':').next()) == Some("1");
+        return Some(ReplicationInfo { db, is_resumable: followed_id.is_some(), is_exact, ..position });
     }
     let offset = number(b"repl-offset").filter(|offset| *offset >= 0)?;
     Some(ReplicationInfo { db, ..ReplicationInfo::from_id_and_offset(followed_id?.to_owned(), offset) })

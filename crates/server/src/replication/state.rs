@@ -2,6 +2,7 @@
 
 use super::backoff::FullSyncBackoff;
 use super::change_offsets::ChangeOffsets;
+use super::comparisons::Comparisons;
 use super::data_version::DataVersion;
 use super::history::History;
 use super::in_sync_replicas::InSyncReplicas;
@@ -26,6 +27,8 @@ pub struct Replication {
     /// The data was loaded from files, and no primary has since accepted the data as a prefix of that
     /// primary's history.
     pub is_from_files: bool,
+    /// This replica's data may differ from the primary's at the same offset. Data files record it.
+    pub needs_full_sync: bool,
     /// This process has been promoted from replica to primary at least once.
     pub(crate) was_promoted: bool,
     /// This node's primary, or `None` if this node is a primary itself.
@@ -81,6 +84,7 @@ pub struct Replication {
     pub full_syncs: u64,
     pub partial_syncs: u64,
     pub partial_syncs_refused: u64,
+    pub(super) comparisons: Comparisons,
     events: Vec<ReplicationEvent>,
 }
 
@@ -93,6 +97,7 @@ impl Replication {
             data_shard: String::new(),
             streamless_since_changes: Some(0),
             is_from_files: false,
+            needs_full_sync: false,
             was_promoted: false,
             upstream: None,
             is_loading_snapshot: false,
@@ -122,6 +127,7 @@ impl Replication {
             full_syncs: 0,
             partial_syncs: 0,
             partial_syncs_refused: 0,
+            comparisons: Comparisons::default(),
             events: Vec::new(),
         }
     }

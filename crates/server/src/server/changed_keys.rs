@@ -114,6 +114,9 @@ impl Server {
             self.changes.is_class_published(EventClass::EXPIRED | EventClass::NEW);
         keyspace.effects.track_misses = self.changes.is_class_published(EventClass::KEY_MISS);
         keyspace.effects.track_creations = self.changes.is_class_published(EventClass::NEW);
-        keyspace.effects.expiries_are_local = self.replication.is_replica();
+        // Loaded keys belong to the primary, which may have renewed them since the file was written.
+        keyspace.effects.accepts_local_writes = self.replication.is_replica()
+            && !self.config.replication.read_only
+            && !self.persistence.loading.is_active();
     }
 }

@@ -11,6 +11,7 @@ use super::Core;
 use crate::limits::memory::{self as memory_limit, EvictionOutcome};
 use crate::limits::{compression, coordination as coordination_limit};
 use crate::observe::LatencyEvent;
+use crate::replication::LinkState;
 
 /// Milliseconds between slices while work remains.
 pub const BUSY_INTERVAL_MS: u64 = 1;
@@ -205,6 +206,10 @@ impl Core {
 
     /// Drops some expired sessions of idempotency tokens. Returns true if more may remain.
     fn expire_token_sessions(&mut self) -> bool {
+        // The part of the stream that a disconnected replica has missed may renew a session.
+        if self.server.replication.upstream.as_ref().is_some_and(|upstream| upstream.link != LinkState::Up) {
+            return false;
+        }
         self.keyspace.once.expire(
             self.server.now.unix_ms(),
             self.server.config.once_limits(),

@@ -130,6 +130,7 @@ impl Core {
     pub fn run_load_slice(&mut self) -> bool {
         let Some(mut job) = self.server.persistence.loading.job.take() else { return false };
         let (start_us, is_from_files) = (monotonic_us(), !self.server.replication.is_loading_snapshot);
+        self.server.update_effect_recording(&mut self.keyspace);
         let result = loop {
             let step = job.step(self);
             if is_from_files {
@@ -151,6 +152,7 @@ impl Core {
             Ok(true) => loading.started = None,
             Err(error) => loading.failure = Some(error),
         }
+        self.server.update_effect_recording(&mut self.keyspace);
         false
     }
 }

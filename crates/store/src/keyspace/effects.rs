@@ -48,8 +48,8 @@ pub struct Effects {
     pub track_misses: bool,
     /// Whether key creations are recorded.
     pub track_creations: bool,
-    /// Whether TTLs are currently set by a client of this replica, so that no primary will expire those keys.
-    pub expiries_are_local: bool,
+    /// Whether clients can write to this replica. No primary expires the keys whose TTL they set.
+    pub accepts_local_writes: bool,
     /// Keys that became evictable since a search found no evictable key. `None` while such keys are not
     /// tracked.
     pub(super) new_candidates: Option<Box<NewCandidates>>,

@@ -37,6 +37,12 @@ impl Keyspace {
         }
     }
 
+    /// Stops tracking local TTLs, because a promotion has made their keys part of the replicated data.
+    pub fn forget_local_expiries(&mut self) {
+        let numbers: Vec<usize> = self.database_numbers().collect();
+        numbers.into_iter().for_each(|db| self.databases[db].local_expiries.clear());
+    }
+
     /// Removes the key or its fields if they have expired. Returns whether the key or any field still has a
     /// TTL.
     fn expire_local_key(

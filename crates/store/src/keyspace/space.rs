@@ -220,6 +220,7 @@ impl Keyspace {
             hasher: &self.hasher,
             access_clock: &mut self.access_clock,
             earliest_expiry_ms: &mut self.earliest_expiry_ms,
+            expiry_mode: self.expiry_mode,
         }
     }
 
@@ -257,6 +258,11 @@ impl Keyspace {
     /// Returns the number of keys in all databases.
     pub fn total_len(&self) -> u64 {
         self.databases.iter().map(Database::len).sum()
+    }
+
+    /// Returns the number of keys in all databases, including hidden keys. It does not depend on the topology.
+    pub fn stored_len(&self) -> u64 {
+        self.databases.stored_len()
     }
 
     /// Returns the number of keys of `slot` in all databases, including hidden keys.

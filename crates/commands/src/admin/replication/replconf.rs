@@ -40,6 +40,22 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             b"pycluster-since" => {
                 answer = Some(format!("OK {}", call.server.replication.history.start_offset()));
             }
+            b"pycluster-resync" if call.server.replication.is_replica() => {
+                call.server.require_full_sync(call.keys.keyspace);
+            }
+            b"pycluster-resync" => return Err(CommandError::from_static("ERR this node is not a replica")),
+            b"pycluster-compare" => {
+                let id = call.parse_integer(index + 1)? as u64;
+                answer = Some(call.server.replication.poll_comparison(id));
+            }
+            b"pycluster-sample" => {
+                let id = call.parse_integer(index + 1)? as u64;
+                if !call.server.send_sample(call.keys.keyspace, id) {
+                    return Err(CommandError::from_static(
+                        "TRYAGAIN this node is paused, busy, or not a primary with replicas",
+                    ));
+                }
+            }
             b"version" => replica_link(call).is_valkey = true,
             // Other capabilities and the node id are ignored.
             b"capa" | b"set-cluster-node-id" => {}
@@ -72,8 +88,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
         }
     }
     match answer {
-        // The reply to a `pycluster-*` option identifies the primary and the data that the replica will
-        // receive.
+        // In a handshake, this reply identifies the primary and the data that the replica will receive.
         Some(answer) => call.reply.simple(&answer),
         None => call.reply.ok(),
     }

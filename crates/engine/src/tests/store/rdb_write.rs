@@ -211,6 +211,7 @@ fn file_header_and_key_attributes_match_redis_format() {
             id: "a".repeat(40),
             offset: 70_000,
             is_resumable: true,
+            is_exact: true,
         }),
     };
     let mut encoder = Encoder::new(Format::Redis10);
@@ -219,9 +220,9 @@ fn file_header_and_key_attributes_match_redis_format() {
         &b"REDIS0010\xfa\x09redis-ver\x057.2.4\xfa\x0aredis-bits\xc0\x40\xfa\x05ctime\xc2\x00\xf1\x53\x65"[..],
         b"\xfa\x08used-mem\xc1\xe8\x03\xfa\x0erepl-stream-db\xc0\x03\xfa\x07repl-id\x28",
         &[b'a'; 40],
-        b"\xfa\x0brepl-offset\xc2\x70\x11\x01\x00\xfa\x08aof-base\xc0\x01\xfa\x0fpycluster-place\x317:",
+        b"\xfa\x0brepl-offset\xc2\x70\x11\x01\x00\xfa\x08aof-base\xc0\x01\xfa\x0fpycluster-place\x337:",
         &[b'a'; 40],
-        b":70000:",
+        b":70000::1",
     ]
     .concat();
     assert_eq!(finish_encoding(&mut encoder), header);

@@ -44,7 +44,7 @@ pub(super) fn scan_annotation(bytes: &[u8]) -> Annotation {
 }
 
 /// An annotation that records the replication position:
-/// `#PLACE:VERSION:HISTORY:OFFSET:SHARD:FOLLOWED:SKIPPED`.
+/// `#PLACE:VERSION:HISTORY:OFFSET:SHARD:FOLLOWED:SKIPPED:EXACT`.
 ///
 /// The commands after it are the replication stream byte for byte, so the position is known wherever the file
 /// ends. Other servers ignore the line, and the commands that they append are not part of the stream. See
@@ -60,8 +60,8 @@ pub(super) struct PositionMarker {
 impl PositionMarker {
     pub(super) fn encode(&self) -> Vec<u8> {
         let Self { position, skipped_bytes } = self;
-        let followed = u8::from(position.is_resumable);
-        format!("#PLACE:{}:{followed}:{skipped_bytes}\r\n", position.position_text()).into_bytes()
+        let (followed, exact) = (u8::from(position.is_resumable), u8::from(position.is_exact));
+        format!("#PLACE:{}:{followed}:{skipped_bytes}:{exact}\r\n", position.position_text()).into_bytes()
     }
 
     /// Parses a `#PLACE` line. Returns `None` for any other line.
@@ -72,7 +72,11 @@ impl PositionMarker {
         let mut parts = rest?.split(':');
         let is_followed = parts.next()? == "1";
         let skipped_bytes = parts.next()?.parse().ok()?;
-        Some(Self { position: ReplicationInfo { is_resumable: is_followed, ..position }, skipped_bytes })
+        let is_exact = parts.next() == Some("1");
+        Some(Self {
+            position: ReplicationInfo { is_resumable: is_followed, is_exact, ..position },
+            skipped_bytes,
+        })
     }
 }
 

@@ -36,9 +36,9 @@ impl PositionTracker {
         } else if let Some(line) = EndMarker::parse(line) {
             let EndMarker { position, tail_bytes } = line;
             let known = self.position.as_ref().filter(|known| known.id == position.id);
-            let (version, shard) =
-                known.map_or_else(Default::default, |known| (known.version, known.shard.clone()));
-            if self.set_position(ReplicationInfo { version, shard, ..position }) {
+            let (version, shard, is_exact) = known
+                .map_or_else(Default::default, |known| (known.version, known.shard.clone(), known.is_exact));
+            if self.set_position(ReplicationInfo { version, shard, is_exact, ..position }) {
                 self.ranges.extend(start.checked_sub(tail_bytes).map(|tail| tail..start));
             }
         }

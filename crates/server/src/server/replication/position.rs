@@ -30,6 +30,7 @@ impl Server {
             id: replication.history.id.clone(),
             offset: self.position_offset(keyspace) as i64,
             is_resumable: replication.has_backlog,
+            is_exact: !replication.needs_full_sync,
         }
     }
 

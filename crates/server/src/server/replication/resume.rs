@@ -27,6 +27,7 @@ impl Core {
         let replication = &mut server.replication;
         replication.notified_offset = server.stream.log.end();
         replication.progress.reset();
+        replication.needs_full_sync |= replication.is_replica() && !position.is_exact;
         replication.history = History::new(position.id);
         let increments_version = !server.ownership.is_member && !replication.is_replica();
         replication.version = DataVersion::new(position.version + u64::from(increments_version));

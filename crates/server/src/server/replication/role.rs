@@ -141,6 +141,11 @@ impl Server {
         self.close_departed_links();
         let (id, end) = (new_replication_id(&mut self.rng), self.stream.log.end());
         self.replication.history.shift_replication_id(id, end);
+        if std::mem::take(&mut self.replication.needs_full_sync) {
+            // This node's data now defines the shard, and the other nodes may differ from it.
+            self.replication.history.second = None;
+        }
+        keyspace.forget_local_expiries();
         self.replication.version = DataVersion::new(self.replication.version.version_at(end));
         // Disconnect the replicas, so that they learn the new id in a partial resync.
         self.replication.close_replicas(&mut self.clients);
@@ -150,6 +155,19 @@ impl Server {
         self.update_stream_enabled(keyspace);
         self.on_position_changed(keyspace);
         self.advance_subscription_moves(keyspace);
+    }
+
+    /// Closes a replica's link, and makes its next link start with a full sync. Does nothing on a primary.
+    pub fn require_full_sync(&mut self, keyspace: &mut Keyspace) {
+        let Some(upstream) = &mut self.replication.upstream else { return };
+        if let Some(key) = upstream.client.filter(|_| upstream.link == LinkState::Up) {
+            upstream.close_reason = Some("this replica needs a full sync".to_owned());
+            self.clients.kill(key);
+        }
+        if !self.replication.is_loading_snapshot {
+            self.replication.needs_full_sync = true;
+            self.on_position_changed(keyspace);
+        }
     }
 
     /// Returns the address of this node's primary, or `None` if this node is a primary.

@@ -67,6 +67,7 @@ impl Core {
         server.replication.history = History::new(sync.replication_id.clone());
         (server.replication.version, server.replication.data_shard) = (DataVersion::new(version), shard);
         server.replication.notified_offset = sync.offset;
+        server.replication.needs_full_sync = false;
         server.stream.log = Log::starting_at(sync.offset);
         server.replication.progress.reset();
     }

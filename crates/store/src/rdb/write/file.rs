@@ -45,12 +45,15 @@ pub struct ReplicationInfo {
     /// True if replicas may have followed the stream, so a partial resync from here is possible. Otherwise
     /// the position is only used to compare recency.
     pub is_resumable: bool,
+    /// False if the data may differ from the primary's at this position, so that a replica needs a full sync.
+    /// Releases before 0.8.0, whose replicas expired loaded keys, do not record it.
+    pub is_exact: bool,
 }
 
 impl ReplicationInfo {
     /// Creates a position from only a replication ID and an offset, as other servers record it.
     pub fn from_id_and_offset(id: String, offset: i64) -> Self {
-        Self { db: None, version: 0, shard: String::new(), id, offset, is_resumable: true }
+        Self { db: None, version: 0, shard: String::new(), id, offset, is_resumable: true, is_exact: true }
     }
 
     /// Formats the position for files: `VERSION:HISTORY:OFFSET:SHARD`.
@@ -66,7 +69,10 @@ impl ReplicationInfo {
         let id = parts.next().filter(|id| is_replication_id(id))?.to_owned();
         let offset = parts.next()?.parse().ok().filter(|offset| *offset >= 0)?;
         let shard = parts.next().filter(|shard| shard.is_empty() || is_replication_id(shard))?.to_owned();
-        Some((Self { db: None, version, shard, id, offset, is_resumable: false }, parts.next()))
+        Some((
+            Self { db: None, version, shard, id, offset, is_resumable: false, is_exact: false },
+            parts.next(),
+        ))
     }
 }
 
@@ -93,7 +99,8 @@ pub fn write_header(info: &FileInfo, out: &mut Encoder) {
     }
     write_aux_number("aof-base", i64::from(info.aof_base), out);
     if let Some(replication) = &info.replication {
-        write_aux(POSITION_FIELD, replication.position_text().as_bytes(), out);
+        let text = format!("{}:{}", replication.position_text(), u8::from(replication.is_exact));
+        write_aux(POSITION_FIELD, text.as_bytes(), out);
     }
 }
 

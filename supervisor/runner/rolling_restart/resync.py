@@ -1,0 +1,154 @@
+"""Gives replicas a full sync, for `restart --resync` and before an upgrade from release 0.7.0 promotes them.
+
+A container stops its old processes before any new code runs. Its operator therefore runs this file with the
+interpreter of release 0.7.0, as `python - DIRECTORY < resync.py`, so it imports only that release's modules.
+"""
+
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.diagnostics.versions import running_versions
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.monitoring.connections.exchange import Command
+from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
+
+AFFECTED_RELEASE = "0.7."
+"""A restarted replica of this release could expire keys that its primary had renewed."""
+REPLY_TIMEOUT_S = 30.0
+RECONNECT_TIMEOUT_S = 30.0
+SYNC_TIMEOUT_S = 3_600.0
+POLL_INTERVAL_S = 0.05
+ATTEMPTS_MAX = 10
+"""How often one replica may reconnect before the backlog has overflowed. Its backoff grows each time."""
+
+_BACKLOG = "repl-backlog-size"
+_LIBRARY = "pycluster_backlog_filler"
+_FILLER = f"#!lua name={_LIBRARY}\nredis.register_function('{_LIBRARY}', function() end)" + " " * (160 << 10)
+"""Larger than two blocks of the backlog. Unlike a key, a library needs no slot and causes no notification."""
+
+
+def resync_replica(config: ClusterConfig, plan: NodePlan) -> None:
+    """Replace a local replica's data by a full sync, and wait for its end. Raises `SupervisorError`."""
+    node = _Node(config, plan)
+    if node.info("role") == "master":
+        raise InputError(f"{plan.name} is a primary; --resync needs the port of a replica")
+    node.send(("REPLCONF", "pycluster-resync", "yes"))
+
+    def is_synced() -> bool:
+        if node.info("role") == "master":
+            raise SupervisorError(f"{plan.name} became the primary during its full sync; see `history`")
+        return node.info("master_link_status") == "up"
+
+    node.wait_until(
+        lambda: node.info("master_sync_in_progress") == "1" or is_synced(),
+        "a connection to its primary",
+        RECONNECT_TIMEOUT_S,
+    )
+    node.wait_until(is_synced, "its full sync", SYNC_TIMEOUT_S)
+
+
+def resync_replicas_of_old_primary(
+    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, report: Callable[[str], None]
+) -> bool:
+    """If a node is a primary of release 0.7.0, give each replica on another host a full sync, one at a time.
+
+    A local replica needs none, because it is upgraded first, and then requests a full sync itself.
+
+    Returns whether there was such a replica. Raises `SupervisorError`.
+    """
+    if not running_versions(directory, config).get(plan.name, "").startswith(AFFECTED_RELEASE):
+        return False
+    primary = _Node(config, plan)
+    links = primary.remote_replicas()
+    for client_id, host in links.items():
+        _force_full_sync(primary, client_id)
+        primary.wait_until(primary.are_replicas_online, f"the full sync of {host}", SYNC_TIMEOUT_S)
+        report(f"the replica of {plan.name} on {host} has completed a full sync")
+    return bool(links)
+
+
+def _force_full_sync(primary: "_Node", client_id: str) -> None:
+    """Disconnect a replica and overflow the backlog, because release 0.7.0 has no command for a full sync."""
+    others = primary.remote_replicas().keys() - {client_id}
+    backlog_size = reply_to_dict(primary.send(("CONFIG", "GET", _BACKLOG)))[_BACKLOG]
+    full_syncs = primary.info("sync_full")
+    fill = [("FUNCTION", "LOAD", "REPLACE", _FILLER), ("FUNCTION", "DELETE", _LIBRARY)]
+    try:
+        primary.send(("CONFIG", "SET", _BACKLOG, "1"))
+        for _ in range(ATTEMPTS_MAX):
+            primary.send(("CLIENT", "KILL", "ID", client_id))
+            # The AOF retains the first filler until the second one is written.
+            for _ in range(2):
+                primary.send(("CLIENT", "CONSISTENCY", "EVENTUAL"), *fill)
+            primary.wait_until(
+                lambda: bool(primary.remote_replicas().keys() - others),
+                "a replica to reconnect",
+                RECONNECT_TIMEOUT_S,
+            )
+            if primary.info("sync_full") != full_syncs:
+                return
+            client_id = min(primary.remote_replicas().keys() - others, default=client_id)
+    finally:
+        primary.send(("CONFIG", "SET", _BACKLOG, backlog_size))
+    raise SupervisorError(f"{primary.name} did not start a full sync of its replica; repeat the command")
+
+
+class _Node:
+    """Blocking requests to a local node. Each raises `SupervisorError` if it fails."""
+
+    def __init__(self, config: ClusterConfig, plan: NodePlan) -> None:
+        self.name = plan.name
+        self._target = Target.for_local_node(config, plan)
+
+    def send(self, *commands: Command) -> object:
+        """Send commands on a new connection, and return the last reply."""
+        try:
+            replies = execute(self._target, commands, timeout_s=REPLY_TIMEOUT_S)
+        except OSError as exc:
+            raise SupervisorError(f"cannot reach {self.name} for a full sync: {exc}") from exc
+        if error := next((each for each in replies if isinstance(each, Exception)), None):
+            raise SupervisorError(f"{self.name} refused a command that the full sync needs: {error}")
+        return replies[-1]
+
+    def info(self, name: str) -> str:
+        """Return a field of the sections `replication` and `stats`, or an empty string."""
+        lines = str(self.send(("INFO", "replication", "stats"))).splitlines()
+        return next((line.partition(":")[2] for line in lines if line.startswith(f"{name}:")), "")
+
+    def remote_replicas(self) -> dict[str, str]:
+        """Return the host of each replica that is connected over TCP, by client ID."""
+        lines = str(self.send(("CLIENT", "LIST", "TYPE", "replica"))).splitlines()
+        clients = [dict(field.split("=", 1) for field in line.split()) for line in lines]
+        return {each["id"]: each["addr"].rpartition(":")[0] for each in clients if "U" not in each["flags"]}
+
+    def are_replicas_online(self) -> bool:
+        """Whether there are replicas, and none is in a full sync."""
+        text = str(self.send(("INFO", "replication")))
+        return 0 < text.count(",state=") == text.count(",state=online")
+
+    def wait_until(self, condition: Callable[[], bool], awaited: str, timeout_s: float) -> None:
+        deadline_s = time.monotonic() + timeout_s
+        while not condition():
+            if time.monotonic() >= deadline_s:
+                raise SupervisorError(
+                    f"{self.name} is still waiting for {awaited} after {timeout_s:.0f} s; `status` shows why"
+                )
+            time.sleep(POLL_INTERVAL_S)
+
+
+def _resync_host(path: Path) -> None:
+    try:
+        directory, config = open_cluster(path)
+        for plan in config.active_nodes:
+            resync_replicas_of_old_primary(directory, config, plan, print)
+    except SupervisorError as exc:
+        sys.exit(str(exc))
+
+
+if __name__ == "__main__":
+    _resync_host(Path(sys.argv[1]))
