@@ -2,6 +2,7 @@
 
 mod command_log;
 mod digest;
+mod fingerprint;
 mod heartbeat_page;
 pub mod hot_keys;
 mod latency;
@@ -14,6 +15,7 @@ mod stats;
 pub(crate) use command_log::CommandLogs;
 pub use command_log::LogKind;
 pub use digest::Digest;
+pub(crate) use fingerprint::Fingerprint;
 pub(crate) use heartbeat_page::HeartbeatPage;
 pub use latency::LatencyEvent;
 pub(crate) use latency::LatencyMonitor;

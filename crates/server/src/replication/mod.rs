@@ -6,6 +6,7 @@
 
 mod backoff;
 mod change_offsets;
+mod comparisons;
 mod data_version;
 mod extended_commands;
 mod full_sync;
@@ -15,6 +16,7 @@ mod log;
 mod primary;
 mod progress;
 mod resume;
+mod sample;
 mod snapshot_framing;
 mod snapshot_header;
 mod state;
@@ -40,6 +42,7 @@ pub use primary::update_unsent_bytes;
 pub use progress::IN_SYNC_LAG_MAX_MS;
 pub(crate) use pycluster_store::rdb::write::is_replication_id;
 pub use resume::loaded_position;
+pub(crate) use sample::Sample;
 pub(crate) use state::Replication;
 pub use stream::{Stream, write_command};
 pub(crate) use stream::{write_array_header, write_bulk};

@@ -141,6 +141,12 @@ impl Stream {
         self.on_command_buffered(db, start);
     }
 
+    /// Adds a command that carries no data to the current command's entries. A slot export omits it.
+    pub(crate) fn add_control_command(&mut self, args: &[&[u8]]) {
+        write_command(&mut self.buffer, args.iter().copied());
+        self.buffered_count += 1;
+    }
+
     /// Counts the command buffered at `start` and passes it to the tap.
     fn on_command_buffered(&mut self, db: usize, start: usize) {
         self.buffered_count += 1;

@@ -31,6 +31,14 @@ pub enum Element<'a> {
 }
 
 impl Element<'_> {
+    /// Calls `read` with the element as a string.
+    pub fn with_bytes<T>(self, read: impl FnOnce(&[u8]) -> T) -> T {
+        match self {
+            Self::Int(value) => read(itoa::Buffer::new().format(value).as_bytes()),
+            Self::Bytes(bytes) => read(bytes),
+        }
+    }
+
     /// Returns true if the element equals the string `bytes`.
     #[inline]
     pub fn matches(&self, bytes: &[u8]) -> bool {

@@ -102,6 +102,11 @@ impl Database {
         self.total.keys
     }
 
+    /// Returns the number of keys and the number of keys with a TTL, both including hidden keys.
+    pub fn stored_counts(&self) -> (u64, u64) {
+        (self.total.keys + self.hidden_total.keys, self.total.volatile + self.hidden_total.volatile)
+    }
+
     /// Returns the number of hidden keys.
     pub(crate) fn hidden_len(&self) -> u64 {
         self.hidden_total.keys

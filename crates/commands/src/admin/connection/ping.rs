@@ -20,7 +20,12 @@ fn ping(call: &mut Call<'_>) -> CommandResult {
             call.reply.bulk(call.args.get(1));
         }
         1 => call.reply.simple("PONG"),
-        2 => call.reply.bulk(call.args.get(1)),
+        2 => {
+            if call.session.flags.contains(SessionFlags::PRIMARY) {
+                call.server.replication.compare_with_sample(call.keys.keyspace, call.args.get(1));
+            }
+            call.reply.bulk(call.args.get(1));
+        }
         _ => return Err(CommandError::wrong_arity(call.spec.name)),
     }
     Ok(())

@@ -52,7 +52,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
                 let id = call.parse_integer(index + 1)? as u64;
                 if !call.server.send_sample(call.keys.keyspace, id) {
                     return Err(CommandError::from_static(
-                        "TRYAGAIN this node is paused, busy, or not a primary with replicas",
+                        "TRYAGAIN this node is paused, loading, or not a primary with replicas",
                     ));
                 }
             }

@@ -3,7 +3,7 @@
 use pycluster_store::keyspace::Keyspace;
 
 use crate::clients::{ReplicaState, WritePause};
-use crate::replication::{History, new_replication_id, retention_offset, update_unsent_bytes};
+use crate::replication::{History, Sample, new_replication_id, retention_offset, update_unsent_bytes};
 use crate::server::Server;
 
 impl Server {
@@ -99,6 +99,26 @@ impl Server {
         if self.may_append_to_stream() {
             self.replication.progress.append_control_command(&mut self.stream.log, args);
         }
+    }
+
+    /// Appends a sample of the data for the comparison `id` to the stream, as the argument of a PING. Returns
+    /// false if the stream is frozen or has no replica.
+    pub fn send_sample(&mut self, keyspace: &Keyspace, id: u64) -> bool {
+        self.replicate_effects(keyspace);
+        let may_send = self.may_append_to_stream()
+            && !self.replication.replicas.is_empty()
+            && !self.waiting.pauses.is_active()
+            && !self.persistence.loading.is_active();
+        if may_send {
+            let sample = Sample::take(id, keyspace, &mut self.rng).encode();
+            // The sample must follow all changes that it reflects, such as the expiries just replicated.
+            if self.stream.added_bytes() > self.stream.log.end() {
+                self.stream.add_control_command(&[b"PING", &sample]);
+            } else {
+                self.send_to_replicas(&[b"PING", &sample]);
+            }
+        }
+        may_send
     }
 
     /// Returns whether this node may extend the stream without a client's command.
