@@ -41,6 +41,7 @@ from pycluster.supervisor.diagnostics.checks.setting_checks import (
 from pycluster.supervisor.diagnostics.cluster_settings import query_settings
 from pycluster.supervisor.diagnostics.diagnosis import check_cluster, query_cluster, rank
 from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
+from pycluster.supervisor.diagnostics.replica_comparison import check_replica_data
 from pycluster.supervisor.diagnostics.shards import REPLY_TIMEOUT_S, SLOT_STATS_COMMAND
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory import adoption
@@ -109,6 +110,7 @@ def _check_running_cluster(host: HostState, cluster: CheckContext) -> Iterator[F
     yield from check_headroom(host.directory, cluster)
     yield from check_compression(cluster)
     yield from check_replies(cluster)
+    yield from check_replica_data(cluster)
     yield from check_users(cluster, partial(_configured_users, host.directory, host.config))
     yield from check_open_slots(cluster)
     yield from _check_settings(host)

@@ -21,7 +21,7 @@ import redis
 from hosts.diagnosis import METRICS_PORT, DiagnosedCluster
 from hosts.machines import BUS_PORT, PORT, Host, blocked_replication, connect
 from hosts.runbook import CACHE_PORT, REDIS_PORT
-from support.advice import follow_advice
+from support.advice import follow_advice, wait_for_report
 from support.command_line import CommandLine
 from support.machine_memory import RESERVE_MIB, MachineMemory
 from support.programs import require_program
@@ -174,6 +174,24 @@ def test_script_never_ends(cluster: DiagnosedCluster) -> None:
     node.config_set("busy-reply-threshold", 10)
     node.connection_pool.get_connection().send_command("EVAL_RO", "while true do end", 0)
     cluster.apply(cluster.expect(f"silent .*{PORT}: .*BUSY.*abort the running script", words=[SILENT]))
+
+
+@row
+def test_replica_differs(cluster: DiagnosedCluster) -> None:
+    primary = primary_host(cluster)
+    others = [each for each in cluster.hosts if each != primary]
+    node, replica = primary.node(), others[0].node()
+    node.set("key", "value")
+    assert node.wait(2, 0) == 2
+    replica.config_set("replica-read-only", "no")
+    replica.flushall()
+    replica.config_set("replica-read-only", "yes")
+    for host in cluster.hosts:
+        report = wait_for_report(host.cli, "doctor", lambda output: "a key count of 0" in output)
+        assert report.count("its data differs") == 1
+        assert host == others[0] or f"restart {PORT} --resync` on {others[0].machine.address}" in report
+    follow_advice(others[0].cli, "its data differs")
+    wait_until(lambda: others[0].node().dbsize() == node.dbsize(), "the full sync")
 
 
 @row
