@@ -40,10 +40,7 @@ struct OpenTransaction {
 
 impl Replay {
     /// Creates a replay that starts at file offset `offset`.
-    pub(super) fn new(core: &mut Core, offset: u64) -> Self {
-        // Expirations are logged as explicit deletions. If a key's deletion has not been read yet, the key
-        // still existed when the command originally ran.
-        core.keyspace.expiry_mode = ExpiryMode::Ignore;
+    pub(super) fn new(core: &Core, offset: u64) -> Self {
         let key = ClientKey { index: u32::MAX, generation: 0 };
         let session = Session::new(0, key, -1, String::new(), String::new(), core.server.now);
         let reply = Reply::new(Protocol::Resp2);
@@ -57,6 +54,9 @@ impl Replay {
     /// Returns [`ReplayError`] at the first malformed or [rejected](Self::take_rejected) command. All earlier
     /// commands have been executed.
     pub(super) fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
+        // Expirations are logged as explicit deletions. If a key's deletion has not been read yet, the key
+        // still existed when the command originally ran. A role change between two chunks resets the mode.
+        core.keyspace.expiry_mode = ExpiryMode::Ignore;
         let runner = &mut self.runner;
         let result = self.reader.feed(bytes, &mut |offset, args| runner.handle_command(core, offset, args));
         core.keyspace.compress_loaded(bytes.len());
@@ -167,7 +167,7 @@ mod tests {
 
     fn replay_chunks(chunks: &[&[u8]]) -> (Node, Result<Replay, ReplayError>) {
         let mut node = Node::standalone();
-        let mut replay = Replay::new(&mut node.core, 0);
+        let mut replay = Replay::new(&node.core, 0);
         let result = chunks.iter().try_for_each(|chunk| replay.feed(&mut node.core, chunk));
         (node, result.map(|()| replay))
     }
@@ -252,6 +252,17 @@ mod tests {
         node.core.keyspace.expiry_mode = ExpiryMode::Remove;
         // `INCR` must not have recreated the key without an expiry.
         node.expect(&[("GET a", "$-1\r\n"), ("DBSIZE", ":0\r\n")]);
+    }
+
+    #[test]
+    fn role_change_during_the_replay_hides_no_expired_key() {
+        let (mut node, replay) = replay_chunks(&[&encode_aof(&["SET a 5 PXAT 1000"])]);
+        let mut replay = replay.unwrap();
+        node.core.set_primary("127.0.0.1", 1);
+        replay.feed(&mut node.core, &encode_aof(&["INCR a"])).unwrap();
+        node.core.become_primary();
+        replay.feed(&mut node.core, &encode_aof(&["RENAME a b", "PERSIST b"])).unwrap();
+        node.expect(&[("GET b", "$1\r\n6\r\n")]);
     }
 
     proptest! {
