@@ -125,6 +125,8 @@ EVENTUAL = Profile(options=("--appendonly", "yes", "--cluster-node-timeout", "20
 """For events that lose nothing despite asynchronous replication. The long node timeout prevents spurious
 failovers on a busy machine, and is also how long a failover waits for a crashed primary's files.
 """
+SNAPSHOTS = Profile(options=("--save", "3600 1", "--cluster-node-timeout", "5000"))
+"""Asynchronous replication with snapshots as the only files. The node timeout outlasts a replica's stall."""
 LOSSY = Profile(options=())
 """The defaults: asynchronous replication without persistence, so a failover loses writes."""
 

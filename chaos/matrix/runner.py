@@ -17,6 +17,7 @@ from pycluster.chaos.matrix.processes import recovery_problems
 from pycluster.chaos.matrix.selection import Selection
 from pycluster.chaos.matrix.workloads import WORKLOADS
 from pycluster.chaos.matrix.workloads.base import EXPLICIT_ERRORS, Circumstances
+from pycluster.chaos.replicas.comparison import NotComparedError, ReplicaDiffersError, compare_cluster
 from pycluster.chaos.timeline import RECOVERY_TIMEOUT_S, RecoveryTimeoutError
 from pycluster.client import ClusterError
 from pycluster.runtime.polling import poll
@@ -98,8 +99,11 @@ def _run_event(event: Event, stage: Stage) -> bool:
             with _checking_memory(stage) if event.profile.is_full_cache else nullcontext():
                 circumstances = _act_and_recover(event, stage)
             load.verify(circumstances)
-        except ViolationError as exc:
+        except (ViolationError, ReplicaDiffersError) as exc:
             load.decide(Status.VIOLATED, str(exc))
+            return False
+        except NotComparedError as exc:
+            load.decide(Status.INCONCLUSIVE, str(exc))
             return False
         except (RecoveryTimeoutError, StartError) as exc:
             load.decide(Status.VIOLATED, f"no recovery: {exc}")
@@ -122,14 +126,22 @@ def _checking_memory(stage: Stage) -> Iterator[None]:
 
 
 def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
-    """Cause the event. Require progress on the promoted replicas, then on the restored primaries."""
+    """Cause the event. Require progress and equal replicas, before and after the primaries are restored."""
     deployment = stage.deployment
     event.act(stage)
     _wait_for_recovery(deployment)
     stage.load.require_progress(Status.VIOLATED, "no recovery")
+    _compare_replicas(stage)
     if _fail_back(deployment):
         stage.load.require_progress(Status.VIOLATED, "no recovery from the switchover back")
+        _compare_replicas(stage)
     return Circumstances(is_planned=event.is_planned, closes_ports=event.closes_ports)
+
+
+def _compare_replicas(stage: Stage) -> None:
+    # Writes during the snapshots would add to the event's peak memory.
+    with stage.load.paused() if stage.deployment.profile.is_full_cache else nullcontext():
+        compare_cluster(stage.deployment.topology)
 
 
 def _fail_back(deployment: Deployment) -> bool:

@@ -8,6 +8,9 @@ from planned.steps import STEPS
 from planned.trial import NoSuchNodeError, Trial
 from support.waiting import wait_until
 
+from pycluster.chaos.replicas.comparison import compare_cluster
+from pycluster.chaos.topology import Topology
+
 LOG_LINES = 30
 
 
@@ -30,8 +33,8 @@ def run_plan(plan: Plan, folder: Path, *, seed: int = 1) -> list[str]:
 
 
 def run_event(trial: Trial, event: Event) -> None:
-    """Run one event, then check that all shards serve, the cluster is healthy and no acknowledged write is
-    lost.
+    """Run one event, then check that all shards serve, the cluster is healthy, no acknowledged write is
+    lost and no replica differs.
     """
     trial.log.append(f"--- {event}")
     trial.accepts_loss = False
@@ -51,13 +54,4 @@ def run_event(trial: Trial, event: Event) -> None:
         assert not lost or trial.accepts_loss, f"{event}: {lost}"
         if lost:
             trial.writer.forget()
-        wait_until(
-            lambda: _key_counts_match(trial),
-            f"replicas to match their primaries after {event}, as `status` claims",
-        )
-
-
-def _key_counts_match(trial: Trial) -> bool:
-    nodes = {node.name: node for node in trial.nodes()}
-    keys = {name: trial.info(node).get("db0") for name, node in nodes.items()}
-    return all(keys[name] == keys[node.primary] for name, node in nodes.items() if node.primary)
+        compare_cluster(Topology([trial.cli.directory]))

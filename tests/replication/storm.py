@@ -11,8 +11,10 @@ from contextlib import ExitStack, contextmanager, suppress
 import attrs
 import redis
 from replication.proxy import Proxy
-from replication.servers import Peer, StartPeer, contents, fill, run_writes
-from support.waiting import wait_until
+from replication.servers import Peer, StartPeer, fill, run_writes
+
+from pycluster.chaos.replicas.comparison import compare_shard
+from pycluster.supervisor.monitoring.connections.probe import Target
 
 ACTIONS_PER_ROUND = 6
 """The number of actions between two comparisons."""
@@ -130,25 +132,13 @@ class Storm:
 
     def _compare(self) -> None:
         """Check that all servers converge to the same data once writes have stopped."""
-        primary = self.primary.peer
-        others = [member.peer for member in self.members if member.peer is not primary]
-
-        def are_equal() -> bool:
-            offset, digest = primary.info["master_repl_offset"], primary.command("DEBUG", "DIGEST")
-            return all(
-                peer.is_linked
-                and peer.info["master_repl_offset"] == offset
-                and peer.command("DEBUG", "DIGEST") == digest
-                for peer in others
-            )
-
+        members = sorted(self.members, key=lambda member: member.primary is not None)
         try:
-            wait_until(are_equal, "all servers to converge")
+            compare_shard(lambda: [Target("127.0.0.1", member.peer.port) for member in members])
         except BaseException:
             print("\n".join(self._log))
             for member in self.members:
                 print(member.name, member.peer.info)
-                assert contents(member.peer) == contents(primary), member.name
             raise
 
     def _random_member(self, *, replica: bool = False) -> Member:

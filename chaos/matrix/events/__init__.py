@@ -13,6 +13,7 @@ from pycluster.chaos.matrix.deployments import (
     PLACED,
     REPLICA_PER_ZONE,
     SHIFTING,
+    SNAPSHOTS,
     STORE,
 )
 from pycluster.chaos.matrix.events import (
@@ -20,6 +21,7 @@ from pycluster.chaos.matrix.events import (
     data,
     following,
     network,
+    outdated_files,
     placement,
     processes,
     resources,
@@ -53,6 +55,11 @@ def _lag_then_crash(*kinds: str) -> Event:
 
 def _compressed(event: Event) -> Event:
     return attrs.evolve(event, profile=event.profile.compressed(), workloads=frozenset({"compressed"}))
+
+
+def _after_snapshot(event: Event) -> Event:
+    act = partial(outdated_files.after_snapshot, act=event.act)
+    return attrs.evolve(event, act=act, profile=SNAPSHOTS, workloads=frozenset({"expiring"}))
 
 
 def _with_full_cache(event: Event) -> Event:
@@ -128,6 +135,9 @@ _UNCOMPRESSED = {
     "full-cache": Event(resources.full_cache, profile=CACHE),
     "eventual-restart-rolling": attrs.evolve(_RESTART_ROLLING, profile=EVENTUAL),
     "eventual-migration": attrs.evolve(_MIGRATION, profile=EVENTUAL),
+    "lag+crash-replica": Event(
+        partial(outdated_files.after_aof_rewrite, act=outdated_files.crash_stalled_replica), profile=EVENTUAL
+    ),
     "lag+crash-primary": _lag_then_crash("primary"),
     "lag+crash-primary+bus": _lag_then_crash("bus", "primary"),
     **{
@@ -156,10 +166,16 @@ _WITH_FULL_CACHE = {
     **{name: event for name, event in _UNCOMPRESSED.items() if name not in _WITHOUT_FULL_CACHE},
 }
 """The events whose peak memory is checked."""
+_WITH_SNAPSHOTS = (
+    *("crash-primary", "crash-replica", "crash-primary+replica", "crash-host"),
+    *("restart-primary", "restart-replica", "restart-rolling", "restart-host", "migration"),
+)
 
 EVENTS: Mapping[str, Event] = {
     **_UNCOMPRESSED,
     "shift-sizes": Event(shift_sizes, profile=SHIFTING),
+    **{f"snapshot-{name}": _after_snapshot(_UNCOMPRESSED[name]) for name in _WITH_SNAPSHOTS},
+    "snapshot-lag+crash-replica": _after_snapshot(Event(outdated_files.crash_stalled_replica)),
     **{f"compressed-{name}": _compressed(_UNCOMPRESSED[name]) for name in COMPRESSED_EVENTS},
     **{f"memory-{name}": _with_full_cache(event) for name, event in _WITH_FULL_CACHE.items()},
 }

@@ -8,6 +8,7 @@ from pycluster.chaos.matrix.workloads.compression import CompressedCache
 from pycluster.chaos.matrix.workloads.coordination import Counters, Limiters, Locks
 from pycluster.chaos.matrix.workloads.data_types import Filters, Search
 from pycluster.chaos.matrix.workloads.django_cache import DjangoNearCache
+from pycluster.chaos.matrix.workloads.expiring import ExpiringKeys
 from pycluster.chaos.matrix.workloads.interpreters import Interpreters
 from pycluster.chaos.matrix.workloads.memcached import Memcached
 from pycluster.chaos.matrix.workloads.memory import FullCache
@@ -35,6 +36,7 @@ WORKLOADS: Mapping[str, type[Workload]] = {
     "pubsub": Subscriptions,
     "search": Search,
     "filters": Filters,
+    "expiring": ExpiringKeys,
     "settings": Settings,
     "memcached": Memcached,
     "wsgi": Interpreters,

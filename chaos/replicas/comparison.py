@@ -1,0 +1,146 @@
+"""Compares all data of each replica with that of its primary, at the same replication position.
+
+The nodes send snapshots, because commands hide an expired key according to the time at which they run. The
+primary pauses writes, expiry and eviction only until all snapshots have started, so clients may keep writing.
+"""
+
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+
+from pycluster.chaos.replicas.contents import Contents, describe_differences, read_contents
+from pycluster.chaos.replicas.rdb_reader import SnapshotFormatError
+from pycluster.chaos.topology import Topology
+from pycluster.client import Address
+from pycluster.client.options import ClientOptions
+from pycluster.runtime.member_login import INTERNAL_USER
+from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.runtime.polling import poll, retry_on
+from pycluster.supervisor.monitoring.connections.probe import Target, execute
+from pycluster.transfer.backup.snapshot_link import SnapshotLink
+from pycluster.transfer.errors import SourceError
+
+TIMEOUT_S = 60.0
+"""How long the nodes of a shard may take to connect to each other and to reach the same position."""
+PAUSE_TIMEOUT_S = 10
+RETRY_INTERVAL_S, OFFSET_INTERVAL_S = 0.1, 0.005
+REPORTED_DIFFERENCES_MAX = 3
+
+
+class ReplicaDiffersError(Exception):
+    """A replica has other data than its primary had at the same replication position."""
+
+
+class NotComparedError(Exception):
+    """A replica could not be compared with its primary, so its data is unknown."""
+
+
+def compare_cluster(topology: Topology) -> int:
+    """Compare every replica in the cluster map, including those of the ports' own shards.
+
+    Returns and raises as `compare_shard`.
+    """
+
+    def find_nodes(shard_id: str) -> list[Target]:
+        cluster_map = topology.cluster_map
+        primary_id = cluster_map.shards_by_id[shard_id].primary_id
+        members = sorted(cluster_map.members_by_shard[shard_id], key=lambda each: each.node_id != primary_id)
+        return [topology.node_endpoint(each.node_id).target for each in members]
+
+    return sum(compare_shard(partial(find_nodes, each.shard_id)) for each in topology.cluster_map.shards)
+
+
+def compare_shard(find_nodes: Callable[[], Sequence[Target]], timeout_s: float = TIMEOUT_S) -> int:
+    """Wait until the replicas follow their primary, and compare them. A difference is never retried.
+
+    Args:
+        find_nodes: Returns the current primary, followed by its direct and chained replicas.
+
+    Returns:
+        The number of items that were compared, summed over the replicas.
+
+    Raises:
+        ReplicaDiffersError: The data differs.
+        NotComparedError: The nodes sent no readable snapshots of one position within ``timeout_s``.
+    """
+    transient = (NotComparedError, SourceError)
+    try:
+        return retry_on(transient, lambda: _compare(*find_nodes()), timeout_s, RETRY_INTERVAL_S)
+    except (*transient, SnapshotFormatError) as exc:
+        raise NotComparedError(f"the replicas could not be compared: {exc}") from exc
+
+
+def _compare(primary: Target, *replicas: Target) -> int:
+    if not replicas:
+        return 0
+    # Do not pause the primary while a replica is down or syncing.
+    for replica in replicas:
+        _lag_bytes(primary, replica)
+    with ExitStack() as stack:
+        links = [stack.enter_context(_connect(each)) for each in (primary, *replicas)]
+        with _paused_writes(primary):
+            for _ in poll(PAUSE_TIMEOUT_S, OFFSET_INTERVAL_S):
+                if not any(_lag_bytes(primary, each) for each in replicas):
+                    break
+            for link in links:
+                link.begin()
+        # A heartbeat advances the offset even during a pause.
+        if any(link.position != links[0].position for link in links):
+            raise NotComparedError(", ".join(f"{link.address} is at {link.position}" for link in links))
+        expected = _receive(links[0])
+        for link in links[1:]:
+            if differences := describe_differences(expected, _receive(link)):
+                raise ReplicaDiffersError(
+                    f"replica {link.address} differs from its primary {links[0].address} at offset "
+                    f"{link.position.offset}, in {len(differences)} of {len(expected)} items: "
+                    + "; ".join(differences[:REPORTED_DIFFERENCES_MAX])
+                )
+    return len(expected) * len(replicas)
+
+
+def _lag_bytes(primary: Target, replica: Target) -> int:
+    """Return the replica's lag. Raises `NotComparedError` unless it follows the primary's history."""
+    source, follower = (parse_info_fields(_send(each, "INFO", "replication")) for each in (primary, replica))
+    if follower.get("master_link_status") != "up" or follower["master_replid"] != source["master_replid"]:
+        raise NotComparedError(f"{_address(replica)} does not replicate from {_address(primary)}")
+    return int(source["master_repl_offset"]) - int(follower["master_repl_offset"])
+
+
+@contextmanager
+def _paused_writes(primary: Target) -> Iterator[None]:
+    _send(primary, "CLIENT", "PAUSE", str(1_000 * PAUSE_TIMEOUT_S), "WRITE")
+    try:
+        yield
+    finally:
+        _send(primary, "CLIENT", "UNPAUSE")
+
+
+def _send(node: Target, *args: str) -> str:
+    try:
+        [reply] = execute(node, [args], timeout_s=PAUSE_TIMEOUT_S)
+    except OSError as exc:
+        reply = exc
+    if not isinstance(reply, str):
+        raise NotComparedError(f"{' '.join(args)} failed at {_address(node)}: {reply}")
+    return reply
+
+
+def _connect(node: Target) -> SnapshotLink:
+    options = ClientOptions(
+        username=INTERNAL_USER if node.secret else None,
+        password=node.secret or None,
+        ssl_context=node.tls.context(server_side=False) if node.tls else None,
+    )
+    return SnapshotLink(_address(node), options)
+
+
+def _receive(link: SnapshotLink) -> Contents:
+    with tempfile.TemporaryFile() as file:
+        link.copy_to(file.write)
+        file.seek(0)
+        return read_contents(file)
+
+
+def _address(node: Target) -> Address:
+    return Address(node.host, node.port)
