@@ -113,6 +113,18 @@ def test_failover_waits_for_a_cleanly_stopped_primary_if_replicas_lag() -> None:
         assert world.shard().primary == expected_primary
 
 
+def test_replica_that_needs_a_full_sync_replaces_only_a_primary_that_has_not_saved() -> None:
+    for is_persisted, expected_primary in ((True, incarnation_of(0, 2)), (False, incarnation_of(1))):
+        world = served()
+        shutdown = CleanShutdown(offset=200, is_persisted=is_persisted)
+        world.host.nodes.handle_clean_shutdown(incarnation_of(0), shutdown)
+        world.exit_node(0, offset=200, counted=200)
+        report_fenced(world, 1, 200, needs_full_sync=True)
+        world.advance(LONG_MS)
+        world.start(0, run=2, replication_id="a", offset=200, data_version=1, needs_full_sync=True)
+        assert world.shard().primary == expected_primary
+
+
 def test_failover_waits_for_a_cleanly_stopped_primary_that_starts_late() -> None:
     world = served()
     world.host.nodes.handle_clean_shutdown(incarnation_of(0), CleanShutdown(offset=200, is_persisted=True))
