@@ -18,7 +18,9 @@ from pycluster.client.connections.async_dedicated import AsyncDedicatedConnectio
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_broadcast import run_on_current_shards
 from pycluster.client.executors.async_observed import make_async_executor
-from pycluster.client.forks import defer_forks
+from pycluster.client.forks import (
+    defer_forks,
+)
 from pycluster.client.identity import PicklableClient
 from pycluster.client.locks.async_plain_lock import AsyncPlainLock
 from pycluster.client.options import ReadFrom, Settings
@@ -180,7 +182,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         """Close the connections after their event loop has stopped, so that another loop can use the
         client.
         """
-        self._executor.reset_after_fork()
+        self._executor.unbind_from_loop()
 
     async def __aenter__(self) -> Self:
         """Call :meth:`connect`. An unreachable cluster raises no error here, only on later commands."""

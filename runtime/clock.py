@@ -45,13 +45,6 @@ def new_rng() -> "random.Random":
     return random.Random(os.urandom(16))
 
 
-def random_fraction() -> float:
-    """Return a random float in [0, 1), cheap enough for per-request decisions. Reseeded after a fork."""
-    import random
-
-    return random.random()
-
-
 def new_token() -> str:
     """Return 16 random hex digits. Fork-safe."""
     return os.urandom(8).hex()

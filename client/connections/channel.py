@@ -20,6 +20,7 @@ from pycluster.client.errors import (
     ProtocolError,
     ResponseError,
 )
+from pycluster.client.forks import IS_CURRENT, check_fork, track_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.accelerator.pure.sockets import RECEIVE_BYTES, BlockingRecv
@@ -35,6 +36,7 @@ This drains replies that reached the socket buffer in time, without waiting on a
 sending.
 """
 
+_INHERITED: Final = "the connection belongs to the parent process; open a new one after a fork"
 _PARSER_ERRORS: Final = (hiredis.ProtocolError, MemoryError)
 _PUSH_TYPE: Final = hiredis.PushNotification
 
@@ -50,7 +52,9 @@ class Channel:
     """
 
     __slots__ = (
+        "__weakref__",
         "_is_aborted",
+        "_is_inherited",
         "_is_probing",
         "_parser",
         "_pushes",
@@ -67,20 +71,34 @@ class Channel:
         self.used_at_ms = 0
         self.raw_socket: socket.socket = getattr(sock, "raw_socket", sock)
         self._socket = sock
-        self._is_aborted = self._is_probing = False
+        self._is_aborted = self._is_inherited = self._is_probing = False
         self._pushes: deque[list[Any]] | None = None
         self._parser = ReplyParser(decode=options.decode_responses)
         if tcp.is_tcp(sock):
             tcp.set_options(sock)
+        track_forks(self)
+
+    def reset_after_fork(self) -> None:
+        """Close the child's descriptor. This sends nothing, so the parent's connection is unaffected."""
+        self._is_aborted = self._is_inherited = True
+        self.close()
+
+    def _check_not_inherited(self) -> None:
+        check_fork()
+        if self._is_inherited:
+            raise ConnectionLostError(self.address, _INHERITED)
 
     def send_some(self, payload: bytes | memoryview) -> int:
         """Send without blocking and return the number of bytes sent. Raises ConnectionFailedError."""
+        if not IS_CURRENT[0]:
+            check_fork()
         try:
             return self._socket.send(payload, DONT_WAIT)
         except BlockingIOError:
             return 0
         except OSError as exc:
-            raise ConnectionFailedError(self.address, exc.strerror or str(exc)) from exc
+            reason = _INHERITED if self._is_inherited else exc.strerror or str(exc)
+            raise ConnectionFailedError(self.address, reason) from exc
 
     def receive(self, blocking_recv: BlockingRecv | None = None) -> None:
         """Feed any available data to the parser. Call :meth:`next_reply` to read the replies.
@@ -92,7 +110,10 @@ class Channel:
             ConnectionLostError: the connection failed or the server closed it.
             ProtocolError: a reply exceeds a limit.
         """
+        if not IS_CURRENT[0]:
+            check_fork()
         if self._is_aborted:
+            self._check_not_inherited()
             raise ConnectionLostError(self.address, "closed after an earlier failure")
         try:
             # No per-connection receive buffer: it would use more memory than the rest of the connection.
@@ -185,6 +206,7 @@ class Channel:
         In RESP2, push messages are indistinguishable from replies, so call this only when no command is in
         flight. Raises ResponseError if the server rejects a subscription.
         """
+        self._check_not_inherited()
         while not self._pushes and (reply := self.next_reply(False)) is not INCOMPLETE:
             if isinstance(reply, ResponseError):
                 raise reply
@@ -213,6 +235,7 @@ class Channel:
         Raises:
             ConnectionLostError: the peer is unreachable.
         """
+        self._check_not_inherited()
         if not tcp.is_tcp(self.raw_socket) or self.fileno() < 0:
             return
         if not self._is_probing:
@@ -239,6 +262,7 @@ class Channel:
 
     def shutdown(self) -> None:
         """Shut down the socket, which wakes any thread or task waiting on it."""
+        check_fork()
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 

@@ -12,7 +12,10 @@ from collections.abc import Callable
 from threading import get_ident
 from typing import Any
 
-from pycluster.client.forks import defer_forks
+from pycluster.client.forks import (
+    IS_CURRENT,
+    defer_forks,
+)
 
 # The C function underlying `asyncio.get_running_loop`. It returns None instead of raising if no loop is
 # running.
@@ -46,18 +49,19 @@ def make_loop_check() -> Callable[[], bool]:
     """Return a predicate that checks whether it is being called from the event loop that is running now.
 
     Getting the running loop costs a system call in Python 3.11. The predicate avoids that call.
+    It is also false in a forked child that has yet to reset its clients.
     """
     loop = asyncio_loop()
     if loop is not None:
         thread, is_running = get_ident(), loop.is_running
-        return lambda: get_ident() == thread and is_running()
+        return lambda: get_ident() == thread and is_running() and IS_CURRENT[0] == 1
     import trio
 
     current, token = trio.lowlevel.current_trio_token, trio.lowlevel.current_trio_token()
 
     def is_same_event_loop() -> bool:
         try:
-            return current() is token
+            return current() is token and IS_CURRENT[0] == 1
         except RuntimeError:  # not running under trio
             return False
 

@@ -54,9 +54,10 @@ class GreenThread:
         self._done.wait()
 
     def kill(self) -> None:
-        """Unwind the greenlet immediately, without running the event loop or other greenlets."""
+        """Unwind the greenlet unless it is the caller, without running the event loop or other greenlets."""
         greenlet, hub = self._greenlet, self._gevent.get_hub()
-        if greenlet.parent is hub:  # the hubs of other native threads do not survive a fork
+        # The hubs of other native threads do not survive a fork.
+        if greenlet.parent is hub and greenlet is not self._gevent.getcurrent():
             greenlet.parent = self._gevent.getcurrent()  # an exiting greenlet switches to its parent
             try:
                 greenlet.throw()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import weakref
 from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Final
@@ -35,7 +34,7 @@ from pycluster.client.errors import (
 )
 from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
 from pycluster.client.executors.async_exchange import AsyncRoundTrip, run_round_trips
-from pycluster.client.forks import after_fork
+from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
@@ -70,15 +69,17 @@ class AsyncExecutor:
         self._refresh_lock: anyio.Lock | None = None  # created lazily, in the event loop that uses it
         self._loop: object = None
         self._is_current_loop = unbound_loop_check
-        _executors.add(self)
+        track_forks(self)
         import_anyio_backends()
 
     def reset_after_fork(self) -> None:
-        """Drop the connections in a forked child. The parent still uses them, and their event loop is
-        gone.
-        """
+        """Drop the parent's connections, and choose other replicas and backoff delays than the parent."""
+        self.unbind_from_loop()
+        self.router.rng.seed()
+
+    def unbind_from_loop(self) -> None:
+        """Drop the connections of an event loop that no longer runs in this process."""
         self._abandon_connections()
-        self.options.tokens.reset_after_fork()
         self._loop, self._is_current_loop = None, unbound_loop_check
 
     def _abandon_connections(self) -> None:
@@ -87,6 +88,7 @@ class AsyncExecutor:
 
     def _bind_to_loop(self) -> None:
         """Bind the executor to the running event loop, replacing the previous loop."""
+        check_fork()
         loop = running_loop()
         if isinstance(self._loop, asyncio.AbstractEventLoop) and self._loop.is_running():
             raise UsageError("the client is in use in another event loop; create one client per event loop")
@@ -96,6 +98,7 @@ class AsyncExecutor:
 
     def close(self) -> None:
         """Close all connections. In-flight commands of other tasks still complete."""
+        check_fork()
         self.connections.close()
 
     def reopen(self) -> None:
@@ -419,6 +422,7 @@ class AsyncExecutor:
 
     def pool_of(self, address: Address) -> AsyncConnectionPool:
         """Return the node's pool of exclusive (not multiplexed) connections. Raises ClosedError."""
+        check_fork()
         return self.connections.pool_of(address)
 
     def current_router(self) -> Router:
@@ -457,6 +461,7 @@ class AsyncExecutor:
 
     async def reload_slots(self) -> None:
         """Fetch the slot table now. Raises NoNodeReachableError or ClosedError."""
+        check_fork()
         await self._fetch_slots(now_ms() + self.options.timeout_ms)
 
     async def refresh_slots_within(self, timeout_ms: int) -> None:
@@ -465,6 +470,7 @@ class AsyncExecutor:
 
     async def refresh_slots_if_due(self, deadline_ms: int) -> None:
         """Refresh the slot table if a refresh is due. Failures are not raised."""
+        check_fork()
         if self.router.refresh.is_due(now_ms()):
             await self._refresh_slots(deadline_ms)
 
@@ -473,8 +479,10 @@ class AsyncExecutor:
 
         If another task is already refreshing, wait for it only if a node is known to be unresponsive.
         """
+        if self._refresh_lock is None:  # dropped by a fork or a change of event loop
+            self._refresh_lock = anyio.Lock()
         refresh, lock = self.router.refresh, self._refresh_lock
-        if lock is None or (lock.locked() and not refresh.unresponsive):
+        if lock.locked() and not refresh.unresponsive:
             return
         start_ms = now_ms()
         deadline_ms = start_ms + (deadline_ms - start_ms) // 2
@@ -533,15 +541,3 @@ class AsyncExecutor:
             except StopIteration as stop:
                 resolved: Request[Any] = stop.value
                 return resolved
-
-
-_executors: weakref.WeakSet[AsyncExecutor] = weakref.WeakSet()
-
-
-def _reset_all_after_fork() -> None:
-    for executor in list(_executors):
-        executor.reset_after_fork()
-
-
-# Without this, a server that forks workers after its first command would share its sockets with them.
-after_fork(_reset_all_after_fork)

@@ -14,6 +14,7 @@ from pycluster.client.address import Address
 from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
 from pycluster.client.executors.executor import Executor
 from pycluster.client.executors.observed import ObservedExecutor
+from pycluster.client.forks import IS_CURRENT, check_fork
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.accelerator.pure.direct import UnfinishedTrip
 from pycluster.client.protocol.command_table import Access
@@ -38,6 +39,8 @@ class DirectPath:
 
         With ``fail_fast``, the limits of the circuit breaker apply.
         """
+        if not IS_CURRENT[0]:
+            check_fork()
         if (
             self._breaker._next_probe_ms
             or self._refresh.unresponsive

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import weakref
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
@@ -21,7 +20,7 @@ from pycluster.client.errors import (
 )
 from pycluster.client.executors.exchange import RoundTrip, run_round_trips
 from pycluster.client.executors.scatter import scatter_gather
-from pycluster.client.forks import after_fork
+from pycluster.client.forks import IS_CURRENT, check_fork, track_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
@@ -52,7 +51,7 @@ class Executor:
         self._closed = False
         self._closing = Wakeup()
         self._reset_refresh_lock()
-        _executors.add(self)
+        track_forks(self)
 
     def _reset_refresh_lock(self) -> None:
         # This one-entry pool acts as a lock: only the thread that holds the entry fetches the slot table.
@@ -64,12 +63,13 @@ class Executor:
         for pool in self._pools.values():
             pool.abandon()
         self._pools = {}
-        self.options.tokens.reset_after_fork()
+        self.router.rng.seed()
         self._closing = Wakeup()
         self._reset_refresh_lock()
 
     def close(self) -> None:
         """Close all connections. In-flight commands of other threads still complete."""
+        check_fork()
         self._closed = True
         self._closing.set()
         for address in list(self._pools):
@@ -90,6 +90,8 @@ class Executor:
             timeout_ms: The total time allowed for the command.
             retries_max: The maximum number of retries, or None for the client's default.
         """
+        if not IS_CURRENT[0]:
+            check_fork()
         payload = accelerator.pack_command(request.args)
         now_ms = clock.monotonic_ms()
         deadline_ms = attempt_end_ms = now_ms + timeout_ms
@@ -131,6 +133,7 @@ class Executor:
 
         All commands are sent before the first reply is read, which is cheaper than a batch.
         """
+        check_fork()
         now_ms = clock.monotonic_ms()
         deadline_ms = now_ms + timeout_ms
         replies, failed = scatter_gather(requests, self.router, self._pools, now_ms, deadline_ms)
@@ -280,6 +283,7 @@ class Executor:
 
     def pool_of(self, address: Address) -> ConnectionPool:
         """Return the node's connection pool. Raises ClosedError."""
+        check_fork()
         pool = self._pools.get(address)
         if pool is None:
             pool = self._pools.setdefault(address, ConnectionPool(address, self.options))
@@ -302,6 +306,7 @@ class Executor:
         Raises:
             NoNodeReachableError, DeadlineExceededError: the slot table could not be loaded.
         """
+        check_fork()
         if not self.router.slots.loaded:
             self._fetch_initial_slots(
                 clock.monotonic_ms() + self.options.timeout_ms if deadline_ms is None else deadline_ms
@@ -326,6 +331,7 @@ class Executor:
 
     def reload_slots(self) -> None:
         """Fetch the slot table now. Raises NoNodeReachableError or ClosedError."""
+        check_fork()
         self._fetch_slots(clock.monotonic_ms() + self.options.timeout_ms)
 
     def refresh_slots_within(self, timeout_ms: int) -> None:
@@ -334,6 +340,7 @@ class Executor:
 
     def refresh_slots_if_due(self, deadline_ms: int) -> None:
         """Refresh the slot table if a refresh is due. Failures are not raised."""
+        check_fork()
         if self.router.refresh.is_due(clock.monotonic_ms()):
             self._refresh_slots(deadline_ms)
 
@@ -408,15 +415,3 @@ class Executor:
             except StopIteration as stop:
                 resolved: Request[Any] = stop.value
                 return resolved
-
-
-_executors: weakref.WeakSet[Executor] = weakref.WeakSet()
-
-
-def _reset_all_after_fork() -> None:
-    for executor in list(_executors):
-        executor.reset_after_fork()
-
-
-# Without this, a server that forks workers after its first command would share its sockets with them.
-after_fork(_reset_all_after_fork)

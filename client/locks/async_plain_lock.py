@@ -11,6 +11,7 @@ from typing import Any, Literal, Self
 import anyio
 
 from pycluster.client.errors import ClusterError, LockError, LockTimeoutError, maybe_executed
+from pycluster.client.forks import fork_generation
 from pycluster.client.locks.plain_locking import TOKEN_PREFIX, PlainLocking
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget
@@ -47,7 +48,7 @@ class AsyncPlainLock(PlainLocking):
             if end_ms is not None and clock.monotonic_ms() + sleep_ms > end_ms:
                 return False
             await anyio.sleep(sleep_ms / 1_000)
-        self.local.token = own_token
+        self.local.token, self.local.generation = own_token, fork_generation()
         return True
 
     async def release(self) -> None:
@@ -88,6 +89,8 @@ class AsyncPlainLock(PlainLocking):
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
+        if self._is_inherited():
+            return
         try:
             if self._cleanup_budget is None or exc_info[1] is None or isinstance(exc_info[1], Exception):
                 await self.release()

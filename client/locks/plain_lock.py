@@ -11,6 +11,7 @@ import time
 from typing import Any, Literal, Self
 
 from pycluster.client.errors import ClusterError, LockError, LockTimeoutError, maybe_executed
+from pycluster.client.forks import fork_generation
 from pycluster.client.locks.plain_locking import TOKEN_PREFIX, PlainLocking
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.routing.circuit_breaker import RetryBudget
@@ -45,7 +46,7 @@ class PlainLock(PlainLocking):
             if end_ms is not None and clock.monotonic_ms() + sleep_ms > end_ms:
                 return False
             time.sleep(sleep_ms / 1_000)
-        self.local.token = own_token
+        self.local.token, self.local.generation = own_token, fork_generation()
         return True
 
     def release(self) -> None:
@@ -84,6 +85,8 @@ class PlainLock(PlainLocking):
         return self
 
     def __exit__(self, *exc_info: object) -> None:
+        if self._is_inherited():
+            return
         try:
             if self._cleanup_budget is None or exc_info[1] is None or isinstance(exc_info[1], Exception):
                 self.release()

@@ -11,6 +11,7 @@ from typing import Any, Final, Literal, Protocol
 
 from pycluster.client.commands.scripts import script_request
 from pycluster.client.errors import LockError, LockLostError
+from pycluster.client.forks import fork_generation
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import encode
@@ -135,6 +136,10 @@ class PlainLocking:
     @property
     def _token(self) -> bytes | None:
         return getattr(self.local, "token", None)
+
+    def _is_inherited(self) -> bool:
+        """Return whether a parent process acquired the lock, before it forked this process."""
+        return getattr(self.local, "generation", None) not in (None, fork_generation())
 
     def _acquire_request(self, token: bytes) -> Request[Any]:
         ttl_ms = (round(self.timeout * 1_000) or 1) if self.timeout else 0  # 0 means no expiry

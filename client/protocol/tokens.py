@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from pycluster.client.errors import ResponseError
+from pycluster.client.forks import IS_CURRENT, check_fork, track_forks
 from pycluster.client.protocol import accelerator
 
 SUPPORT_QUERY: Final = ("ONCE",)
@@ -45,7 +46,7 @@ class TokenSession:
         reuse_until_s: The Unix time after which the session is not lent again.
     """
 
-    __slots__ = ("_template", "acknowledged", "id", "next_sequence", "reuse_until_s")
+    __slots__ = ("__weakref__", "_template", "acknowledged", "id", "next_sequence", "reuse_until_s")
 
     def __init__(self, created_ms: int, reuse_until_s: float) -> None:
         uuid = bytearray(created_ms.to_bytes(6, "big") + os.urandom(10))
@@ -56,6 +57,11 @@ class TokenSession:
         self._template = (
             b"%b$4\r\nONCE\r\n$16\r\n" + self.id.replace(b"%", b"%%") + b"\r\n$7\r\n%d\r\n$7\r\n%d\r\n%b"
         )
+        track_forks(self)
+
+    def reset_after_fork(self) -> None:
+        """Retire the session, whether it is idle or borrowed, because the parent still uses it."""
+        self.reuse_until_s = 0
 
     def reserve(self, count: int = 1) -> int:
         """Reserve ``count`` consecutive sequence numbers and return the first."""
@@ -147,6 +153,8 @@ class TokenSource:
 
     def acquire(self) -> TokenSession | None:
         """Borrow a session and reserve its token ``acknowledged``. Return None if tokens cannot be used."""
+        if not IS_CURRENT[0]:
+            check_fork()
         # The wall clock also advances while a process is frozen or its virtual machine is suspended.
         now_s = time.time()
         if now_s < self._usable_from_s:
@@ -164,10 +172,6 @@ class TokenSource:
     def release(self, session: TokenSession) -> None:
         """Return a session whose tokens will not be sent again."""
         self._idle.append(session)
-
-    def reset_after_fork(self) -> None:
-        """Drop the idle sessions, which the parent process still uses."""
-        self._idle = []
 
 
 def is_unknown_to_server(reply: Any) -> bool:

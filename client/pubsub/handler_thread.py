@@ -6,6 +6,8 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final, Protocol, TypeVar
 
+from pycluster.client.forks import fork_generation
+
 POLL_INTERVAL_S_MIN: Final = 0.1
 """Minimum interval between checks of the stop flag. Messages are still handled as they arrive."""
 
@@ -46,11 +48,12 @@ class SubscriberThread(threading.Thread):
         self._subscriber, self._wait_s = subscriber, max(sleep_time, POLL_INTERVAL_S_MIN)
         self._exception_handler = exception_handler
         self._stopping = threading.Event()
+        self._generation = fork_generation()
 
     def run(self) -> None:
         """Dispatch messages until stopped."""
         try:
-            while not self._stopping.is_set():
+            while not self._stopping.is_set() and self._generation == fork_generation():
                 try:
                     self._subscriber.get_message(ignore_subscribe_messages=True, timeout=self._wait_s)
                 except BaseException as exc:
@@ -62,6 +65,8 @@ class SubscriberThread(threading.Thread):
 
     def stop(self, timeout: float | None = None) -> None:
         """Stop the thread and wait up to ``timeout`` seconds for it to exit. Safe to call from a handler."""
+        if self._generation != fork_generation():
+            return  # the thread runs in the parent process
         self._stopping.set()
         if threading.current_thread() is not self and self.is_alive():
             self.join(timeout)

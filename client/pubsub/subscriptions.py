@@ -26,6 +26,7 @@ from pycluster.client.errors import (
     ProtocolError,
     ResponseError,
 )
+from pycluster.client.forks import track_forks
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import Argument, encode, pack
 from pycluster.client.routing.redirects import FailureKind, backoff_ms, classify
@@ -137,6 +138,14 @@ class SubscriberSteps:
         self._messages: deque[Message] = deque()
         self._failures = 0
         self._next_try_ms = 0
+        track_forks(self)
+
+    def reset_after_fork(self) -> None:
+        """Leave the connections and unread messages to the parent. The child's next call resubscribes."""
+        self._links, self._next_try_ms = {}, 0
+        self._messages.clear()
+        for subscription in self._subscriptions.values():
+            subscription.link = None
 
     @property
     def subscribed(self) -> bool:
@@ -271,6 +280,7 @@ class SubscriberSteps:
         if any(link.has_backlog for link in links):
             wait_ms = 0
         yield WaitReadable([link.connection for link in links], wait_ms)
+        links = [link for link in links if link.connection.fileno() >= 0]  # a greenlet survives a fork
         readable = dict(wait_ready({link.connection.fileno(): READABLE for link in links}, 0))
         ready = [link for link in links if link.has_backlog or link.connection.fileno() in readable]
         for link in ready:

@@ -12,6 +12,7 @@ from client_servers.scripted import ScriptedServer
 from client_servers.shells import SHELLS, run
 from client_servers.timeouts import long_default_timeouts  # noqa: F401
 from support.accelerator import both_implementations
+from support.forks import FORKS
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, ConnectionFailedError, ConnectionLostError, PipelineError
@@ -226,10 +227,11 @@ def test_pop_may_block_for_longer_than_a_session_lives(running_server, admin, sh
     run(shell, scenario, running_server.address)
 
 
-def test_forked_child_does_not_reuse_the_tokens_of_its_parent(running_server, admin):
+@pytest.mark.parametrize("fork", FORKS)
+def test_forked_child_does_not_reuse_the_tokens_of_its_parent(fork, running_server, admin):
     with Cluster(*running_server.address, timeout_s=30) as client:
         client.incr("n")
-        if (pid := os.fork()) == 0:
+        if (pid := fork()) == 0:
             try:
                 client.incr("n")
             finally:

@@ -82,6 +82,15 @@ def django_site():
     return traced(application)
 
 
+def preloaded_django_site():
+    """Use the cache before the server forks, as an `AppConfig.ready()` might."""
+    application = django_site()
+    from django.core.cache import cache
+
+    cache.get_many([f"flag:{number}" for number in range(20)])
+    return application
+
+
 def fastapi_site():
     import sqlalchemy as sa
     from fastapi import FastAPI

@@ -16,6 +16,7 @@ import psycopg
 from support.cached_reads import ORDERS_SQL
 from support.ports import free_port
 from support.type_checkers import CHECKOUT
+from support.uwsgi import UWSGI
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 CLIENTS, USERS, MAX_LAG_S = 12, 3, 1
@@ -31,8 +32,10 @@ MIGRATIONS = (
     "DROP INDEX items; ALTER TABLE orders DROP COLUMN note; DROP TABLE later",
 )
 SERVERS = {
-    "gunicorn": "gunicorn --workers 2 --threads 6 -t 0 --bind 127.0.0.1:{port} web_sites:django_site()",
-    "uvicorn": "uvicorn --workers 2 --no-access-log --port {port} --factory web_sites:fastapi_site",
+    "gunicorn": "-m gunicorn --workers 2 --threads 6 -t 0 --bind 127.0.0.1:{port} web_sites:django_site()",
+    "uvicorn": "-m uvicorn --workers 2 --no-access-log --port {port} --factory web_sites:fastapi_site",
+    "uwsgi": UWSGI + " --module web_sites:preloaded_django_site()",
+    "uwsgi-threads": UWSGI + " --threads 6 --module web_sites:preloaded_django_site()",
 }
 
 
@@ -57,7 +60,7 @@ def site_environment(database, directory, options, packages):
 @contextlib.contextmanager
 def serving(server, database, directory, options, packages):
     port = free_port()
-    command = [sys.executable, "-m", *SERVERS[server].format(port=port).split()]
+    command = [sys.executable, *SERVERS[server].format(port=port).split()]
     with subprocess.Popen(
         command, cwd=directory, env=site_environment(database, directory, options, packages)
     ) as process:

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pycluster.client.errors import ResponseError
+from pycluster.client.forks import IS_CURRENT, check_fork
 from pycluster.client.patterns.cache.load_locks import (
     FIRST_RENEWAL_DELAY_MS,
     HOLDER_TIMEOUT_MS,
@@ -59,6 +60,8 @@ class LockGrants:
 
     def offer_lock(self) -> bytes:
         """Create a lock to send with a read. The caller must withdraw it afterwards, even if it was taken."""
+        if not IS_CURRENT[0]:
+            check_fork()
         lock = _LOCK_TEMPLATE % next(self._token_counter)
         self._offered_ms[lock] = self._monotonic_ms()
         return lock

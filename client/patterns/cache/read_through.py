@@ -10,13 +10,11 @@ callers do not refresh it too.
 from __future__ import annotations
 
 import logging
-import random
-import weakref
 from collections.abc import Callable
 from typing import Any, Final, TypedDict
 
 from pycluster.client.errors import ClusterError
-from pycluster.client.forks import after_fork
+from pycluster.client.forks import track_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache import holders, shared_reads
 from pycluster.client.patterns.cache.counts import CacheCounters
@@ -53,6 +51,7 @@ from pycluster.client.patterns.freshness.recording import check_inner_call, disc
 from pycluster.client.patterns.freshness.rows import DependencySource
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import (
     UNPIPELINED_COMMANDS_MAX,
     CallLoader,
@@ -127,14 +126,14 @@ class ReadThrough(LoadAndStore):
         may_hold_connection: Callable[[], bool] = lambda: False,
         now_ms: Callable[[], int] = clock.unix_ms,
         monotonic_ms: Callable[[], int] = clock.monotonic_ms,
-        random_share: Callable[[], float] = random.random,
+        random_share: Callable[[], float] = random_fraction,
     ) -> None:
         super().__init__(values, breaker, now_ms, monotonic_ms, outage)
         self.flights, self.counts = InFlightLoads(event), CacheCounters()
         self.shared_reads = SharedReads(event)
         self._random_fraction, self._may_hold_connection = random_share, may_hold_connection
         self.load_locks = LoadLocks(wait_slice_s, blocked_max, random_share, now_ms)
-        _caches.add(self)
+        track_forks(self)
 
     def reset_after_fork(self) -> None:
         """Discard the parent's in-progress loads in a forked child."""
@@ -526,14 +525,3 @@ class ReadThrough(LoadAndStore):
 def _load_id(request: CacheRequest, seen: ReadResult) -> str | None:
     """Identify the load whose lock was read. The ID stays the same if another process takes over."""
     return None if seen.load_lock is None else wakeup_key(request.key, seen.load_lock)
-
-
-_caches: weakref.WeakSet[ReadThrough] = weakref.WeakSet()
-
-
-def _reset_all_after_fork() -> None:
-    for cache in list(_caches):
-        cache.reset_after_fork()
-
-
-after_fork(_reset_all_after_fork)

@@ -7,6 +7,7 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
+from pycluster.client.forks import check_fork
 from pycluster.client.patterns.cache.single_flight import Event
 from pycluster.client.patterns.steps.steps import Steps, WaitForEvent
 
@@ -55,6 +56,7 @@ class SharedReads:
 
     def read(self, name: Hashable, steps: Callable[[], Steps[R]]) -> Steps[R]:
         """Run ``steps``, or reuse the result of an identical read that started after this call."""
+        check_fork()
         unshared = self._unshared.setdefault(name, [])
         if len(unshared) < UNSHARED_READS_MAX:
             unshared.append(None)

@@ -13,6 +13,7 @@ from typing import Any, Final, Protocol
 
 import attrs
 
+from pycluster.client.forks import check_fork
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.freshness.checks import is_in_load
 from pycluster.client.patterns.values.envelope import Entry
@@ -117,6 +118,7 @@ class InFlightLoads:
 
         The leader must perform the load and call :meth:`complete`.
         """
+        check_fork()
         candidate = InFlightLoad(self.event(), variant, databases)
         flight = self._flights.setdefault(key, candidate)
         return flight, flight is candidate

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import random
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias
 
@@ -24,6 +23,7 @@ from pycluster.client.patterns.freshness.checks import is_in_transaction, loadin
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
 from pycluster.client.patterns.freshness.tracker import Barrier, Feature, TransactionState
 from pycluster.client.patterns.steps.compare_and_set import Swap
+from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import CallLoader, Steps
 from pycluster.client.patterns.values.comparison import has_same_content
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry
@@ -80,7 +80,9 @@ class HitVerifier:
     def is_sampled(self) -> bool:
         """Return whether to verify the hits of a call that starts now."""
         # Skip verification inside a regular load, which would record the statements as its own.
-        return random.random() < self._share and all(type(one) is _VerifyingLoad for one in enclosing_loads())
+        return random_fraction() < self._share and all(
+            type(one) is _VerifyingLoad for one in enclosing_loads()
+        )
 
     def verify(self, request: CacheRequest, seen: ReadResult) -> Steps[Result | None]:
         """Verify one hit. Return the loader's result if it differs from the cached one."""

@@ -10,7 +10,10 @@ import threading
 from typing import Any, Final, NamedTuple
 
 from pycluster.client.errors import UsageError
-from pycluster.client.forks import defer_forks
+from pycluster.client.forks import (
+    after_fork,
+    defer_forks,
+)
 from pycluster.client.patterns.database import transactions
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import hidden_libraries
@@ -61,7 +64,7 @@ _HOOKS: Final = (
 _NEEDED: Final = {
     feature: [one for one in _HOOKS if feature in (one.feature, Feature.AUTOMATIC)] for feature in Feature
 }
-_lock: Final = threading.RLock()  # held only while forks are deferred
+_lock = threading.RLock()
 _modules: dict[tuple[str, tuple[str, ...]], Any] = {}
 """The module of each installer that has run."""
 _problems: dict[str, str] = {}
@@ -119,3 +122,11 @@ def _install(library: str, installer: str, args: tuple[str, ...]) -> None:
 
 def _numbers(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d+", version)[:3]))
+
+
+def _renew_lock() -> None:
+    global _lock
+    _lock = threading.RLock()
+
+
+after_fork(_renew_lock)

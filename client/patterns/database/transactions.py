@@ -79,7 +79,7 @@ def register(tracker: FreshnessTracker) -> None:
     """Report this process's transactions and commits to ``tracker`` for as long as it exists."""
     tracker.transaction_checks.append(functools.partial(caller_state, tracker.keys.name))
     holders.transaction_checks.add(has_open_transaction)
-    with commits.lock:
+    with commits.lock():
         _trackers.add(weakref.ref(tracker, _trackers.discard))
         if _last_commit_ns:
             tracker.last_commit = Barrier(_last_commit_ns)
@@ -88,7 +88,7 @@ def register(tracker: FreshnessTracker) -> None:
 def record_commit() -> None:
     """Make all later cached calls in this process reflect the commits so far."""
     global _last_commit_ns
-    with commits.lock:
+    with commits.lock():
         _last_commit_ns = time.monotonic_ns()
         for reference in _trackers.copy():
             if (tracker := reference()) is not None:

@@ -261,7 +261,7 @@ class WatchedConnection(abc.ABC):
     def start(self, effects: Effects) -> None:
         """Record that a statement is about to be sent."""
         self.observe()
-        with commits.lock:
+        with commits.lock():
             self._running += 1
         if not self._is_open:
             self._started_ns = time.monotonic_ns()
@@ -291,7 +291,7 @@ class WatchedConnection(abc.ABC):
             self._add_written(None if effects.table is None else frozenset())
 
     def _add_written(self, tables: frozenset[str] | None) -> None:
-        with commits.lock:
+        with commits.lock():
             self._wrote = True
             self._written = None if tables is None or self._written is None else self._written | tables
 
@@ -373,7 +373,7 @@ class WatchedConnection(abc.ABC):
 
     def finish(self, effects: Effects) -> None:
         """Record that the statement has succeeded or failed."""
-        with commits.lock:
+        with commits.lock():
             self._running = max(0, self._running - 1)  # `start` may have failed
         if effects.commits and self._wrote:
             contained(self._record_commit)()
@@ -382,7 +382,7 @@ class WatchedConnection(abc.ABC):
     def observe(self) -> None:
         """Detect the start or the end of a transaction. A rollback counts as a commit, which is harmless."""
         try:
-            with commits.lock:
+            with commits.lock():
                 if not self.in_transaction():
                     self._end_transaction()
                     return

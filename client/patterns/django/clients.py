@@ -14,7 +14,7 @@ import attrs
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
-from pycluster.client.forks import after_fork
+from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.patterns.cache.async_cache import AsyncCache
 from pycluster.client.patterns.cache.cache import Cache
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
@@ -64,6 +64,7 @@ class Clients:
         """Return the driver of the blocking client that all threads share."""
         if driver := self._blocking.get(config.name):
             return driver
+        check_fork()
         with self._lock:
             if config.name not in self._blocking:
                 self._blocking[config.name] = BlockingDriver(Cluster.from_url(config.urls, **config.settings))
@@ -74,6 +75,7 @@ class Clients:
         loop = asyncio.get_running_loop()
         if (drivers := self._async.get(config.name)) and (driver := drivers.get(loop)):
             return driver
+        check_fork()
         with self._lock:
             drivers = self._async.setdefault(config.name, {})
             driver = drivers.get(loop)
@@ -100,6 +102,7 @@ class Clients:
 
     def close_stale_clients(self) -> None:
         """Close the connections of event loops that have been closed."""
+        check_fork()
         with self._lock:
             for drivers in self._async.values():
                 for loop, driver in drivers.items():
@@ -108,4 +111,4 @@ class Clients:
 
 
 CLIENTS: Final = Clients()
-after_fork(CLIENTS.reset_after_fork)
+track_forks(CLIENTS)

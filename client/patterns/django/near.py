@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.forks import check_fork
 from pycluster.client.patterns.cache.tags import Tags, tags_of
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.near.near_cache import NearCache
@@ -104,6 +105,7 @@ class SharedNearCache(NearCache):
 
     def record_read(self, key: str, raw: object) -> None:
         """Count a server's reply to a GET, and nominate the value for a copy if its key is hot."""
+        check_fork()
         if type(raw) is not bytes or not 0 < len(raw) <= COPY_BYTES_MAX or not self.is_hot(key):
             return
         now_ms, nominations = clock.monotonic_ms(), self._nominations
@@ -138,10 +140,11 @@ class SharedNearCache(NearCache):
 
     def _run_pending(self) -> bool:
         """Make only one copy, so that invalidations do not wait behind the nominations."""
-        key = next(iter(self._nominations.copy()), None)
+        nominations = self._nominations  # a fork replaces the attribute
+        key = next(iter(nominations.copy()), None)
         if key is None:
             return False
-        nomination, is_stored = self._nominations[key], False
+        nomination, is_stored = nominations[key], False
         try:
             if nomination.placeholder.valid and clock.monotonic_ms() >= self._paused_until_ms:
                 is_stored = self._copy(key, nomination)
@@ -154,7 +157,7 @@ class SharedNearCache(NearCache):
             self._cluster.run_each(probes, PROBE_BUDGET)
             self._paused_until_ms = clock.monotonic_ms() + PAUSE_AFTER_FAILURE_MS
         finally:
-            del self._nominations[key]
+            del nominations[key]
             if not is_stored:
                 self._store.cancel_reservation(nomination.placeholder)
         return bool(self._nominations)

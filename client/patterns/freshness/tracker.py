@@ -118,7 +118,7 @@ class FreshnessTracker:
 
     def record_commit(self) -> Barrier:
         """Make later calls in this process reflect everything that has been committed by now. Does no I/O."""
-        with commits.lock:
+        with commits.lock():
             self.last_commit = barrier = Barrier()
         return barrier
 

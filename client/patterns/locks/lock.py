@@ -18,6 +18,7 @@ import anyio
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError
+from pycluster.client.forks import fork_generation
 from pycluster.client.patterns.errors import LockLostError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
@@ -92,26 +93,32 @@ class Lock:
 
     @contextmanager
     def _hold(self) -> Iterator[Held]:
-        held, stop = self._acquire_for_block(), threading.Event()
+        held, stop, generation = self._acquire_for_block(), threading.Event(), fork_generation()
         renewer = threading.Thread(
-            target=self._renew_loop, args=(held, stop), name="pycluster-lock", daemon=True
+            target=self._renew_loop, args=(held, stop, generation), name="pycluster-lock", daemon=True
         )
+
+        def finish() -> None:
+            if generation == fork_generation():  # a forked child leaves the lock to its parent
+                _stop_renewer(renewer, stop)
+                self.release(held)
+
         if self._auto_renew:
             renewer.start()
         try:
             yield held
         except BaseException:
-            _stop_renewer(renewer, stop)
             try:
-                self.release(held)
+                finish()
             except LockLostError as exc:
                 log.warning("%s", exc)  # do not mask the block's exception
             raise
-        _stop_renewer(renewer, stop)
-        self.release(held)
+        finish()
 
-    def _renew_loop(self, held: Held, stop: threading.Event) -> None:
+    def _renew_loop(self, held: Held, stop: threading.Event, generation: int) -> None:
         while not stop.wait(self._steps.ttl_ms / RENEWALS_PER_TTL / 1_000):
+            if generation != fork_generation():  # a greenlet survives a fork
+                return
             try:
                 self.renew(held)
             except LockLostError:
@@ -176,7 +183,7 @@ class AsyncLock:
 
     @asynccontextmanager
     async def _hold(self) -> AsyncIterator[Held]:
-        held = await self._acquire_for_block()
+        held, generation = await self._acquire_for_block(), fork_generation()
         error: BaseException | None = None
         try:
             async with anyio.create_task_group() as group:
@@ -192,7 +199,8 @@ class AsyncLock:
         except BaseException as exc:
             error = exc
         try:
-            await self.release(held)
+            if generation == fork_generation():  # a forked child leaves the lock to its parent
+                await self.release(held)
         except LockLostError as exc:
             if error is None:
                 raise

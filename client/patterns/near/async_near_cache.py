@@ -14,6 +14,7 @@ from pycluster.client.address import Address
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.connections.async_dedicated import AsyncDedicatedConnection
 from pycluster.client.errors import ClusterError
+from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.patterns.near.state import (
     TRACKING_COMMAND,
     Decode,
@@ -77,6 +78,12 @@ class AsyncNearCache(NearState):
         self._links: dict[Address, TrackingConnection] = {}
         self._lock = anyio.Lock()
         self._tasks: TaskGroup | None = None
+        self._is_inherited = False
+        track_forks(self)
+
+    def reset_after_fork(self) -> None:
+        """Make no copies until the child enters its own block, because the listeners run in the parent."""
+        self._links, self._is_inherited = {}, True
 
     async def get(self, key: str) -> Any:
         """Return the value of ``key``, from the local copy if there is one, or else with GET."""
@@ -91,7 +98,8 @@ class AsyncNearCache(NearState):
         """Read ``keys`` and cache the decoded value locally under the first key, until any of the keys
         changes.
         """
-        if self._tasks is None:
+        check_fork()
+        if self._tasks is None or self._is_inherited:
             return
         entry, stored = self._store.reserve(keys, variant), False
         try:
@@ -187,6 +195,7 @@ class AsyncNearCache(NearState):
 
     async def __aenter__(self) -> Self:
         await self._cluster.__aenter__()
+        self._is_inherited = False
         self._lock = anyio.Lock()  # a lock from an earlier block may belong to another async library
         self._tasks = await anyio.create_task_group().__aenter__()
         if self._hot.reads:

@@ -6,7 +6,6 @@ import contextlib
 import logging
 import socket
 import threading
-import weakref
 from collections.abc import Sequence
 from typing import Any, Self, Unpack
 
@@ -18,7 +17,7 @@ from pycluster.client.connections.dedicated import DedicatedConnection
 from pycluster.client.connections.gevent_support import GreenThread, has_green_threads
 from pycluster.client.connections.readiness import READABLE, wait_ready
 from pycluster.client.errors import ClusterError, ConnectionLostError, ResponseError
-from pycluster.client.forks import after_fork
+from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.patterns.near.state import (
     TRACKING_COMMAND,
     Decode,
@@ -31,9 +30,6 @@ from pycluster.client.patterns.near.store import MISSING, RAW_VARIANT
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
-
-
-_near_caches: weakref.WeakSet[NearCache] = weakref.WeakSet()
 
 
 @attrs.define(eq=False)
@@ -70,7 +66,7 @@ class NearCache(NearState):
         self._cluster = cluster
         self._thread: threading.Thread | GreenThread | None = None
         self._init_connections()
-        _near_caches.add(self)
+        track_forks(self)
 
     def _init_connections(self) -> None:
         self._links: dict[Address, TrackingConnection] = {}
@@ -81,13 +77,14 @@ class NearCache(NearState):
     def reset_after_fork(self) -> None:
         """Drop the connections in a forked child. The parent still uses them."""
         if isinstance(self._thread, GreenThread):
-            for link in self._links.values():
-                link.connection.__exit__()  # first, because an interrupted command shuts its socket down
             self._thread.kill()
-        self._store.reset()
         self._init_connections()
         if self._thread is not None:
-            self._start_listener()
+            try:
+                self._start_listener()
+            except RuntimeError as exc:
+                self._thread = None
+                log.warning("the near cache is inactive, because its thread cannot start: %s", exc)
 
     def get(self, key: str) -> Any:
         """Return the value of ``key``, from the local copy if there is one, or else with GET."""
@@ -102,6 +99,7 @@ class NearCache(NearState):
         """Read ``keys`` and cache the decoded value locally under the first key, until any of the keys
         changes.
         """
+        check_fork()
         if self._thread is None:
             return
         entry, stored = self._store.reserve(keys, variant), False
@@ -195,6 +193,7 @@ class NearCache(NearState):
                     by_descriptor[descriptor] = node, link
             interests = dict.fromkeys([self._wakeup_receiver.fileno(), *by_descriptor], READABLE)
             ready = wait_ready(interests, 0 if is_busy else next_heartbeat_ms - clock.monotonic_ms())
+            check_fork()  # a greenlet survives a fork
             if self._thread is not thread:
                 return
             for descriptor, _ in ready:
@@ -243,17 +242,10 @@ class NearCache(NearState):
         self._thread.start()
 
     def __exit__(self, *exc_info: object) -> None:
+        check_fork()
         thread, self._thread = self._thread, None
         self._wake_listener()
         if thread is not None:
             thread.join()
         for node, link in list(self._links.items()):
             self._disconnect(node, link)
-
-
-def _reset_after_fork() -> None:
-    for near in list(_near_caches):
-        near.reset_after_fork()
-
-
-after_fork(_reset_after_fork)

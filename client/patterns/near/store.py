@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import attrs
 
+from pycluster.client.forks import IS_CURRENT, check_fork, track_forks
 from pycluster.runtime import clock
 
 MISSING: Final = object()
@@ -54,10 +55,17 @@ class NearStore:
 
     def __init__(self, size_max: int) -> None:
         self._size_max: Final = size_max
-        self.reset()
+        self._init_tables()
+        track_forks(self)
 
-    def reset(self) -> None:
-        """Reset to empty, disregarding work started by other threads or before a fork."""
+    def reset_after_fork(self) -> None:
+        """Drop all copies and placeholders, because only the parent receives their invalidations."""
+        for entries in self._by_key.values():
+            for entry in entries:
+                entry.valid = False
+        self._init_tables()
+
+    def _init_tables(self) -> None:
         self._entries: dict[str, NearEntry] = {}
         self._by_key: dict[str, set[NearEntry]] = {}
         self._size_bytes = 0
@@ -68,6 +76,8 @@ class NearStore:
         self, key: str, variant: bytes | None = None, read_clock: Callable[[], int] = clock.monotonic_ns
     ) -> Any:
         """Return the value of a key, or :data:`MISSING`. The copy must match ``variant``, if given."""
+        if not IS_CURRENT[0]:
+            check_fork()
         entry = self._entries.get(key)
         if entry is None or read_clock() >= entry.until_ns:
             return MISSING
@@ -85,6 +95,7 @@ class NearStore:
         """Register a placeholder before reading ``keys``, so that invalidations during the read are not
         missed.
         """
+        check_fork()
         entry = NearEntry(keys, variant=variant)
         with self._lock:
             for key in keys:
@@ -122,6 +133,7 @@ class NearStore:
 
     def drop(self, keys: Iterable[str]) -> None:
         """Invalidate the copies that depend on any of ``keys``."""
+        check_fork()
         with self._lock:
             for key in keys:
                 for entry in list(self._by_key.get(key, ())):
@@ -129,11 +141,13 @@ class NearStore:
 
     def clear(self) -> None:
         """Invalidate all copies and placeholders."""
+        check_fork()
         with self._lock:
             self._entries.clear()
             self.drop(list(self._by_key))
 
     def __len__(self) -> int:
+        check_fork()
         return len(self._entries)
 
     def _evict_one(self) -> None:

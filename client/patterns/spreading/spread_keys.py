@@ -22,6 +22,7 @@ from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HotKeys
 from pycluster.client.patterns.spreading.counts import SpreadCounts
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
+from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import PROTECTED_PREFIX
 from pycluster.client.protocol.command_table import Access
@@ -72,7 +73,7 @@ class _SpreadSteps:
         source_key, has_copies = self.copy_key(key, 0), True
         if self._hot.reads:
             has_copies = yield from self._is_hot(source_key)
-        name = self.copy_key(key, int(clock.random_fraction() * self._copies)) if has_copies else source_key
+        name = self.copy_key(key, int(random_fraction() * self._copies)) if has_copies else source_key
         value: bytes | None = yield Send(read_request("GET", name))
         if value is not None or name == source_key:
             return value

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import threading
 import time
 from collections.abc import Callable
@@ -12,6 +11,7 @@ from typing import Any, Final, TypeVar
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.executors.direct import DirectPath
+from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.patterns.steps.outages import is_available, record_failure
 from pycluster.client.patterns.steps.renewer import RENEWER
 from pycluster.client.patterns.steps.runners import BlockingRunner, Runner
@@ -57,7 +57,6 @@ class BlockingDriver:
         self._tokens = client._executor.options.tokens
         self._threads: ThreadPoolExecutor | None = None
         self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
-        self._pid = 0
 
     def run(
         self, steps: Steps[R], loader: Callable[[], Any] | None = None, hurry: RetryBudget | None = None
@@ -156,23 +155,26 @@ class BlockingDriver:
 
     def open(self) -> None:
         """Start the background thread pool."""
-        self._threads = ThreadPoolExecutor(BACKGROUND_THREADS, thread_name_prefix="pycluster-cache")
-        self._pid = os.getpid()
+        track_forks(self)
+        self._threads = _new_thread_pool()
+
+    def reset_after_fork(self) -> None:
+        """Replace the thread pool, whose threads, jobs and locks belong to the parent."""
+        self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
+        if self._threads is not None:
+            self._threads = _new_thread_pool()
 
     def close(self) -> None:
         """Wait for running background jobs, and cancel those that have not started."""
+        check_fork()
         threads, self._threads = self._threads, None
-        if threads is not None and self._pid == os.getpid():
+        if threads is not None:
             threads.shutdown(cancel_futures=True)
 
     def _submit(
         self, step: RunInBackground, loader: Callable[[], Any] | None, hurry: RetryBudget | None
     ) -> bool:
-        if self._threads is None:
-            return False
-        if self._pid != os.getpid():  # after a fork, the threads and their locks belong to the parent
-            self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
-            self.open()
+        check_fork()
         threads, capacity = self._threads, self._capacity
         if threads is None or not capacity.acquire(blocking=False):
             return False
@@ -183,3 +185,7 @@ class BlockingDriver:
             return False
         future.add_done_callback(lambda _: capacity.release())
         return True
+
+
+def _new_thread_pool() -> ThreadPoolExecutor:
+    return ThreadPoolExecutor(BACKGROUND_THREADS, thread_name_prefix="pycluster-cache")

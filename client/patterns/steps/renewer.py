@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 
 from pycluster.client.errors import ClusterError
-from pycluster.client.forks import after_fork
+from pycluster.client.forks import after_fork, check_fork
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -54,6 +54,7 @@ class Renewer:
 
         If ``first_ms`` is given, the first call happens after that delay instead.
         """
+        check_fork()
         handle = object()
         self._jobs[handle] = _Job(renew, interval_ms, clock.monotonic_ms() + (first_ms or interval_ms))
         try:
@@ -90,6 +91,7 @@ class Renewer:
             return self._thread is None
 
     def _renew_due(self) -> None:
+        check_fork()
         for handle, job in list(self._jobs.items()):
             if job.due_ms > clock.monotonic_ms() or handle not in self._jobs:
                 continue

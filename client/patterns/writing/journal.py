@@ -12,6 +12,7 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.forks import fork_generation
 from pycluster.client.patterns.cache.unwritten import EntryId, format_entry_id, settle
 from pycluster.client.patterns.errors import JournalFullError, LockTimeoutError, WriteBehindError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
@@ -161,11 +162,13 @@ class Journal:
         self._exit_at_ms, self._has_exited = None, False
         while True:
             try:
+                generation = fork_generation()  # a greenlet survives a fork, and then needs its own lock
                 held = yield from self._writer_lock.acquire()
                 try:
-                    yield from self._flush(held)
+                    yield from self._flush(held, generation)
                 finally:
-                    yield from self._writer_lock.release(held)
+                    if generation == fork_generation():
+                        yield from self._writer_lock.release(held)
                 if self.closing:
                     return
             except LockTimeoutError:
@@ -190,12 +193,12 @@ class Journal:
             self._exit_at_ms = now_ms + (yield from self._writer_lock.remaining_ms()) + POLL_INTERVAL_MS
         return now_ms >= self._exit_at_ms
 
-    def _flush(self, held: Held) -> Steps[None]:
+    def _flush(self, held: Held, generation: int) -> Steps[None]:
         backoff = ExponentialBackoff(POLL_INTERVAL_MS, RETRY_DELAY_MS_MAX)
-        while True:
+        while generation == fork_generation():
             yield from self._writer_lock.renew(held)
             entries = yield from self._next_entries()
-            if entries:
+            if entries and generation == fork_generation():
                 self.batch = self._latest_change_per_key(entries)
                 try:
                     yield CallLoader(

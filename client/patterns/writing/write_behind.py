@@ -9,6 +9,7 @@ from typing import Any, Final, Self
 import anyio
 from anyio.abc import TaskGroup
 
+from pycluster.client.forks import fork_generation
 from pycluster.client.patterns.cache.async_cache import AsyncCache
 from pycluster.client.patterns.cache.cache import Cache
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
@@ -60,6 +61,7 @@ class WriteBehind:
         )
         self._intake = ChangeIntake(self._journal, cache.store, to_milliseconds(ttl, "ttl"))
         self._thread: threading.Thread | None = None
+        self._generation = fork_generation()
 
     def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
         """Cache a value and queue it for writing.
@@ -79,6 +81,7 @@ class WriteBehind:
         self._cache.run(self._journal.run_flush_loop(), lambda: self._write(self._journal.batch))
 
     def __enter__(self) -> Self:
+        self._generation = fork_generation()
         self._journal.closing = False
         self._thread = threading.Thread(
             target=self._run_flush_loop, name="pycluster-write-behind", daemon=True
@@ -89,6 +92,8 @@ class WriteBehind:
     def __exit__(self, *exc_info: object) -> None:
         """Flush the remaining changes. Raises WriteBehindError if they cannot be written."""
         self._journal.closing = True
+        if self._generation != fork_generation():
+            return  # the writer runs in the parent process
         if self._thread is not None:
             self._thread.join()
         self._cache.run(self._journal.finish())

@@ -22,6 +22,7 @@ INTERNAL: Final = frozenset(
     Queued.outcome Cache.fetch Cache.run Cache.forget Cache.drop_copies ClientOptions.tell
     ClientOptions.limit_ms ClientOptions.connect_timeout_ms ClientOptions.timeout_ms ClientOptions.tokens
     ClientOptions.known_sockets NearCache.reset_after_fork NearCache.remember NearCache.lookup
+    PubSub.reset_after_fork
     """.split()  # noqa: SIM905
 )
 # Classes whose instances a client or a pattern returns. Programs do not call their constructors.

@@ -15,6 +15,7 @@ import anyio
 import pytest
 from client_servers.valkey import StandaloneValkey, send_command
 from starlette.exceptions import HTTPException
+from support.forks import FORKS
 from support.ports import free_port
 from support.waiting import wait_until
 
@@ -404,7 +405,8 @@ def test_server_without_conditional_set_falls_back_to_a_script(tmp_path: Path) -
 
 
 @pytest.mark.usefixtures("long_holder_timeout")
-def test_forked_child_does_not_wait_for_its_parents_in_flight_load(address: tuple[str, int]) -> None:
+@pytest.mark.parametrize("fork", FORKS)
+def test_forked_child_does_not_wait_for_its_parents_in_flight_load(fork, address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, ThreadPoolExecutor(1) as pool:
         cache, started, finish = Cache(cluster), threading.Event(), threading.Event()
 
@@ -413,10 +415,11 @@ def test_forked_child_does_not_wait_for_its_parents_in_flight_load(address: tupl
             finish.wait()
             return 1
 
+        cluster.delete("parents")
         loading = pool.submit(cache.get_or_load, "parents", load, 60)
         started.wait()
         reading, writing = os.pipe()
-        if not (child := os.fork()):
+        if not (child := fork()):
             try:  # waits for the load lock, as another process would
                 os.write(writing, b"%d" % cache.get_or_load("parents", lambda: 2, 60))
             finally:

@@ -1,10 +1,10 @@
 """The blocking client under gevent (gunicorn, Celery): a waiting greenlet must not block other greenlets."""
 
-import os
 import subprocess
 import sys
 
 import pytest
+from support.type_checkers import CHECKOUT
 
 PROGRAM = """
 from gevent import monkey; monkey.patch_all()
@@ -13,6 +13,7 @@ import gevent
 from gevent.pool import Pool
 from pycluster.client import Cluster, DeadlineExceededError
 from pycluster.client.patterns import Lock, NearCache
+from support.forks import c_fork
 
 cluster = Cluster(sys.argv[1], int(sys.argv[2]), timeout_s=30, connect_timeout_s=30)
 cluster.delete("green:jobs", "green:count")
@@ -59,8 +60,9 @@ with Lock(cluster, "green:lock") as held:
 gevent.get_hub().handle_error = lambda *_: os._exit(1)
 for bound in (0.004, 60):
     with NearCache(cluster, hot_reads=0, bound=bound) as near:
-        for _ in range(3):
-            if not (child := os.fork()):
+        for fork in [os.fork, c_fork] * 3:
+            if not (child := fork()):
+                gevent.reinit()
                 gevent.sleep(0.01)
                 os._exit(near.get("green:count") != b"51")
             assert os.waitpid(child, 0)[1] == 0
@@ -73,5 +75,5 @@ print("done")
 def test_waiting_greenlet_does_not_block_other_greenlets(address: tuple[str, int]) -> None:
     pytest.importorskip("gevent")
     command = [sys.executable, "-c", PROGRAM, address[0], str(address[1])]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=120, env=dict(os.environ))
+    result = subprocess.run(command, capture_output=True, text=True, timeout=120, cwd=CHECKOUT / "tests")
     assert (result.returncode, result.stdout) == (0, "done\n"), result.stderr

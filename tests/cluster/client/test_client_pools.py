@@ -12,6 +12,7 @@ import pytest
 from client_servers import shells
 from client_servers.scripted import ScriptedServer, reply_sequence
 from support.accelerator import both_implementations
+from support.forks import FORKS
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
@@ -146,10 +147,11 @@ def test_reply_to_a_cancelled_command_is_not_returned_to_the_next_command(backen
         assert server.connections == 2
 
 
-def test_forked_child_opens_its_own_connections() -> None:
+@pytest.mark.parametrize("fork", FORKS)
+def test_forked_child_opens_its_own_connections(fork) -> None:
     with ScriptedServer(reply_sequence(b"+v\r\n")) as server, Cluster(*server.address) as client:
         assert client.get("k") == b"v"
-        child = os.fork()
+        child = fork()
         if child == 0:
             # The child must never return into pytest, so it reports only through its exit status.
             status = 1

@@ -10,6 +10,7 @@ from typing import Any
 import anyio
 import pytest
 from client_servers.scripted import ScriptedServer, echo, reply_sequence, slots_reply
+from support.forks import FORKS
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster
@@ -145,7 +146,8 @@ def test_reads_move_to_the_new_primary_after_one_timeout(backend: str) -> None:
 
 
 @BACKENDS
-def test_client_is_reusable_by_successive_event_loops_and_forked_children(backend: str) -> None:
+@pytest.mark.parametrize("fork", FORKS)
+def test_client_is_reusable_by_successive_event_loops_and_forked_children(fork, backend: str) -> None:
     client = AsyncCluster(*(server := ScriptedServer(echo)).address)
 
     async def get_both() -> None:
@@ -154,7 +156,7 @@ def test_client_is_reusable_by_successive_event_loops_and_forked_children(backen
     with server:
         anyio.run(get_both, backend=backend)
         anyio.run(get_both, backend=backend)
-        pid = os.fork()
+        pid = fork()
         if pid == 0:
             try:
                 anyio.run(get_both, backend=backend)
@@ -165,11 +167,12 @@ def test_client_is_reusable_by_successive_event_loops_and_forked_children(backen
         anyio.run(get_both, backend=backend)
 
 
-def test_fork_inside_an_event_loop_does_not_affect_the_parent_connections() -> None:
+@pytest.mark.parametrize("fork", FORKS)
+def test_fork_inside_an_event_loop_does_not_affect_the_parent_connections(fork) -> None:
     async def main() -> None:
         async with AsyncCluster(*server.address) as client:
             assert await client.get("a") == b"a"
-            pid = os.fork()
+            pid = fork()
             if pid == 0:
                 os._exit(0)
             await anyio.to_thread.run_sync(os.waitpid, pid, 0)

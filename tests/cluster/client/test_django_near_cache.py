@@ -1,7 +1,6 @@
 """The Django backend's near cache: consistency, expiry, threads, event loops, forks and failovers."""
 
 import asyncio
-import multiprocessing
 import os
 import signal
 import time
@@ -20,6 +19,7 @@ from django.core.handlers.asgi import ASGIHandler
 from django.http import HttpResponse
 from django.test.utils import override_settings
 from django.urls import path
+from support.forks import FORKS, run_in_child
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
@@ -195,7 +195,8 @@ def test_copy_expires_with_its_key(cache):
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
-def test_worker_forked_after_preloading_has_its_own_copies_and_invalidations(cache):
+@pytest.mark.parametrize("fork", FORKS)
+def test_worker_forked_after_preloading_has_its_own_copies_and_invalidations(fork, cache):
     def work():
         assert not has_copy(cache, "preloaded")
         warm(cache, "preloaded")
@@ -204,11 +205,8 @@ def test_worker_forked_after_preloading_has_its_own_copies_and_invalidations(cac
 
     cache.set("preloaded", 1)
     warm(cache, "preloaded")
-    worker = multiprocessing.get_context("fork").Process(target=work, daemon=True)
     with cache.near_cache._start_lock:
-        worker.start()
-    worker.join(90)
-    assert worker.exitcode == 0
+        run_in_child(fork, work)
     wait_until(lambda: cache.get("preloaded") == 2, "the invalidation in the parent")
 
 

@@ -1,12 +1,12 @@
 """Near caches against real servers: invalidation, and bounded staleness if a server stops responding."""
 
-import multiprocessing
 import signal
 import threading
 
 import anyio
 import pytest
 from client_servers.valkey import StandaloneValkey, ValkeyCluster
+from support.forks import FORKS, child_running
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, key_slot
@@ -208,10 +208,8 @@ def test_async_near_cache_serves_and_invalidates_entries(address: tuple[str, int
     anyio.run(main, backend=backend)
 
 
-def _work(number: int) -> bool:
+def _work(cache: Cache, near: NearCache, number: int) -> bool:
     """Use the cache and near cache that the parent created before the fork."""
-    assert _forked is not None
-    cache, near = _forked
     key = f"forked{number % 3}"
     value = cache.get_or_load(key, lambda: [number % 3], 60)
     wait_until(
@@ -220,19 +218,17 @@ def _work(number: int) -> bool:
     return bool(value == [number % 3])
 
 
-_forked: tuple[Cache, NearCache] | None = None
+@pytest.mark.parametrize("fork", FORKS)
+def test_caches_created_before_a_fork_work_in_parent_and_children(fork, address: tuple[str, int]) -> None:
+    def work() -> None:
+        assert all(_work(cache, near, number) for number in range(12))
 
-
-def test_caches_created_before_a_fork_work_in_parent_and_children(address: tuple[str, int]) -> None:
-    global _forked
     with (
         Cluster(*address) as cluster,
         NearCache(cluster, hot_reads=0) as near,
         Cache(cluster, near=near) as cache,
     ):
+        cluster.delete("forked0", "forked1", "forked2")
         cache.get_or_load("forked0", lambda: [0], 60)
-        _forked = cache, near
-        with multiprocessing.get_context("fork").Pool(3) as pool:
-            working = pool.map_async(_work, range(12))
-            assert all(_work(number) for number in range(12))
-            assert all(working.get(30))
+        with child_running(fork, work), child_running(fork, work), child_running(fork, work):
+            work()

@@ -136,7 +136,7 @@ def test_failing_callback_does_not_reach_the_caller(pycluster_cluster, caplog):
 
 
 def test_share_of_near_cache_hits_is_verified(site, monkeypatch):
-    monkeypatch.setattr(random, "random", random.Random(0).random)
+    monkeypatch.setattr(verification, "random_fraction", random.Random(0).random)
     source = [1]
     with NearCache(site.cluster, hot_reads=0, bound=600) as near:
         cache = Cache(site.cluster, prefix=site.cache.prefix, near=near, verify_hits=0.25)

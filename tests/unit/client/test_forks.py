@@ -7,13 +7,16 @@ import sys
 import threading
 
 import pytest
+from support.forks import FORKS, c_fork, run_in_child
 from support.type_checkers import CHECKOUT
 
-from pycluster.client import forks
+from pycluster.client import Cluster, forks
+from pycluster.client.patterns.steps.jitter import random_fraction
 
 RESET_LOCKS = {
     "connections/wakeup.py",  # belongs to one waiting thread
-    "patterns/database/installation.py",  # held only while forks are deferred
+    "forks.py",
+    "patterns/database/installation.py",
     "patterns/django/clients.py",
     "patterns/django/near.py",
     "patterns/freshness/commits.py",
@@ -25,7 +28,9 @@ RESET_LOCKS = {
 """The files whose locks a forked child replaces or never uses."""
 
 PROGRAM = """
-import os, signal, threading
+import mmap, os, signal, threading
+from os import fork
+from support.forks import c_fork
 {setup}
 entered, forking = threading.Event(), threading.Event()
 os.register_at_fork(before=forking.set)
@@ -37,7 +42,7 @@ def hold():
 
 threading.Thread(target=hold, daemon=True).start()
 entered.wait()
-if os.fork() == 0:
+if {fork}() == 0:
     signal.alarm(120)
     {in_child}
     os._exit(0)
@@ -59,9 +64,22 @@ CASES = {
     },
     "commits": {
         "setup": "from pycluster.client.patterns.freshness import commits",
-        "lock": "commits.lock",
+        "lock": "commits.lock()",
         "while_held": FOREVER,
         "in_child": "commits.record_table_commit(['orders'])",
+    },
+    "database hooks": {
+        "setup": "from pycluster.client.patterns.database import installation",
+        "lock": "installation._lock",
+        "while_held": FOREVER,
+        "in_child": "assert installation.require('threading', 'thread_hooks.install')",
+    },
+    "renewals without MADV_WIPEONFORK": {
+        "setup": "mmap.MAP_PRIVATE = mmap.MAP_SHARED  # the kernel then rejects the advice\n"
+        "from pycluster.client.patterns.steps.renewer import RENEWER",
+        "lock": "RENEWER._lock",
+        "while_held": FOREVER,
+        "in_child": "RENEWER.keep_renewing(print, 600_000).__enter__()",
     },
     "background refresh": {
         "setup": "from pycluster.client import Cluster; from pycluster.client.patterns import Cache\n"
@@ -74,11 +92,45 @@ CASES = {
 }
 
 
-@pytest.mark.parametrize("case", CASES)
-def test_child_proceeds_although_another_thread_held_a_lock_before_the_fork(case):
-    command = [sys.executable, "-W", "ignore", "-c", PROGRAM.format(**CASES[case])]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+@pytest.mark.parametrize(
+    ("case", "fork"),
+    [*((case, "fork") for case in CASES), *((case, "c_fork") for case in CASES if case != "import")],
+)
+def test_child_proceeds_although_another_thread_held_a_lock_before_the_fork(case, fork):
+    command = [sys.executable, "-W", "ignore", "-c", PROGRAM.format(fork=fork, **CASES[case])]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=CHECKOUT / "tests")
     assert (done.stdout, done.stderr) == ("0\n", "")
+
+
+@pytest.mark.parametrize("fork", FORKS)
+def test_child_has_its_own_random_numbers(fork, tmp_path):
+    def draw():
+        return f"{random_fraction()} {client._executor.router.rng.random()}"
+
+    client, path = Cluster(), tmp_path / "numbers"
+    run_in_child(fork, lambda: path.write_text(draw()))
+    assert set(draw().split()).isdisjoint(path.read_text().split())
+
+
+def test_interrupted_reset_runs_again_and_spares_the_childs_own_objects():
+    class Owner:
+        resets = 0
+
+        def reset_after_fork(self):
+            forks.check_fork()
+            self.resets += 1
+            if self.resets == 1:
+                raise KeyboardInterrupt
+
+    def work():
+        with pytest.raises(KeyboardInterrupt):
+            forks.check_fork()
+        forks.track_forks(own := Owner())
+        forks.check_fork()
+        assert (inherited.resets, own.resets) == (2, 0)
+
+    forks.track_forks(inherited := Owner())
+    run_in_child(c_fork, work)
 
 
 def test_block_proceeds_after_another_thread_was_interrupted_at_any_line():

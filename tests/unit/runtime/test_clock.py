@@ -12,7 +12,6 @@ from pycluster.runtime import clock
 @pytest.mark.parametrize(
     "make",
     [
-        clock.random_fraction,
         clock.new_token,
         clock.new_node_id,
         clock.new_secret,

@@ -31,8 +31,8 @@ def test_no_thread_can_record_a_commit_while_another_reads_the_clock_for_one(tra
     monotonic_ns, overtaken = time.monotonic_ns, []
 
     def can_lock():
-        if is_free := commits.lock.acquire(blocking=False):
-            commits.lock.release()
+        if is_free := commits.lock().acquire(blocking=False):
+            commits.lock().release()
         return is_free
 
     def read_clock():
