@@ -10,6 +10,7 @@ from typing import Any
 
 import attrs
 import redis
+from hosts.boot import boot, inner_pid
 from support.command_line import CommandLine, pycluster
 from support.waiting import wait_until
 
@@ -17,11 +18,13 @@ from pycluster.chaos.hosts import load_persistent_state
 from pycluster.chaos.namespaces import Machine
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement_changes import is_placement_pending
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.directory.records import is_locked, read_record
 
 PORT, BUS_PORT = 7000, 17000
 
 
-@attrs.frozen
+@attrs.define(eq=False)
 class Host:
     """A machine and the CLI for its part of the cluster."""
 
@@ -37,6 +40,19 @@ class Host:
         """Start the host and join the cluster of `other`."""
         secret = str(other.cli.path / "secret")
         self.up("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *args)
+
+    def power_cut(self) -> None:
+        """Kill all processes, and boot with a new boot clock, new process IDs and an empty `/tmp`.
+
+        This replaces `cli`. The pid records of the new boot are valid only for commands that `cli` runs.
+        """
+        self.machine.kill_all()
+        self.cli = attrs.evolve(self.cli, command_prefix=(*self.machine.command_prefix, *boot(self.folder)))
+
+    def process(self, record: Path) -> ProcessIdentity | None:
+        """Return the process that holds a pid record, also after a `power_cut`."""
+        pid = read_record(record).get("pid") if is_locked(record) else None
+        return next((each for each in self.machine.processes() if pid and inner_pid(each) == pid), None)
 
     @property
     def folder(self) -> Path:
