@@ -154,7 +154,7 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         click.echo(f"unset {name}: each host uses its value from `up` again")
     print_notes((*describe_override_conflicts(config, given), *warnings))
     if config.has_persistence and not config.with_cluster_wide_change(given, names).has_persistence:
-        click.echo("persistence is off: restarted nodes ignore their existing data files", err=True)
+        click.echo("persistence is off: the nodes rename their data files to *.obsolete-*", err=True)
 
 
 def _get(path: Path, patterns: Sequence[str], *, as_json: bool, explain: bool) -> None:

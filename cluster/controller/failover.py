@@ -8,6 +8,7 @@ The node timeout for that wait starts again when the bus of one of the shard's h
 not reported is awaited until a quorum declares it unreachable. If the primary's whole host is lost, its last
 report decides which replicas were up to date; a new coordinator knows that report from gossip. If the
 remaining nodes have only their files, that host is awaited until it returns or an operator gives it up.
+The same applies if they are empty, unless the shard is a cache, which may evict any key.
 """
 
 from collections.abc import Container, Iterator, Mapping, Sequence
@@ -18,10 +19,10 @@ from pycluster.cluster.controller.candidates import Candidates, collect_candidat
 from pycluster.cluster.controller.failover_waits import describe_awaited_nodes, describe_barred_replicas
 from pycluster.cluster.controller.hung_nodes import REPLICA_KILL_GRACE_TIMEOUTS
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.controller.leftover_data import PersistenceHistory
+from pycluster.cluster.controller.leftover_data import PersistenceHistory, is_blank
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord, display_names
-from pycluster.cluster.messages.incarnations import NodeDirective, ReplicationState
+from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId
 from pycluster.runtime.backoff import backoff_delay
@@ -105,12 +106,12 @@ class Failover:
         rules: FailoverRules,
         *,
         now_ms: int,
-        has_primary_disk: bool,
+        lost_nodes: Container[NodeId],
         persistence: PersistenceHistory,
     ) -> Decision:
         """Advance the failover by one step. The old primary must already be unable to accept writes.
 
-        `has_primary_disk` is false if the old primary's files are known to be lost.
+        `lost_nodes` are the nodes whose data is known to be lost.
         """
         if not self._is_vacant:
             self._is_vacant, self._vacant_since_ms = True, now_ms
@@ -178,20 +179,22 @@ class Failover:
         ]
         if not awaited and (suspects := persistence.suspects(shard, candidates.reported)):
             return _discard_leftovers(suspects, members, directives)
-        if has_primary_disk and _may_have_newest_files(shard, members, candidates, incarnations):
-            awaited.append(_AwaitedNode(shard.primary_id))
+        holders = _absent_holders(shard, members, candidates, incarnations, persistence)
+        if _may_have_newest_files(shard, members, candidates, incarnations):
+            holders.add(shard.primary_id)
+        awaited += (_AwaitedNode(each) for each in holders if each not in lost_nodes)
         # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
         # old primary's files, or if it is empty and the shard has no files to wait for.
-        is_lost_cache = (
+        has_no_files = (
             not rules.ack_replicas
-            and persistence.is_empty_cache(candidates.reported)
+            and persistence.has_only_empty_candidates(candidates.reported)
             and all(
                 incarnations.is_host_down(each.host_id)
                 for each in members
                 if each.node_id in _primary_and_in_sync(shard)
             )
         )
-        if not awaited and (is_lost_cache or _has_in_sync_candidate(shard, candidates)):
+        if not awaited and (has_no_files or _has_in_sync_candidate(shard, candidates)):
             if not (barred := _blocking_no_failover_replicas(shard, candidates, rules)):
                 return _promote_best(shard, candidates, rules)
             return Decision(directives=directives, waits_for=describe_barred_replicas(shard, members, barred))
@@ -294,6 +297,36 @@ def _may_have_newest_files(
     )
 
 
+def _absent_holders(
+    shard: ShardRecord,
+    members: Sequence[MemberRecord],
+    candidates: Candidates,
+    incarnations: IncarnationTable,
+    persistence: PersistenceHistory,
+) -> set[NodeId]:
+    """Return the absent nodes whose data would be wiped by the promotion of an empty candidate.
+
+    These are the old primary, and the in-sync replicas that may be alive or whose host is unreachable.
+    A cache waits for none of them.
+    """
+    if shard.is_new or not shard.holds_data or not candidates.reported.keys() - candidates.barred:
+        return set()
+    best = candidates.best(shard)
+    data = candidates.reported[best]
+    # Files at a known position prove that the shard itself was empty.
+    is_empty = is_blank(data) or (data.is_memory_only and not data.keys_count)
+    if not is_empty or best in shard.in_sync_set or persistence.is_cache(data):
+        return set()
+    hosts = {each.node_id: each.host_id for each in members}
+    holders = {shard.primary_id} | {
+        each.node_id
+        for each in shard.in_sync_set
+        if incarnations.is_host_down(hosts[each.node_id])
+        or incarnations.may_be_alive(each, hosts[each.node_id])
+    }
+    return holders - {each.node_id for each in candidates.reported}
+
+
 def _has_running_replicas(
     shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable
 ) -> bool:
@@ -380,16 +413,16 @@ def _may_hold_unique_writes(
 
 
 def _discard_leftovers(
-    suspects: Mapping[Incarnation, ReplicationState],
+    suspects: Mapping[Incarnation, bool],
     members: Sequence[MemberRecord],
     fences: tuple[NodeDirective, ...],
 ) -> Decision:
-    """Direct the `suspects` without persistence to restart empty, and wait for the settings of the rest."""
+    """Direct the confirmed `suspects` to restart empty, and wait for the settings of the rest."""
     names = ", ".join(sorted(display_names(members)[each.node_id] for each in suspects))
     discards = (
         NodeDirective(incarnation=each, discards_leftovers=True)
-        for each, data in suspects.items()
-        if not data.has_persistence
+        for each, is_confirmed in suspects.items()
+        if is_confirmed
     )
     return Decision(directives=(*fences, *discards), waits_for=f"{names} to apply the persistence settings")
 

@@ -22,32 +22,45 @@ class PersistenceHistory:
         settings_version: The version of the current cluster-wide settings.
         disabled_version: The map version that last turned off snapshots or the AOF, if the shard still had
             its primary then; otherwise 0.
+        changed_version: The map version that last changed either setting.
     """
 
     settings_version: int = 0
     disabled_version: int = 0
+    changed_version: int = 0
 
     def suspects(
         self, shard: ShardRecord, reported: Mapping[Incarnation, ReplicationState]
-    ) -> dict[Incarnation, ReplicationState]:
-        """Return the candidates whose data is a leftover, or may be one once they have applied the settings.
+    ) -> dict[Incarnation, bool]:
+        """Return the candidates whose data is a leftover (True), or may be one once they have applied the
+        settings (False).
 
         There are none if the old primary has loaded files, because positions then decide.
         """
-        if any(
-            each.node_id == shard.primary_id and data.written_unix_ms is not None
-            for each, data in reported.items()
-        ):
+        primary = next((data for each, data in reported.items() if each.node_id == shard.primary_id), None)
+        if primary is not None and primary.written_unix_ms is not None and not is_blank(primary):
             return {}
-        return {
-            each: data
-            for each, data in reported.items()
-            if data.files_settings_version is not None
-            and data.files_settings_version < self.disabled_version
-            and (not data.has_persistence or (data.settings_version or 0) < self.disabled_version)
-        }
+        in_sync = {each.node_id for each in shard.in_sync_set}
+        suspects = {}
+        for each, data in reported.items():
+            if data.files_settings_version is None or each.node_id == shard.primary_id:
+                continue
+            # A replica that missed nothing keeps its files if only the primary's persistence was turned off.
+            was_down = each.node_id not in in_sync or data.files_settings_version < self.changed_version
+            if primary is not None and was_down and _is_before_cutoff(data, primary):
+                # The map has no evidence if persistence has been turned on again.
+                suspects[each] = True
+            elif data.files_settings_version < self.disabled_version and (
+                not data.has_persistence or (data.settings_version or 0) < self.disabled_version
+            ):
+                suspects[each] = not data.has_persistence
+        return suspects
 
-    def is_empty_cache(self, reported: Mapping[Incarnation, ReplicationState]) -> bool:
+    def is_cache(self, data: ReplicationState) -> bool:
+        """Whether a candidate may evict any key under the current settings."""
+        return data.evicts_any_key and (data.settings_version or 0) >= self.settings_version
+
+    def has_only_empty_candidates(self, reported: Mapping[Incarnation, ReplicationState]) -> bool:
         """Whether there are candidates, and none has keys, files or, under the current settings, persistence.
 
         Outside the in-sync set, a candidate's keys can be arbitrarily old.
@@ -67,15 +80,25 @@ def persistence_history(
     host = cluster_map.hosts_by_id[cluster_map.members_by_id[shard.primary_id].host_id]
     if host.is_fenced:
         served_version = min(served_version, host.fence_changed_version - 1)
-    version = max(
-        (
-            each.version
-            for each in cluster_map.settings.entries
-            if _DISABLING_VALUES.get(each.name.removeprefix(f"port {shard.plain_port} ")) == each.value
-        ),
-        default=0,
-    )
+    entries = [
+        (each.version, each.value == _DISABLING_VALUES[name])
+        for each in cluster_map.settings.entries
+        if (name := each.name.removeprefix(f"port {shard.plain_port} ")) in _DISABLING_VALUES
+    ]
+    version = max((each for each, is_off in entries if is_off), default=0)
     return PersistenceHistory(
         settings_version=cluster_map.settings.version,
         disabled_version=version if version <= served_version else 0,
+        changed_version=max((each for each, _ in entries), default=0),
     )
+
+
+def is_blank(data: ReplicationState) -> bool:
+    """Whether a node has never held its shard's data, although a start may have created an empty AOF."""
+    return not data.keys_count and not data.data_version
+
+
+def _is_before_cutoff(data: ReplicationState, primary: ReplicationState) -> bool:
+    """Whether `data` is from before the old primary began to serve without persistence."""
+    cutoff = primary.obsolete_version, primary.obsolete_offset
+    return data.data_version > 0 and (data.data_version, data.offset) <= cutoff

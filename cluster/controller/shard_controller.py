@@ -15,7 +15,7 @@ from pycluster.cluster.controller.write_errors import WriteErrorMonitor
 from pycluster.cluster.map.changes import Change, PromotePrimary
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
 from pycluster.cluster.map.primary_change import PrimaryChange
-from pycluster.cluster.map.replacement import is_primary_replaced
+from pycluster.cluster.map.replacement import nodes_with_lost_data
 from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.messages.incarnations import NodeDirective
 from pycluster.cluster.rules import FailoverRules
@@ -215,7 +215,7 @@ class ShardController:
             incarnations,
             rules,
             now_ms=now_ms,
-            has_primary_disk=not is_primary_replaced(cluster_map, shard),
+            lost_nodes=nodes_with_lost_data(cluster_map, shard),
             persistence=persistence_history(cluster_map, shard, self.served_version),
         )
         self.waits_for = (

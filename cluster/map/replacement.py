@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, ShardRecord
 from pycluster.cluster.map.placement_changes import is_placement_pending
+from pycluster.cluster.view import NodeId
 
 FAULT_TOLERANT_VOTERS_MIN = 3
 
@@ -21,15 +22,26 @@ def replaced_hosts(cluster_map: ClusterMap, host_id: HostId) -> list[HostRecord]
     ]
 
 
-def is_primary_replaced(cluster_map: ClusterMap, shard: ShardRecord) -> bool:
-    """Return whether the primary's host has rejoined with an empty disk, so that its files are gone.
+def nodes_with_lost_data(cluster_map: ClusterMap, shard: ShardRecord) -> set[NodeId]:
+    """Return a shard's nodes whose host was replaced, and its replicas whose host was declared lost."""
+    return {
+        each.node_id
+        for each in cluster_map.members_by_shard[shard.shard_id]
+        if _is_replaced(cluster_map, shard, each.host_id)
+        or (each.host_id in cluster_map.lost_hosts and each.node_id != shard.primary_id)
+    }
+
+
+def _is_replaced(cluster_map: ClusterMap, shard: ShardRecord, host_id: HostId) -> bool:
+    """Return whether a host has rejoined with an empty disk, so that its files are gone.
 
     Hosts can also swap addresses. A host at the same address is therefore not a replacement if it joined
-    before the primary's host, or if it has an in-sync replica.
+    earlier, or if it has the shard's primary or an in-sync replica.
     """
     members = cluster_map.members_by_id
-    old = cluster_map.hosts_by_id[members[shard.primary_id].host_id]
+    old = cluster_map.hosts_by_id[host_id]
     in_sync_hosts = {members[each.node_id].host_id for each in shard.in_sync_set}
+    in_sync_hosts.add(members[shard.primary_id].host_id)
     newer = cluster_map.hosts[cluster_map.hosts.index(old) + 1 :]
     same_address = replaced_hosts(cluster_map, old.host_id)
     return any(each in newer and each.host_id not in in_sync_hosts for each in same_address)

@@ -1,11 +1,14 @@
-"""Records in a node's directory when its persistence is turned on or off. See `node/leftover_files.py`."""
+"""Decides when a node's data files become obsolete. `node/obsolete_files.py` moves them aside."""
 
 import logging
 from pathlib import Path
 
+import trio
+
 from pycluster.node._engine import Engine
 from pycluster.node.file_names import RESTART_FILE_NAME
-from pycluster.node.leftover_files import ENABLED_MARKER_NAME, enabled_version, mark_disabled, mark_enabled
+from pycluster.node.obsolete_files import delete_predecessors, is_written_with_persistence, move_aside
+from pycluster.node.process.loading import StoredData, is_aof_newer
 from pycluster.node.process.restart_file import wait_until_primary_or_synced
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.shard_persistence import has_persistence
@@ -13,49 +16,66 @@ from pycluster.node.replication.shard_state import ShardState
 
 log = logging.getLogger(__name__)
 
-
-def files_settings_version(directory: Path, engine: Engine, startup_version: int) -> int | None:
-    """Return `ReplicationState.files_settings_version` for a node that is about to load files."""
-    recorded = enabled_version(directory)
-    return startup_version if recorded is None and has_persistence(engine) else recorded
+RETRY_INTERVAL_S = 10.0
 
 
-def abandon_files(directory: Path, engine: Engine) -> bool:
-    """Keep the next incarnation from loading the current files. Return whether that succeeded."""
-    try:
-        (directory / RESTART_FILE_NAME).unlink(missing_ok=True)
-        mark_enabled(directory)  # Earlier releases wrote no marker.
-        mark_disabled(directory / engine.config_get("dbfilename")["dbfilename"])
-    except OSError as exc:
-        log.error("cannot mark the data files as outdated; delete them and kill this node: %s", exc)
-        return False
-    log.warning("restarting empty: the loaded data is from before persistence was turned off")
-    return True
+class PersistenceTracker:
+    """Tracks the files that persistence has written. Create it before the node loads `stored`."""
 
+    def __init__(self, directory: Path, engine: Engine, stored: StoredData | None) -> None:
+        self._directory, self._engine, self._stored = directory, engine, stored
+        settings = engine.config_get("*")
+        self._snapshot, self._aof = directory / settings["dbfilename"], directory / settings["appenddirname"]
+        self._had_persistence = (
+            has_persistence(engine)
+            or is_written_with_persistence(self._snapshot)
+            or (stored is not None and stored.path != self._snapshot and self._aof.exists())
+        )
+        """Whether all data files become obsolete when the node serves without persistence."""
 
-async def track_persistence(
-    directory: Path, engine: Engine, shard_state: ShardState, turns: TurnNotifier
-) -> None:
-    """Update the record until cancelled. Start this after the node has loaded its files."""
-    # After `down` and `up --save ""`, the files have the current data until the shard serves again.
-    await wait_until_primary_or_synced(engine, shard_state)
-    snapshot = directory / engine.config_get("dbfilename")["dbfilename"]
-    is_enabled = (directory / ENABLED_MARKER_NAME).exists()
-    version = None
-    while True:
-        while has_persistence(engine) == is_enabled and (
-            not is_enabled or version == shard_state.settings_version
-        ):
-            changed = shard_state.changed
-            await changed.wait()
-        is_enabled, version = has_persistence(engine), shard_state.settings_version
-        try:
-            if is_enabled:
-                mark_enabled(directory, version)
-                continue
-            mark_disabled(snapshot)
-            if engine.is_saving:
-                await turns.wait_until(lambda: not engine.is_saving)
-                mark_disabled(snapshot)
-        except OSError as exc:
-            log.error("cannot record the persistence setting, so a restart may load outdated files: %s", exc)
+    def files_settings_version(self, startup_version: int) -> int | None:
+        """Return `ReplicationState.files_settings_version` for the files that the node loads."""
+        if self._stored is None or not self._had_persistence:
+            return None
+        if has_persistence(self._engine):
+            return startup_version
+        # Data versions and settings versions are both versions of the cluster map.
+        return None if self._stored.position is None else self._stored.position[0]
+
+    def abandon_files(self) -> None:
+        """Move all data files aside, after the engine has closed. Raises `OSError`."""
+        names = (RESTART_FILE_NAME, self._aof.name, self._snapshot.name)
+        delete_predecessors(move_aside(self._directory, names, (0, 0)))
+
+    async def run(self, shard_state: ShardState, turns: TurnNotifier) -> None:
+        """Move files aside whenever they become obsolete. Start this after the node has loaded its files."""
+        # After `down` and `up --save ""`, the files have the current data until the shard serves again.
+        await wait_until_primary_or_synced(self._engine, shard_state)
+        async with trio.open_nursery() as deletions:
+            while True:
+                changed = shard_state.changed
+                if has_persistence(self._engine):
+                    self._had_persistence = True
+                elif self._had_persistence:
+                    try:
+                        deletions.start_soon(trio.to_thread.run_sync, delete_predecessors, self._move_files())
+                        await self._wait_for_save(turns)
+                    except OSError as exc:
+                        log.error("cannot move the obsolete data files, so a restart loads them: %s", exc)
+                        await trio.sleep(RETRY_INTERVAL_S)
+                    continue
+                await changed.wait()
+
+    async def _wait_for_save(self, turns: TurnNotifier) -> None:
+        """Wait for a running save, whose snapshot is obsolete too if it began with persistence."""
+        if self._engine.is_saving:
+            await turns.wait_until(lambda: not self._engine.is_saving or has_persistence(self._engine))
+        self._had_persistence = is_written_with_persistence(self._snapshot)
+
+    def _move_files(self) -> list[Path]:
+        # The newer file moves last, so that a crash in between cannot expose even older data.
+        names = [self._aof.name, self._snapshot.name]
+        if is_aof_newer(self._engine, self._snapshot):
+            names.reverse()
+        version, _, offset, _ = self._engine.replication()["place"]
+        return move_aside(self._directory, names, (version, offset))

@@ -29,13 +29,14 @@ from pycluster.node.member.cluster_users import ClusterUsers
 from pycluster.node.member.engine_setup import create_member_engine
 from pycluster.node.member.member import Member
 from pycluster.node.member.peer_links import PeerLinks, link_path
-from pycluster.node.member.persistence_tracker import abandon_files, files_settings_version, track_persistence
+from pycluster.node.member.persistence_tracker import PersistenceTracker
 from pycluster.node.member.plain_port import PlainPort
 from pycluster.node.member.pubsub_link import NoPubSubLink, PubSubLink
 from pycluster.node.member.settings_socket import serve_assignment
 from pycluster.node.member.shutdown_coordinator import ShutdownCoordinator
 from pycluster.node.member.switch_master import SwitchMasterNotifier
 from pycluster.node.member.view_saver import ViewSaver
+from pycluster.node.obsolete_files import latest_cutoff
 from pycluster.node.process import loading
 from pycluster.node.process.host_loop import HostLoop
 from pycluster.node.process.listening import ListenError, listen, listen_local_socket
@@ -120,6 +121,7 @@ async def serve_member(
     stored = loading.find_stored_data(
         engine, spec.directory, is_member=True, former_shards=former_shards(spec.directory)
     )
+    persistence = PersistenceTracker(spec.directory, engine, stored)
     origin = DataOrigin(spec.directory, stored, saved_shard_id(spec.directory, spec.node_id))
     written_ms = None if stored is None else stored.written_ms
     export = None if spec.plain_port else SlotExport(engine, turns)
@@ -217,13 +219,11 @@ async def serve_member(
 
     async def discard_leftovers() -> None:
         await shard_state.discard_requested.wait()
-        if shard_state.files_settings_version is not None and abandon_files(spec.directory, engine):
-            await server.stop_without_saving()
+        log.warning("restarting empty: the loaded data is from before persistence was turned off")
+        await server.stop_without_saving()
 
-    if stored is not None:
-        shard_state.files_settings_version = files_settings_version(
-            spec.directory, engine, spec.settings_version
-        )
+    shard_state.files_settings_version = persistence.files_settings_version(spec.settings_version)
+    shard_state.obsolete_cutoff = latest_cutoff(spec.directory)
     shard_state.settings_version = spec.settings_version
     background_tasks.append(serve_settings)
     incarnation = Incarnation(node_id=spec.node_id, run_id=spec.run_id)
@@ -242,7 +242,7 @@ async def serve_member(
             partial(shard_state.saver.run, member.address_in_shard, shard_state.report_state_change),
             restart_file.run,
             discard_leftovers,
-            partial(track_persistence, spec.directory, engine, shard_state, turns),
+            partial(persistence.run, shard_state, turns),
             *(() if export is None else (export.run,)),
         ),
         on_pubsub_change=pubsub.handle_engine_changes if pubsub else lambda: None,
@@ -250,4 +250,7 @@ async def serve_member(
         on_settings_change=apply_settings,
         host_loop=host_loop,
     )
-    return await server.serve(partial(task_status.started, port))
+    has_saved = await server.serve(partial(task_status.started, port))
+    if shard_state.discard_requested.is_set() and shard_state.files_settings_version is not None:
+        persistence.abandon_files()
+    return has_saved

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pycluster.node._engine import Engine, rdb_position
 from pycluster.node.file_names import RESTART_FILE_NAME
-from pycluster.node.leftover_files import DISABLED_MARKER_NAME, is_leftover
+from pycluster.node.obsolete_files import migrate_markers
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
@@ -77,17 +77,17 @@ def find_stored_data(
     no longer belongs to; their data is used only as a last resort.
 
     Raises:
-        OSError: a file cannot be read.
+        OSError: a file cannot be read, or one that release 0.7.0 marked as obsolete cannot be moved.
     """
     settings = engine.config_get("*")
+    if is_member:
+        migrate_markers(directory / settings["dbfilename"], settings["appenddirname"])
     dump = _inspect_rdb(directory / settings["dbfilename"])
     aof, is_aof_enabled = _inspect_aof(engine), settings["appendonly"] == "yes"
     restart_file = _inspect_rdb(directory / RESTART_FILE_NAME) if is_member else None
     if not is_aof_enabled and aof is not None and aof.position is None:
         log.info("not loading %s: appendonly is no", AOF_DISPLAY_NAME)
         aof = None
-    if is_member and not is_aof_enabled and not settings["save"]:
-        dump, aof = _unless_leftover(directory, dump), _unless_leftover(directory, aof)
     candidates = [restart_file, aof, dump] if is_aof_enabled else [restart_file, dump, aof]
     found = [each for each in candidates if each is not None]
     best = newest_stored_data([each for each in found if each.shard_id not in former_shards] or found)
@@ -128,16 +128,10 @@ def begin_loading(engine: Engine, stored: StoredData | None) -> None:
         engine.load_aof()
 
 
-def _unless_leftover(directory: Path, stored: StoredData | None) -> StoredData | None:
-    if stored is None or not is_leftover(directory, stored.path):
-        return stored
-    log.warning(
-        "not loading %s: it is from before persistence was turned off. To load it at the next start, "
-        "remove %s",
-        stored.name,
-        directory / DISABLED_MARKER_NAME,
-    )
-    return None
+def is_aof_newer(engine: Engine, snapshot: Path) -> bool:
+    """Return whether both files exist, and the AOF has the newer data. Raises `OSError`."""
+    aof, dump = _inspect_aof(engine), _inspect_rdb(snapshot)
+    return aof is not None and dump is not None and aof.is_newer_than(dump)
 
 
 def _inspect_rdb(path: Path) -> StoredData | None:

@@ -385,11 +385,13 @@ def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) ->
 def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
     """Apply settings to a node with CONFIG SET, and return the errors by name. Raises `OSError`."""
     # A certificate and its key must change together. So must the eviction settings, or a lower limit would
-    # evict keys under the old policy.
+    # evict keys under the old policy. A moment with neither snapshots nor an AOF would make the data files
+    # obsolete.
+    persistence = [name for name in changes if name in ("save", "appendonly")]
     tls = [name for name in changes if name.startswith("tls-")]
     eviction = [name for name in changes if name in EVICTION_SETTINGS]
-    groups = [[name] for name in changes if name not in (*tls, *eviction, COMPRESSION_SETTING)]
-    groups += filter(None, (eviction, tls))
+    groups = [[name] for name in changes if name not in (*tls, *eviction, *persistence, COMPRESSION_SETTING)]
+    groups += filter(None, (persistence, eviction, tls))
     commands = [
         ("CONFIG", "SET", *(arg for name in names for arg in (name, changes[name]))) for names in groups
     ]

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, spec_fields_from_settings
-from pycluster.node.leftover_files import loadable_files
+from pycluster.node.obsolete_files import loadable_files
 from pycluster.runtime.bind import is_loopback
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state, multi_host_state

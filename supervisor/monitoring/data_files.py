@@ -3,6 +3,7 @@
 import os
 from pathlib import Path
 
+from pycluster.node.obsolete_files import is_moved_aside
 from pycluster.runtime.parsing.info import keys_by_database
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -19,7 +20,9 @@ def describe_disk_problem(cluster_path: Path, config: ClusterConfig, plan: NodeP
     if any(map(reply.number, (*_BUSY_FIELDS, "full_sync_unsaved"))):
         return ""
     folder, settings = ClusterDirectory(cluster_path).node_directory(plan), effective_settings(config, plan)
-    if not os.access(folder, os.R_OK) or any(folder.glob("*/*.manifest")):
+    if not os.access(folder, os.R_OK):
+        return ""
+    if any(not is_moved_aside(each.parent) for each in folder.glob("*/*.manifest")):
         return ""
     if reply.number("aof_enabled"):
         return "has keys that are not on disk: its append-only file is missing"

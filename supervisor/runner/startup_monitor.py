@@ -157,7 +157,9 @@ class StartupMonitor:
         await trio.sleep(HOST_DISCOVERY_GRACE_S)
         while True:
             if self._all_processes_running() and (
-                awaited_hosts := lease_problem(self._directory) or self._coverage_problem()
+                awaited_hosts := lease_problem(self._directory)
+                or self._coverage_problem()
+                or self._failover_problem()
             ):
                 self.awaited_hosts = awaited_hosts
                 return
@@ -175,6 +177,29 @@ class StartupMonitor:
             return ""
         doctor = format_command("doctor", self._directory.path)
         return f"no reachable host has {format_slots(slots)}; run `{doctor}` for a fix"
+
+    def _failover_problem(self) -> str:
+        """Describe the unreachable in-sync replicas for which all nodes that do not serve are waiting."""
+        config = self._tree.config
+        if not config.bus_port or (state := HostState(self._directory, config).saved) is None:
+            return ""
+        cluster_map, awaited = state.committed_map, set[str]()
+        in_sync_sets = {shard.primary_id: shard.in_sync_set for shard in cluster_map.shards}
+        for node in self._tree.nodes:
+            if node.plan is None or node.state is State.SERVING:
+                continue
+            hosts = (
+                cluster_map.hosts_by_id[cluster_map.members_by_id[each.node_id].host_id]
+                for each in in_sync_sets.get(node.plan.node_id, ())
+            )
+            if not (fenced := {f"host {each.display_name}" for each in hosts if each.is_fenced}):
+                return ""
+            awaited |= fenced
+        doctor = format_command("doctor", self._directory.path)
+        names = ", ".join(sorted(awaited))
+        return (
+            names and f"the last copy of a shard may be on the unreachable {names}; run `{doctor}` for a fix"
+        )
 
     def _all_processes_running(self) -> bool:
         return not self._tree.is_loading and all(

@@ -140,3 +140,38 @@ def test_leftover_snapshot_is_not_served_after_persistence_is_turned_off(
         _kill_all_processes(command_line)
     command_line.succeed("up", "--detach")
     assert _node(port).dbsize() == 0
+
+
+def _obsolete_names(command_line: CommandLine) -> set[str]:
+    return {path.stem for path in command_line.path.glob("nodes/*/*.obsolete-*")}
+
+
+def test_files_become_obsolete_only_without_any_persistence(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up(nodes=1)
+    _node(port).save()
+    snapshots, aof = ("--appendonly", "no", "--save", "3600 1"), ("--save", "", "--appendonly", "yes")
+    for number, (running, starting) in enumerate(((aof, snapshots), (snapshots, aof))):
+        command_line.succeed("up", *starting)
+        command_line.succeed("up", *running)
+        _node(port).set("key", number)
+        command_line.succeed("down")
+        command_line.succeed("up", "--detach", *starting)
+        assert (_node(port).get("key"), _obsolete_names(command_line)) == (str(number), set())
+    command_line.succeed("up", "--appendonly", "no")
+    command_line.succeed("down")
+    assert _obsolete_names(command_line) == {"dump.rdb", "appendonlydir"}
+    command_line.succeed("up", "--detach", "--appendonly", "yes", "--save", "3600 1")
+    assert _node(port).dbsize() == 0
+
+
+def test_explicit_save_without_persistence_survives_every_start(
+    full_port: int, command_line: CommandLine
+) -> None:
+    _node(full_port).config_set("rdb-key-save-delay", 0)
+    _node(full_port).save()
+    for _ in range(2):
+        _kill_all_processes(command_line)
+        command_line.succeed("up", "--detach")
+        assert _node(full_port).dbsize() == KEYS

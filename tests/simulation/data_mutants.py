@@ -24,6 +24,7 @@ from simulation.data_scenarios import (
     stale_file_has_newest_timestamp,
     target_dies_after_migration,
 )
+from simulation.empty_node_scenarios import empty_replica_waits_for_partitioned_primary
 from simulation.mutant import Mutant
 from simulation.processes import SimulatedNode
 from simulation.world import World
@@ -204,5 +205,10 @@ DATA_MUTANTS = (
         patches=((IncarnationTable, "was_up_to_date_at_last_report", lambda *_args: True),),
         caught_by=coordinator_is_lost_with_primary,
         seed=1,
+    ),
+    Mutant(
+        name="empty replica of a queue is promoted",
+        patches=((failover, "_absent_holders", lambda *_args: set()),),
+        caught_by=empty_replica_waits_for_partitioned_primary,
     ),
 )

@@ -39,6 +39,7 @@ class Invariants:
             port.
         replicated_prefix: For each shard, a log and the length of its prefix that all in-sync replicas had.
         settings: For each cluster-wide setting, the version in which its last change was confirmed.
+        forced_shards: The shards whose loss an operator has accepted.
     """
 
     world: "World"
@@ -50,6 +51,7 @@ class Invariants:
     acked_writes: dict[ShardId | int, list[int]] = attrs.field(factory=dict)
     replicated_prefix: dict[ShardId, tuple[list[LogEntry], int]] = attrs.field(factory=dict)
     settings: dict[str, int] = attrs.field(factory=dict)
+    forced_shards: set[ShardId] = attrs.field(factory=set)
     slots: SlotWriters = attrs.field(
         default=attrs.Factory(lambda self: SlotWriters(self.world), takes_self=True)
     )
@@ -77,6 +79,25 @@ class Invariants:
             )
         if known is cluster_map:
             self._check_settings(cluster_map)
+            self._check_empty_promotions(cluster_map)
+
+    def _check_empty_promotions(self, cluster_map: ClusterMap) -> None:
+        """S11: except in a cache, no empty node replaces a live primary or in-sync replica with data."""
+        previous = self.committed.get(cluster_map.version - 1)
+        if previous is None or self.world.evicts_any_key:
+            return
+        for shard in cluster_map.shards:
+            before = previous.shards_by_id.get(shard.shard_id)
+            if before is None or not before.holds_data or shard.shard_id in self.forced_shards:
+                continue
+            holders, promoted = (before.primary, *before.in_sync_set), self.world.process(shard.primary)
+            if promoted is None or promoted.log or promoted.data_version or shard.primary in holders:
+                continue
+            if any(each and each.is_alive and each.log for each in map(self.world.process, holders)):
+                raise InvariantViolationError(
+                    f"S11: {promoted.incarnation.run_id[-3:]} became primary without data, which wipes a "
+                    "running node"
+                )
 
     def handle_setting(self, name: str, version: int) -> None:
         """S9: record that a change of a cluster-wide setting was confirmed as of `version`."""

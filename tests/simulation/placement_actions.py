@@ -93,6 +93,7 @@ class PlacementActions:
         for shard_id in host.core.shard_wait_reasons:
             in_sync = cluster_map.shards_by_id[shard_id].in_sync_set
             if any(cluster_map.members_by_id[each.node_id].host_id in self._lost for each in in_sync):
+                self._world.invariants.forced_shards.add(shard_id)
                 host.core.begin_switchover(shard_id, None, is_forced=True, now_ms=host.now_ms)
         host.run_core()
 

@@ -131,6 +131,9 @@ class SimulatedNode:
             write_error="disk full" if self.rejects_writes else "",
             no_failover=self.no_failover,
             probe=self.probe,
+            has_persistence=self.world.has_persistence,
+            is_memory_only=not self.world.has_persistence and (self.has_replicated or not self.log),
+            evicts_any_key=self.world.evicts_any_key,
         )
 
     @property

@@ -25,6 +25,12 @@ from simulation.data_scenarios import (
     stale_file_has_newest_timestamp,
     target_dies_after_migration,
 )
+from simulation.empty_node_scenarios import (
+    cache_continues_empty,
+    empty_primary_waits_for_partitioned_replica,
+    empty_replica_is_promoted_by_force,
+    empty_replica_waits_for_partitioned_primary,
+)
 from simulation.failover_scenarios import (
     bus_dies_during_switchover,
     full_restart,
@@ -103,4 +109,8 @@ SCENARIOS: tuple[Callable[[int], None], ...] = (
     bus_restarts_while_primary_loads,
     coordinator_is_lost_with_primary,
     new_coordinator_lacks_report_of_live_host,
+    cache_continues_empty,
+    empty_primary_waits_for_partitioned_replica,
+    empty_replica_is_promoted_by_force,
+    empty_replica_waits_for_partitioned_primary,
 )

@@ -51,6 +51,8 @@ class World:
         has_witness: Whether the last host is a witness: a voter without nodes.
         node_timeout_ms: How long a process or host may be unresponsive before it is considered failed.
         fsync_always: Whether every write is on disk before its reply.
+        has_persistence: Whether nodes save periodically.
+        evicts_any_key: Whether the shards are caches, which may continue empty.
     """
 
     def __init__(
@@ -65,7 +67,10 @@ class World:
         has_witness: bool = False,
         node_timeout_ms: int = NODE_TIMEOUT_MS,
         fsync_always: bool = False,
+        has_persistence: bool = True,
+        evicts_any_key: bool = False,
     ) -> None:
+        self.has_persistence, self.evicts_any_key = has_persistence, evicts_any_key
         self.rng = random.Random(seed)
         self.timeline = Timeline()
         self.network = Network(self.timeline, self.rng)
@@ -151,7 +156,7 @@ class World:
     def _save_files(self) -> None:
         """Save the files of a random node, and schedule the next save."""
         processes = self.live_processes()
-        if processes:
+        if processes and self.has_persistence:
             process = self.rng.choice(processes)
             if process.is_running:
                 self.save_files(process)

@@ -34,6 +34,7 @@ def _check_nodes(
 ) -> None:
     # Imported lazily, which keeps the node queries out of a witness's memory.
     from pycluster.node._engine import check_rdb
+    from pycluster.node.obsolete_files import is_moved_aside
     from pycluster.supervisor.monitoring.collector import probe_nodes
 
     alive = adoption.running_nodes(directory, before) if plans else {}
@@ -50,6 +51,8 @@ def _check_nodes(
     for plan in plans:
         if plan.node_id not in alive:
             for dump in directory.node_directory(plan).rglob("*.rdb"):
+                if is_moved_aside(dump.parent):
+                    continue
                 with translate_file_errors(f"cannot read {dump}"):
                     stored = check_rdb(dump)["databases"]
                 _check_keys_in_range(plan, count, {number: keys for number, (keys, _) in stored.items()})

@@ -22,7 +22,9 @@ from pycluster.cluster.rules import FailoverRules
 
 OFF = ChangeSettings(since=0, given={"save": ""})
 FENCE = SetHostFenced(host_id=LOST, is_fenced=True)
-EMPTY = ReplicationState(replication_id="a", has_persistence=False, is_memory_only=True, settings_version=99)
+EMPTY = ReplicationState(
+    replication_id="a", has_persistence=False, is_memory_only=True, settings_version=99, evicts_any_key=True
+)
 SAVED = attrs.evolve(EMPTY, replication_id="b", keys_count=5, written_unix_ms=1, is_memory_only=False)
 LEFTOVER = attrs.evolve(SAVED, files_settings_version=0)
 
@@ -34,15 +36,16 @@ def outcome(
     before: tuple[Change, ...] = (OFF,),
     after: tuple[Change, ...] = (),
     ack_replicas: int = 0,
+    is_in_sync: bool = False,
 ) -> str:
-    """Return the decision for a restarted replica outside the in-sync set.
+    """Return the decision for a restarted replica, by default outside the in-sync set.
 
     The changes are committed `before` and `after` the election. Without `primary`, that host is lost.
     """
     cluster_map = two_host_cluster_map()
     shard = cluster_map.shards[0]
     leave = ChangeInSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=())
-    for change in (leave, *before):
+    for change in before if is_in_sync else (leave, *before):
         cluster_map, _rejected = apply_changes(cluster_map, [change])
     controller = Controller(FailoverRules(ack_replicas=ack_replicas, node_timeout_ms=2_000))
     controller.handle_cluster_map(cluster_map)
@@ -108,3 +111,23 @@ def test_out_of_sync_survivor_is_promoted_only_without_persistence_in_eventual_m
     assert outcome(EMPTY, ack_replicas=1) == "wait"
     enable = ChangeSettings(since=0, given={"save": "60 1"})
     assert outcome(attrs.evolve(EMPTY, settings_version=0), before=(enable,)) == "wait"
+
+
+def test_shard_that_does_not_evict_continues_empty_only_after_its_primary_has_restarted() -> None:
+    queue = attrs.evolve(EMPTY, evicts_any_key=False)
+    assert (outcome(queue), outcome(queue, queue)) == ("wait", "promote")
+
+
+@pytest.mark.parametrize(
+    ("version", "offset", "expected"),
+    [(4, 9, "discard"), (5, 7, "discard"), (5, 8, "promote"), (6, 1, "promote"), (0, 0, "promote")],
+)
+def test_files_up_to_the_cutoff_are_discarded_although_persistence_is_on_again(
+    version: int, offset: int, expected: str
+) -> None:
+    primary = ReplicationState(obsolete_version=5, obsolete_offset=7)
+    replica = attrs.evolve(LEFTOVER, has_persistence=True, data_version=version, offset=offset)
+    assert outcome(replica, primary, before=()) == expected
+    enable = ChangeSettings(since=0, given={"save": "60 1"})
+    assert outcome(replica, primary, before=(OFF, enable), is_in_sync=True) == expected
+    assert outcome(replica, primary, before=(), is_in_sync=True) == "promote"

@@ -1,6 +1,5 @@
 """Which of the files in its directory a node loads."""
 
-import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -9,8 +8,6 @@ import pytest
 from unit.node.fake_engine import EngineStandIn
 
 from pycluster.node.file_names import RESTART_FILE_NAME
-from pycluster.node.leftover_files import mark_disabled, mark_enabled
-from pycluster.node.member.persistence_tracker import abandon_files, files_settings_version
 from pycluster.node.process import loading
 
 if TYPE_CHECKING:
@@ -104,31 +101,3 @@ def test_data_from_a_former_shard_is_loaded_as_a_last_resort(tmp_path: Path) -> 
     found = loading.find_stored_data(FakeEngine(), tmp_path, is_member=True, former_shards={FORMER_SHARD})
     assert found is not None
     assert found.shard_id == FORMER_SHARD
-
-
-def test_settings_version_of_files_survives_restarts_until_they_are_abandoned(tmp_path: Path) -> None:
-    for name in (DUMP, RESTART_FILE_NAME):
-        write_snapshot(tmp_path / name, (3, FIRST, 9, SHARD))
-    assert files_settings_version(tmp_path, FakeEngine(save="60 1"), 9) == 9
-    mark_enabled(tmp_path, 4)
-    assert files_settings_version(tmp_path, FakeEngine(), 9) == 4
-    assert abandon_files(tmp_path, FakeEngine())
-    assert files_settings_version(tmp_path, FakeEngine(), 9) is None
-    assert loading.find_stored_data(FakeEngine(), tmp_path, is_member=True) is None
-
-
-def test_leftover_files_are_loaded_only_with_persistence(tmp_path: Path) -> None:
-    def loaded(appendonly: str = "no", save: str = "") -> str | None:
-        engine = FakeEngine(appendonly, {"files": [], "place": (3, FIRST, 9, SHARD)}, save)
-        found = loading.find_stored_data(engine, tmp_path, is_member=True)
-        return found.name if found else None
-
-    write_snapshot(tmp_path / DUMP, (3, FIRST, 9, SHARD))
-    os.utime(tmp_path / DUMP, (1, 1))
-    mark_enabled(tmp_path)
-    assert loaded() == DUMP
-    mark_disabled(tmp_path / DUMP)
-    assert (loaded(), loaded(save="60 1"), loaded("yes")) == (None, DUMP, loading.AOF_DISPLAY_NAME)
-    for offset, name in enumerate((RESTART_FILE_NAME, DUMP), 10):
-        write_snapshot(tmp_path / name, (3, FIRST, offset, SHARD))
-        assert loaded() == name

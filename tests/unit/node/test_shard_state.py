@@ -35,6 +35,7 @@ class FakeEngine(EngineStandIn):
         self.settings = {
             "save": "3600 1",
             "appendonly": "no",
+            "maxmemory-policy": "noeviction",
             "stop-writes-on-bgsave-error": "yes",
             NO_FAILOVER_SETTING: "no",
         }
@@ -53,6 +54,8 @@ class FakeEngine(EngineStandIn):
             "link": self.link,
             "offset": self.offset,
             "place": position,
+            "needs_full_sync": False,
+            "stored_keys": self.dbsize(),
             "counting": [REPLICA_RUN_ID],
         }
 
@@ -299,4 +302,4 @@ def test_late_directive_does_not_discard_current_data(tmp_path: Path, event: str
         node.sync()
     incarnation = Incarnation(node_id="1" * 40, run_id=REPLICA_RUN_ID)
     node.shard_state.handle_directive(NodeDirective(incarnation=incarnation, discards_leftovers=True))
-    assert node.shard_state.discard_requested.is_set() is (event == "none")
+    assert node.shard_state.discard_requested.is_set() is (event in ("none", "persistence"))

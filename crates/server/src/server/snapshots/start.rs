@@ -16,6 +16,11 @@ use crate::persistence::snapshot::{FileSettings, FileSink, Purpose, RunningSnaps
 use crate::server::Server;
 use pycluster_store::rdb::SUBSCRIPTIONS_AUX_FIELD;
 
+/// The auxiliary field that is present if a cluster node had save points or an AOF when the save began. Such
+/// a snapshot becomes obsolete when persistence is turned off. `node/obsolete_files.py` reads the field, and
+/// expects it uncompressed and right after the base header.
+const PERSISTED_AUX_FIELD: &str = "pycluster-persisted";
+
 /// Starts a snapshot of the keyspace, which appears at `path` once complete. No other snapshot may be
 /// running.
 ///
@@ -64,6 +69,10 @@ pub(super) fn encode_full_header(
     format: Format,
 ) -> Encoder {
     let mut encoder = encode_base_header(keyspace, server, purpose, format);
+    let has_persistence = !server.config.save.is_empty() || server.config.aof.enabled;
+    if purpose == Purpose::Save && has_persistence && !server.replication_info(keyspace).shard.is_empty() {
+        write_aux(PERSISTED_AUX_FIELD, b"yes", &mut encoder);
+    }
     if server.config.value_compression {
         write_aux(COMPRESSION_AUX_FIELD, b"yes", &mut encoder);
     }

@@ -1,0 +1,129 @@
+"""Moves aside the data files from before a cluster node's persistence was turned off.
+
+They hold deleted keys and overwritten values, so no later start may load them. A file is renamed in place,
+which works on a full disk, to `NAME.obsolete-VERSION-OFFSET`. The numbers are the *cutoff*: the replication
+position up to which the shard's files are obsolete, including those of a node that was down.
+"""
+
+import logging
+import re
+import shutil
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from pycluster.runtime.files import sync_directory
+
+log = logging.getLogger(__name__)
+
+LEGACY_ENABLED_MARKER = "persistence.on"
+"""Release 0.7.0 created this file while a node had persistence."""
+LEGACY_DISABLED_MARKER = "persistence.off"
+"""Release 0.7.0 gave this file the modification time of the obsolete snapshot."""
+
+_OBSOLETE_NAME = re.compile(r"(.+)\.obsolete-(\d+)-(\d+)")
+_HEADER_BYTES = 512
+_PERSISTED_FIELD = b"\xfa\x13pycluster-persisted"
+_CREATION_TIME_FIELD = re.compile(rb"\xfa\x05ctime\xc2(.{4})", re.DOTALL)
+
+
+def move_aside(directory: Path, names: Sequence[str], cutoff: tuple[int, int]) -> list[Path]:
+    """Rename the existing files among `names` in that order. Raises `OSError`.
+
+    Returns the files that were moved aside earlier under the same names, for `delete_predecessors`.
+    """
+    suffix, moved = ".obsolete-{}-{}".format(*cutoff), []
+    for name in names:
+        if (directory / name).exists():
+            target = directory / (name + suffix)
+            if target.is_dir():
+                shutil.rmtree(target)
+            moved.append((directory / name).replace(target))
+            log.warning("moved %s to %s: it is from before persistence was turned off", name, target)
+    sync_directory(directory)
+    for marker in (LEGACY_ENABLED_MARKER, LEGACY_DISABLED_MARKER):
+        (directory / marker).unlink(missing_ok=True)
+    if not moved and any(cutoff):
+        # This node had not saved yet, but a replica that is down may have.
+        placeholder = directory / f"unsaved{suffix}"
+        try:
+            placeholder.touch()
+            moved.append(placeholder)
+        except OSError as exc:
+            log.error("cannot record that the files of stopped replicas are obsolete: %s", exc)
+    sync_directory(directory)
+    stems = {path.stem for path in moved}
+    return [
+        path
+        for path in directory.iterdir()
+        if is_moved_aside(path) and path.stem in stems and path not in moved
+    ]
+
+
+def delete_predecessors(paths: Iterable[Path]) -> None:
+    """Delete snapshots and AOF directories. Blocks, and logs any error."""
+    for path in paths:
+        try:
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink(missing_ok=True)
+        except OSError as exc:
+            log.error("cannot delete %s: %s", path, exc)
+
+
+def latest_cutoff(directory: Path) -> tuple[int, int]:
+    """Return the highest cutoff in a node's directory, or zeros if there is none. Raises `OSError`."""
+    matches = (_OBSOLETE_NAME.fullmatch(path.name) for path in directory.iterdir())
+    return max(((int(each[2]), int(each[3])) for each in matches if each), default=(0, 0))
+
+
+def is_moved_aside(path: Path) -> bool:
+    """Return whether `path` is a snapshot or an AOF directory that `move_aside` has renamed."""
+    return _OBSOLETE_NAME.fullmatch(path.name) is not None
+
+
+def is_written_with_persistence(snapshot: Path) -> bool:
+    """Return whether a snapshot exists and is not from an explicit `SAVE` of a node without persistence."""
+    return snapshot.is_file() and (
+        snapshot.with_name(LEGACY_ENABLED_MARKER).exists() or _PERSISTED_FIELD in _read_header(snapshot)
+    )
+
+
+def migrate_markers(snapshot: Path, aof_name: str) -> None:
+    """Replace the markers of release 0.7.0, before the node selects a file to load. Raises `OSError`.
+
+    A marker is removed last, so the next start completes an interrupted migration.
+    """
+    if snapshot.with_name(LEGACY_DISABLED_MARKER).exists():
+        names = [aof_name, snapshot.name] if _is_marked_obsolete(snapshot) else [aof_name]
+        delete_predecessors(move_aside(snapshot.parent, names, (0, 0)))
+    elif not snapshot.is_file() or _PERSISTED_FIELD in _read_header(snapshot):
+        snapshot.with_name(LEGACY_ENABLED_MARKER).unlink(missing_ok=True)
+
+
+def loadable_files(nodes: Path) -> list[Path]:
+    """Return the data files that are not obsolete, in all node directories below `nodes`."""
+    return [file for file in nodes.glob("*/*.rdb") if not _is_marked_obsolete(file)] + [
+        file
+        for file in nodes.glob("*/*/*.aof")
+        if not is_moved_aside(file.parent) and not file.parent.with_name(LEGACY_DISABLED_MARKER).exists()
+    ]
+
+
+def _is_marked_obsolete(snapshot: Path) -> bool:
+    """Return whether release 0.7.0 turned persistence off, and `snapshot` is not provably a later `SAVE`.
+
+    `cp -r` resets both modification times, but not the creation time in the snapshot's header.
+    """
+    marker = snapshot.with_name(LEGACY_DISABLED_MARKER)
+    if not marker.exists() or not snapshot.is_file():
+        return False
+    marked_ns = marker.stat().st_mtime_ns
+    created = _CREATION_TIME_FIELD.search(_read_header(snapshot))
+    created_s = int.from_bytes(created[1], "little") if created else 0
+    return snapshot.stat().st_mtime_ns <= marked_ns or created_s < marked_ns // 10**9
+
+
+def _read_header(snapshot: Path) -> bytes:
+    with snapshot.open("rb") as file:
+        return file.read(_HEADER_BYTES)
