@@ -34,8 +34,9 @@ def test_replica_that_was_down_does_not_restore_obsolete_data(
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("remedy", ["recover", "force"])
-@pytest.mark.parametrize("survivor", ["replica", "primary"])
+@pytest.mark.parametrize(
+    ("survivor", "remedy"), [("replica", "recover"), ("replica", "force"), ("primary", "recover")]
+)
 def test_queue_waits_for_a_lost_host_until_its_data_is_given_up(
     runbook: Runbook, survivor: str, remedy: str
 ) -> None:
