@@ -139,8 +139,8 @@ def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
 
 
 def _compare_replicas(stage: Stage) -> None:
-    # Writes during the snapshots would add to the event's peak memory.
-    with stage.load.paused() if stage.deployment.profile.is_full_cache else nullcontext():
+    # The workloads' threads would compete for the GIL, and their writes would add to the peak memory.
+    with stage.load.paused():
         compare_cluster(stage.deployment.topology)
 
 

@@ -6,8 +6,10 @@ primary pauses writes, expiry and eviction only until all snapshots have started
 
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from typing import IO
 
 from pycluster.chaos.replicas.contents import Contents, describe_differences, read_contents
 from pycluster.chaos.replicas.rdb_reader import SnapshotFormatError
@@ -78,25 +80,38 @@ def _compare(primary: Target, *replicas: Target) -> int:
     for replica in replicas:
         _lag_bytes(primary, replica)
     with ExitStack() as stack:
+        files = [stack.enter_context(tempfile.TemporaryFile()) for _ in (primary, *replicas)]
+        offset = _download_snapshots(primary, replicas, files)
+        expected = _read(files[0])
+        for replica, file in zip(replicas, files[1:], strict=True):
+            if differences := describe_differences(expected, _read(file)):
+                raise ReplicaDiffersError(
+                    f"replica {_address(replica)} differs from its primary {_address(primary)} at offset "
+                    f"{offset}, in {len(differences)} of {len(expected)} items: "
+                    + "; ".join(differences[:REPORTED_DIFFERENCES_MAX])
+                )
+    return len(expected) * len(replicas)
+
+
+def _download_snapshots(primary: Target, replicas: Sequence[Target], files: Sequence[IO[bytes]]) -> int:
+    """Write a snapshot of each node to its file, and return their common offset."""
+    # Each link has a thread, because a node drops a link that is not read.
+    with ExitStack() as stack, ThreadPoolExecutor(len(files)) as threads:
         links = [stack.enter_context(_connect(each)) for each in (primary, *replicas)]
+        downloads = []
         with _paused_writes(primary):
             for _ in poll(PAUSE_TIMEOUT_S, OFFSET_INTERVAL_S):
                 if not any(_lag_bytes(primary, each) for each in replicas):
                     break
-            for link in links:
+            for link, file in zip(links, files, strict=True):
                 link.begin()
-        # A heartbeat advances the offset even during a pause.
-        if any(link.position != links[0].position for link in links):
-            raise NotComparedError(", ".join(f"{link.address} is at {link.position}" for link in links))
-        expected = _receive(links[0])
-        for link in links[1:]:
-            if differences := describe_differences(expected, _receive(link)):
-                raise ReplicaDiffersError(
-                    f"replica {link.address} differs from its primary {links[0].address} at offset "
-                    f"{link.position.offset}, in {len(differences)} of {len(expected)} items: "
-                    + "; ".join(differences[:REPORTED_DIFFERENCES_MAX])
-                )
-    return len(expected) * len(replicas)
+                downloads.append(threads.submit(link.copy_to, file.write))
+        for download in downloads:
+            download.result()
+    # A heartbeat advances the offset even during a pause.
+    if any(link.position != links[0].position for link in links):
+        raise NotComparedError(", ".join(f"{link.address} is at {link.position}" for link in links))
+    return links[0].position.offset
 
 
 def _lag_bytes(primary: Target, replica: Target) -> int:
@@ -135,11 +150,9 @@ def _connect(node: Target) -> SnapshotLink:
     return SnapshotLink(_address(node), options)
 
 
-def _receive(link: SnapshotLink) -> Contents:
-    with tempfile.TemporaryFile() as file:
-        link.copy_to(file.write)
-        file.seek(0)
-        return read_contents(file)
+def _read(file: IO[bytes]) -> Contents:
+    file.seek(0)
+    return read_contents(file)
 
 
 def _address(node: Target) -> Address:
