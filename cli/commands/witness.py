@@ -24,6 +24,7 @@ from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
+from pycluster.supervisor.directory.volatile_state import discard_volatile_state
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT
 from pycluster.supervisor.runner.rolling_restart.reexec import ReexecCommand
@@ -111,6 +112,7 @@ def witness(
     has_files, has_tls_options = not config.makes_certificates, bool(settings.keys() - {ZONE_SETTING})
     print_notes(check_tls(config.settings, has_hosts=True, is_new=has_tls_options, has_files=has_files))
     directory.make_directory()
+    discard_volatile_state(directory)
     lock = FileLock(directory.bus_pid_file)
     if not lock.acquire():
         raise InputError(f"another witness is already running in {directory.path}")

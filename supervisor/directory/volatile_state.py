@@ -22,8 +22,8 @@ _PARTIAL_SNAPSHOT_PATTERN = "nodes/*/temp-[0-9]*.rdb"
 def discard_volatile_state(directory: ClusterDirectory) -> None:
     """Expire the lease and remove all stored process IDs, unless a process of this host is still running.
 
-    The caller must hold the supervisor's lock. No fsync is needed, because the start after a power failure
-    repeats these steps. Raises `SupervisorError`.
+    Call this before starting a host's first process. No fsync is needed, because the start after a power
+    failure repeats these steps. Raises `SupervisorError`.
     """
     path = directory.path
     with translate_file_errors(f"cannot write to {path}"):
@@ -35,7 +35,10 @@ def discard_volatile_state(directory: ClusterDirectory) -> None:
             if lock.path.exists() and lock.acquire():
                 lock.release()  # leaves the record empty
         remove_shutdown_marker(path)
-        for file in (path / RESTART_PROGRESS_FILE_NAME, *path.glob(_PARTIAL_SNAPSHOT_PATTERN)):
+        # A witness holds no lock while a rolling restart replaces its program.
+        if not is_locked(directory.rolling_restart_lock_path):
+            (path / RESTART_PROGRESS_FILE_NAME).unlink(missing_ok=True)
+        for file in path.glob(_PARTIAL_SNAPSHOT_PATTERN):
             file.unlink(missing_ok=True)
         # The page is not deleted, because a missing page means that the host needs no lease.
         if (path / PAGE_FILE_NAME).exists():

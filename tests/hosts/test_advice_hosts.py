@@ -11,7 +11,6 @@ from support.advice import advised_commands, follow_advice, wait_for_report, wai
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import kill_all, stop_all
 
 UNREACHABLE = "unreachable from the other hosts"
@@ -34,7 +33,7 @@ def _start(runbook: Runbook, *options: str) -> tuple[Host, ...]:
 
 
 def _bus(host: Host) -> ProcessIdentity:
-    bus = adoption.running_bus(host.cli.directory)
+    bus = host.process(host.cli.directory.bus_pid_file)
     assert bus is not None
     return bus
 
@@ -53,12 +52,12 @@ def test_suspended_or_dead_witness_votes_again(runbook: Runbook) -> None:
     assert "recover" not in wait_for_report(witness.cli, "status", lambda text: "no write lease" in text)
     follow_advice(witness.cli, "bus: not responding")
     _check(witness)
-    witness.machine.kill_all()
+    witness.power_cut()
     _up, start, _recover = advised_commands(first.cli, UNREACHABLE)
     assert advised_commands(witness.cli, "only its files were checked")[0].startswith(start)
     runbook.run_in_background(witness, start)
     _check(first, witness)
-    witness.machine.kill_all()
+    witness.power_cut()
     [up] = advised_commands(witness.cli, "to start the cluster", source="status")
     runbook.run_in_background(witness, up)
     _check(witness)
@@ -122,7 +121,7 @@ def test_remote_node_recovers_from_the_loss_of_its_bus_or_its_host(runbook: Runb
     assert "recover" not in runbook.run(second, doctor, status=1).partition("bus: not responding")[0]
     follow_advice(second.cli, "bus: not responding")
     _check(first)
-    second.machine.kill_all()
+    second.power_cut()
     up = advised_commands(first.cli, UNREACHABLE)[0]
     runbook.run(second, up)
     _check(first)

@@ -16,6 +16,7 @@ from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock, read_record
+from pycluster.supervisor.directory.rolling_restart_lock import rolling_restart_lock
 from pycluster.supervisor.directory.volatile_state import discard_volatile_state
 
 SNAPSHOT = f"nodes/7000/temp-{os.getpid()}.rdb"
@@ -56,3 +57,11 @@ def test_state_is_kept_only_where_a_process_is_running(tmp_path: Path, record: s
 def test_single_host_gets_no_lease_page(tmp_path: Path) -> None:
     discard_volatile_state(ClusterDirectory(tmp_path))
     assert not any(tmp_path.iterdir())
+
+
+def test_witness_keeps_the_progress_of_its_rolling_restart(tmp_path: Path) -> None:
+    directory = ClusterDirectory(tmp_path)
+    RestartRecord(tmp_path, ProcessIdentity.current()).write()
+    with rolling_restart_lock(directory):
+        discard_volatile_state(directory)
+    assert read_restart_progress(tmp_path) is not None
