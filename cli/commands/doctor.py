@@ -19,8 +19,9 @@ from pycluster.supervisor.changes.ownership import switch_to_owner
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.diagnostics.doctor import STOPPED_KIND, run_checks
-from pycluster.supervisor.diagnostics.history import describe_emptied_shards
+from pycluster.supervisor.diagnostics.history import describe_emptied_shards, describe_recent_losses
 from pycluster.supervisor.diagnostics.history_gaps import collect_gaps, collect_recent_history
+from pycluster.supervisor.diagnostics.replica_comparison import DIVERGED_KIND
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import prepare_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -34,7 +35,7 @@ RECHECK_DELAY_S = 2.0
 """Delay before the second check. Only findings that persist are reported, as a change in progress causes
 transient inconsistencies.
 """
-CONCLUSIVE_KINDS = ("quorum", "removed", "namespace", STOPPED_KIND)
+CONCLUSIVE_KINDS = ("quorum", "removed", "namespace", DIVERGED_KIND, STOPPED_KIND)
 """The kinds of findings that need no confirmation by a second run."""
 
 
@@ -88,17 +89,20 @@ def doctor(*, fix: bool, path: Path, as_json: bool) -> None:
 
 
 def _history_notes(directory: ClusterDirectory) -> list[Finding]:
-    """Report emptied shards and gaps in the failover history. They are notes, as no repair clears them."""
+    """Report recent data loss and gaps in the failover history. They are notes, as no repair clears them."""
     try:
         gaps = collect_gaps(directory)
         history, _cluster_map = collect_recent_history(directory)
         emptied = describe_emptied_shards(history.failovers)
+        losses = describe_recent_losses(history.failovers)
     except OSError as exc:
-        gaps, emptied = [f"cannot be read: {exc}"], ()
+        gaps, emptied, losses = [f"cannot be read: {exc}"], (), ()
     remedy = Remedy("search the logs of all hosts for `new primary of` and for disk errors")
     restore = Remedy("restore a backup if those keys are needed")
+    details = Remedy("show the details", format_command("history", directory.path))
     return [
         *(Finding("emptied", "history", each, restore, is_note=True) for each in emptied),
+        *(Finding("lost-writes", "history", each, details, is_note=True) for each in losses),
         *(Finding("history", "history", gap, remedy, is_note=True) for gap in gaps),
     ]
 

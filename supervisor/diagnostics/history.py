@@ -25,12 +25,12 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.connections.bus_watchdog import query_hosts
 from pycluster.supervisor.monitoring.report.report import NodeReport
-from pycluster.supervisor.wording import pluralize
+from pycluster.supervisor.wording import join_truncated, pluralize
 
 HISTORY_BYTES_MAX = 1024 * 1024
 """How much of the history file is read: enough for several failovers on each of a thousand nodes."""
 LOSS_REPORT_WINDOW_MS = 24 * 3_600_000
-"""How long `status` keeps reporting lost writes."""
+"""How long `status` and `doctor` report lost writes."""
 
 
 @attrs.frozen(kw_only=True)
@@ -193,6 +193,23 @@ def describe_loss(node: NodeReport) -> str:
     return (
         f"{node.name} {', and '.join(losses)}, most recently at {format_time(node.lost_unix_ms)}; "
         "run `history` for details"
+    )
+
+
+def describe_recent_losses(failovers: Iterable[FailoverRecord]) -> tuple[str, ...]:
+    """Summarize the known and the possible losses of the last day, without `describe_emptied_shards`."""
+    since_unix_ms = clock.unix_ms() - LOSS_REPORT_WINDOW_MS
+    recent = [each for each in failovers if each.unix_ms >= since_unix_ms and not is_promoted_empty(each)]
+    lost_bytes = sum(each.lost_bytes or 0 for each in recent)
+    groups = {
+        f"{lost_bytes} B of writes were lost": [each for each in recent if each.lost_bytes],
+        "writes may have been lost": [each for each in recent if is_loss_unknown(each)],
+    }
+    return tuple(
+        f"{loss} in a failover or start of {join_truncated(sorted({each.slots for each in records}))}, "
+        f"most recently at {format_time(max(each.unix_ms for each in records))}"
+        for loss, records in groups.items()
+        if records
     )
 
 
