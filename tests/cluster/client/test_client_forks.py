@@ -134,6 +134,7 @@ def test_childs_finalizers_do_not_release_the_parents_lock(fork, client, key):
     locks = [Lock(client, key, ttl=600, renew=False)]
     locks[0].__enter__()
     run_in_child(fork, work)
+    assert client.exists(key)
     locks[0].__exit__(None, None, None)
 
 
