@@ -20,6 +20,8 @@ from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import SUBNET, Lan
+from pycluster.chaos.replicas.comparison import compare_cluster
+from pycluster.chaos.topology import Topology
 from pycluster.cluster.placement.layout import KEPT_SHARE_MIN
 from pycluster.supervisor.hints import DIRECTORY_DEFAULT
 
@@ -142,16 +144,18 @@ class Runbook:
     def finish(self, *hosts: Host) -> None:
         """Cut the power, start `hosts`, and check `doctor`, the data and the credentials."""
         wait_for_placement(*hosts)
+        # A full sync after the power cut would hide a difference that the procedure has caused.
+        _compare_replicas(*hosts)
         self.power_cut()
         self.start(*hosts)
         self.check(*hosts)
 
     def power_cut(self) -> None:
-        """Kill the processes of all hosts. They are suspended first, so that none can react."""
+        """Reboot all hosts. Their processes are suspended first, so that none can react."""
         for process in [process for host in self.hosts for process in host.machine.processes()]:
             process.send_signal(signal.SIGSTOP)
         for host in self.hosts:
-            host.machine.kill_all()
+            host.power_cut()
 
     def start(self, *hosts: Host) -> None:
         """Start `hosts` concurrently, with their stored options."""
@@ -166,11 +170,12 @@ class Runbook:
             list(pool.map(start_host, hosts))
 
     def check(self, *hosts: Host) -> None:
-        """Check `doctor`, the data and the credentials, and that both ports accept writes on every host."""
+        """Check `doctor`, the data, the replicas, the credentials, and writes to both ports of every host."""
         with ThreadPoolExecutor() as pool:
             list(pool.map(_wait_for_clean_report, hosts))
         hosts = tuple(host for host in hosts if host.cli.config.nodes)
         self.check_data(hosts[-1])
+        _compare_replicas(*hosts)
         for host in hosts:
             self.check_credentials(host)
             for port in self.keys:
@@ -207,6 +212,13 @@ class Runbook:
 def value_of(key: str) -> bytes:
     """Return the value that `Runbook.fill` stores under `key`. It is incompressible."""
     return random.Random(key).randbytes(VALUE_BYTES)
+
+
+def _compare_replicas(*hosts: Host) -> None:
+    """Compare all replicas of the cluster, with the addresses and certificates that one host would use."""
+    host = next(each for each in hosts if each.cli.config.nodes)
+    with host.machine.in_namespace():
+        compare_cluster(Topology([host.cli.directory]))
 
 
 def _try_save(node: Any) -> bool:

@@ -42,6 +42,13 @@ OWN_SECRETS = "auth.usersExistingSecret=redis,hosts.existingSecret=redis"
 SECRETS = {("Secret", "redis"): {"stringData": {"default": PASSWORD, "secret": "s" * 64}}}
 SIZE = "cluster.shards=2,maxmemory=16mb,redisPort.timeout=30,cachePort.timeout=30"
 GUIDE = ROOT / "docs/guides/kubernetes.md"
+COMPARE_REPLICAS = """
+import os, pathlib
+from pycluster.chaos.replicas.comparison import compare_cluster
+from pycluster.chaos.topology import Topology
+from pycluster.supervisor.directory.layout import ClusterDirectory
+compare_cluster(Topology([ClusterDirectory(pathlib.Path(os.environ["DIRECTORY"]))]))
+"""
 
 
 @pytest.fixture
@@ -315,10 +322,12 @@ def settle(release: Release) -> None:
 
 def finish(release: Release) -> None:
     settle(release)
+    compare_replicas(release)
     release.cut_power(*release.pods)
     release.start()
     settle(release)
     check_data(release)
+    compare_replicas(release)
     for port in (REDIS_PORT, CACHE_PORT):
         with pytest.raises(redis.AuthenticationError), client(release, port, password="wrong") as stranger:
             stranger.ping()
@@ -328,6 +337,12 @@ def finish(release: Release) -> None:
         return result.stdout + result.stderr if result.returncode else ""
 
     release.wait_until_resolved(findings)
+
+
+def compare_replicas(release: Release) -> None:
+    """Compare all replicas with their primaries. Only a pod can resolve the names of the other pods."""
+    result = release.pods[0].execute("python3", "-c", COMPARE_REPLICAS)
+    assert result.returncode == 0, result.stderr
 
 
 def check_data(release: Release) -> None:
