@@ -63,9 +63,6 @@ def test_replica_that_failed_to_apply_commands_gets_all_data(
         _fail_replicated_command(port, number)
     assert "LPUSH" in command_line.shell(advised_commands(command_line, FAILED_COMMANDS)[0])
     assert command in follow_advice(command_line, problem)
-    if problem == STALLED:
-        # The restarted replica loads its diverged data, so the command fails once more before a full sync.
-        follow_advice(command_line, FAILED_COMMANDS)
     _wait_for_clean_report(command_line)
     wait_in_sync(command_line.path)
     for each in (port, port + 1):
