@@ -58,7 +58,7 @@ def test_dead_processes_are_replaced(runbook: Runbook, single_host: Host) -> Non
     follow_advice(cli, "control socket refuses connections")
     runbook.check(single_host)
     runbook.power_cut()
-    [up] = advised_commands(cli, "to start the cluster", source="status")
+    [up] = advised_commands(single_host.cli, "to start the cluster", source="status")
     runbook.run_in_background(single_host, up)
     runbook.check(single_host)
 
@@ -154,7 +154,7 @@ def test_failed_backup_is_retried(runbook: Runbook, single_host: Host) -> None:
     shutil.rmtree(folder)
     folder.touch()
     runbook.start(single_host)
-    wait_for_report(cli, "status", lambda output: "backup failed" in output)
+    wait_for_report(single_host.cli, "status", lambda output: "backup failed" in output)
     folder.unlink()
-    follow_advice(cli, "backup failed")
+    follow_advice(single_host.cli, "backup failed")
     assert any(folder.glob("*Z"))

@@ -91,7 +91,7 @@ def test_keys_survive_a_power_failure_right_after_their_host_was_replaced(
 
     lan.machines[3].run(fill)
     new.cli.succeed("remove-host", old.machine.address, "--force")
-    new.machine.kill_all()
+    new.power_cut()
     old.machine.kill_all()
     new.cli.succeed("up", "--detach")
     lan.machines[3].run(check)

@@ -10,6 +10,7 @@ from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.directory import adoption
 
@@ -37,16 +38,19 @@ def test_cluster_survives_a_stale_host_rejoining_and_a_full_power_loss(
         # Each bus start raises the sequence numbers of its reports, and the other hosts remember them.
         _kill_bus(second)
         wait_until(lambda: second.cli.run("status").returncode == 0, "the restarted bus to be accepted")
-    second.machine.kill_all()
+    second.power_cut()
     state.write_bytes(old)
     second.cli.succeed("up", "--detach")
     wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
     assert second.node().execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: second.set("key", "value") == "", "writes to be accepted")
     # The failover depends on this host's report, because no other host can see its node exit.
-    (primary,) = adoption.running_nodes(second.cli.directory, second.cli.config).values()
-    primary.identity.send_signal(signal.SIGKILL)
-    wait_until(lambda: "" in [host.set("key", "other") for host in hosts if _is_up(host)], "a new primary")
+    primary = _node_process(second)
+    assert primary is not None
+    primary.send_signal(signal.SIGKILL)
+    wait_until(
+        lambda: "" in [host.set("key", "other") for host in hosts if _node_process(host)], "a new primary"
+    )
 
     # The first host saves the map that names the new primary in the background.
     wait_until(lambda: _primary_host(hosts).set("key", "other") == "", "the first host's saved cluster map")
@@ -58,7 +62,7 @@ def test_cluster_survives_a_stale_host_rejoining_and_a_full_power_loss(
     wait_until(lambda: primary_host.node().waitaof(1, 2, 1_000) == [1, 2], "the fsync on all hosts")
     count = primary_host.node().dbsize()
     for host in hosts:
-        host.machine.kill_all()
+        host.power_cut()
     loads = sum(map(_count_loads, hosts))
     with ThreadPoolExecutor() as threads:
         starts = [threads.submit(host.cli.succeed, "up", "--detach") for host in hosts]
@@ -100,15 +104,17 @@ def test_recover_command_promotes_the_most_up_to_date_surviving_replica(hosts: t
 
 def _kill_bus(host: Host) -> None:
     """Kill the host's bus and wait for the supervisor to restart it."""
-    wait_until(lambda: adoption.running_bus(host.cli.directory) is not None, "a running bus")
-    bus = adoption.running_bus(host.cli.directory)
+    record = host.cli.directory.bus_pid_file
+    wait_until(lambda: host.process(record) is not None, "a running bus")
+    bus = host.process(record)
     assert bus is not None
     bus.send_signal(signal.SIGKILL)
-    wait_until(lambda: adoption.running_bus(host.cli.directory) not in (None, bus), "the restarted bus")
+    wait_until(lambda: host.process(record) not in (None, bus), "the restarted bus")
 
 
-def _is_up(host: Host) -> bool:
-    return bool(adoption.running_nodes(host.cli.directory, host.cli.config))
+def _node_process(host: Host) -> ProcessIdentity | None:
+    [plan] = host.cli.config.nodes
+    return host.process(host.cli.directory.node_record_file(plan))
 
 
 def _primary_host(hosts: tuple[Host, ...]) -> Host:

@@ -97,7 +97,7 @@ def test_host_is_removed_and_joins_again(runbook: Runbook) -> None:
 def test_cluster_recovers_from_a_failed_host_and_from_network_faults(lan: Lan, runbook: Runbook) -> None:
     first, second, third = hosts = runbook.create()
     wait_for_voters(first, 3)
-    first.machine.kill_all()
+    first.power_cut()
     start = advised_commands(second.cli, "unreachable from the other hosts")[0]
     runbook.check_data(second)
     runbook.run(first, start)

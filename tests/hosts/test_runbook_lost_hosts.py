@@ -86,7 +86,7 @@ def test_slots_of_a_replica_that_restarted_empty_are_restored(runbook: Runbook) 
     first.set_once_writable("key", "value")
     runbook.run(first, f"pycluster backup {second.folder}/monday")
     for host in (first, second):
-        host.machine.kill_all()
+        host.power_cut()
     for file in second.cli.path.glob("nodes/*/dump.rdb"):
         file.unlink()
     second.cli.run("up", "--detach")
@@ -99,7 +99,7 @@ def test_slots_of_a_replica_that_restarted_empty_are_restored(runbook: Runbook) 
 @sampled
 def test_slots_of_an_empty_replica_that_a_quorum_promoted_are_restored(runbook: Runbook) -> None:
     first, second, witness, _fourth = runbook.hosts
-    first.up("--nodes", "1", "--replicas", "0")
+    first.up("--nodes", "1", "--replicas", "0", "--maxmemory-policy", "allkeys-lru")
     second.join(first)
     with running_witness(witness, first):
         wait_for_voters(second, 3)
@@ -107,7 +107,7 @@ def test_slots_of_an_empty_replica_that_a_quorum_promoted_are_restored(runbook: 
         first.set_once_writable("key", "value")
         runbook.run(first, f"pycluster backup {second.folder}/monday")
         for host in (second, first):
-            host.machine.kill_all()
+            host.power_cut()
         for file in second.cli.path.glob("nodes/*/dump.rdb"):
             file.unlink()
         second.cli.run("up", "--detach")
@@ -236,7 +236,7 @@ def test_replica_with_only_its_files_waits_for_the_host_of_its_primary(
         runbook.run(second, "pycluster down")
         first.set_once_writable("key", "newer")
         first.node().save()
-        first.machine.kill_all()
+        first.power_cut()
         second.cli.run("up", "--detach")
         recover = advised_commands(second.cli, UNREACHABLE)[-1]
         wait_until(lambda: any(each.is_fenced for each in second.cluster_map.hosts), "the fence")

@@ -63,7 +63,7 @@ def test_cluster_in_three_zones_survives_the_loss_of_one(runbook: Runbook) -> No
     _wait_for_status(second, "can lose any one of the zones a, b, c")
     for line in guide_commands("zones.md#check-which-zone-you-can-lose"):
         assert "cannot lose" not in runbook.run(second, line)
-    first.machine.kill_all()
+    first.power_cut()
     _wait_for_status(second, "cannot lose zone b")
     runbook.check_data(second)
     runbook.start(first)

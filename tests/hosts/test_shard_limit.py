@@ -73,7 +73,7 @@ def test_primary_enforces_the_limit_of_a_smaller_replica(hosts: tuple[Host, ...]
         assert (capacity["capacity_bytes"], capacity["smallest_nodes"]) == (32 * MIB, [smallest])
 
     # The limit outlives the replica's host, and the primary's process and bus.
-    small.machine.kill_all()
+    small.power_cut()
     large.cli.succeed("down", "--yes")
     large.cli.succeed("up", "--detach", "--cache", "64mb")
     assert limit_mib(large) == 32
@@ -116,7 +116,7 @@ def test_promoted_replica_refuses_writes_at_the_limit_of_the_failed_primary(host
     wait_for_voters(large, 3)
     wait_for_replicas(large, 2)
     wait_until(lambda: limit_mib(large) == limit_mib(third) == 24, "the smaller limit")
-    small.machine.kill_all()
+    small.power_cut()
     wait_until(lambda: "" in (large.set("key", "value"), third.set("key", "value")), "the failover")
     primary = large if large.node().role()[0] == "master" else third
     with pytest.raises(redis.OutOfMemoryError):

@@ -8,14 +8,18 @@ from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.history.record import FailoverRecord, Observation, failover_record, to_json_line
 from pycluster.cluster.map.changes import PromotePrimary, SetHostFenced, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap
-from pycluster.cluster.map.replacement import is_primary_replaced
+from pycluster.cluster.map.replacement import nodes_with_lost_data
 from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules
 from pycluster.runtime import clock
 from pycluster.shared_state.history import parse_failover_records
 from pycluster.shared_state.history_text import describe_failover
-from pycluster.supervisor.diagnostics.history import LOSS_REPORT_WINDOW_MS, describe_emptied_shards
+from pycluster.supervisor.diagnostics.history import (
+    LOSS_REPORT_WINDOW_MS,
+    describe_emptied_shards,
+    describe_recent_losses,
+)
 from pycluster.supervisor.diagnostics.host_loss import gaps_of, lossy_failovers
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 
@@ -45,7 +49,9 @@ def lose_primary(*, has_restarted: bool, **state: object) -> tuple[ClusterMap, l
 
 def fail_over(*, has_restarted: bool, keys_count: int) -> tuple[FailoverRecord, ClusterMap]:
     """Return the record of the failover after `lose_primary`, and the resulting map."""
-    cluster_map, promotions = lose_primary(has_restarted=has_restarted, keys_count=keys_count)
+    cluster_map, promotions = lose_primary(
+        has_restarted=has_restarted, keys_count=keys_count, evicts_any_key=True
+    )
     cluster_map, _rejected = apply_changes(cluster_map, promotions)
     [change] = (each.change for each in promotions if each.change)
     record = failover_record(change, cluster_map, Observation(unix_ms=clock.unix_ms()))
@@ -63,6 +69,17 @@ def test_promotion_of_a_restarted_replica_is_reported(keys_count: int, *, has_re
     listed = lossy_failovers([record], cluster_map, {LOST}, unix_ms=record.unix_ms)
     expected = [KeyspaceGaps(cluster_map.shards[0].slots)] if has_restarted else []
     assert [gaps_of(each) for each in listed] == expected
+
+
+@pytest.mark.parametrize(
+    ("lost_bytes", "expected"),
+    [(0, []), (40, ["80 B of writes were lost"]), (None, ["writes may have been lost"])],
+)
+def test_losses_are_summarized_for_a_day(lost_bytes: int | None, expected: list[str]) -> None:
+    record = attrs.evolve(fail_over(has_restarted=False, keys_count=5)[0], lost_bytes=lost_bytes)
+    old = attrs.evolve(record, unix_ms=record.unix_ms - LOSS_REPORT_WINDOW_MS - 1)
+    assert [each.partition(" in a ")[0] for each in describe_recent_losses([old, record, record])] == expected
+    assert not describe_recent_losses([old])
 
 
 def test_empty_primary_with_all_writes_has_lost_nothing() -> None:
@@ -115,4 +132,6 @@ def test_only_a_new_host_at_the_address_of_the_primary_replaces_its_disk() -> No
         ((new, lost, other), False),
         ((lost, renumbered), False),
     ):
-        assert is_primary_replaced(attrs.evolve(cluster_map, hosts=hosts), shard) is expected
+        assert (
+            shard.primary_id in nodes_with_lost_data(attrs.evolve(cluster_map, hosts=hosts), shard)
+        ) is expected
