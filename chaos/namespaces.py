@@ -5,20 +5,21 @@ exited, even after a crash.
 """
 
 import ctypes
+import math
 import os
 import queue
 import signal
 import subprocess
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Self, TypeVar
 
 import attrs
 import psutil
 
-from pycluster.chaos.slow_link import SlowLink
+from pycluster.chaos.slow_link import NICENESS, SlowLink, link_process
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.processes.process import wait_for_exit
 
@@ -103,6 +104,7 @@ class Lan:
 
     def __init__(self, count: int) -> None:
         self.machines: tuple[Machine, ...] = ()
+        self._diverted_ports: dict[Machine, str] = {}
         is_linked = threading.Event()
         try:
             self.hub, hub_thread = _new_machine("", is_linked)
@@ -188,24 +190,52 @@ class Lan:
         """Drop all packets to ``machine``. It can still send."""
         return self.drop_packets([each for each in self.machines if each != machine], [machine])
 
-    @contextmanager
-    def packets_delayed(self, machine: Machine, delay_ms: int) -> Iterator[None]:
-        """Delay all packets to and from ``machine`` by ``delay_ms``."""
-        port = machine.hub_port
-        run_ip_commands(
-            self.hub,
-            "link add near type veth peer name far",
-            "link set far master lan up",
-            "link set near up",
-            f"link set {port} nomaster",
-        )
+    def blackout(self, machine: Machine, seconds: float) -> None:
+        """Drop all packets to and from ``machine`` for ``seconds``, and return afterwards.
+
+        Unlike a sleep within `isolate`, this keeps to the duration when the CPUs are busy.
+        """
+        link = f"ip link set {self._diverted_ports.get(machine, machine.hub_port)}"
+        script = f"{link} nomaster; sleep {seconds:f}; {link} master lan"
         with self.hub.in_namespace():
-            link = SlowLink(port, "near", delay_ms)
-        try:
+            subprocess.run(["nice", f"-n{NICENESS}", "sh", "-ec", script], capture_output=True, check=True)
+
+    def degraded(self, *, round_trip_ms: float = 0.0, loss: float = 0.0) -> AbstractContextManager[None]:
+        """Give every pair of machines a round-trip time, and drop the share ``loss`` in each direction.
+
+        Blackouts and partitions work during the block, but further delays do not.
+        """
+        # A packet crosses the links of both its source and its target.
+        delay_ms, link_loss = round_trip_ms / 4, 1 - math.sqrt(1 - loss)
+        return self._diverted(self.machines, lambda pairs: link_process(pairs, delay_ms, link_loss))
+
+    def packets_delayed(self, machine: Machine, delay_ms: int) -> AbstractContextManager[None]:
+        """Delay all packets to and from ``machine`` by ``delay_ms``."""
+        return self._diverted([machine], lambda pairs: closing(SlowLink(*pairs[0], delay_ms)))
+
+    @contextmanager
+    def _diverted(
+        self,
+        machines: Sequence[Machine],
+        connect: Callable[[list[tuple[str, str]]], AbstractContextManager[object]],
+    ) -> Iterator[None]:
+        """Route the machines' frames through ``connect``, which links pairs of the hub's interfaces."""
+        ports = [each.hub_port for each in machines]
+
+        def configure(*commands: str) -> None:
+            run_ip_commands(self.hub, *(each.format(port) for port in ports for each in commands))
+
+        with ExitStack() as stack:
+            configure("link add {0}-near up type veth peer name {0}-far", "link set {0}-far up")
+            stack.callback(configure, "link del {0}-near")
+            with self.hub.in_namespace():
+                stack.enter_context(connect([(port, f"{port}-near") for port in ports]))
+            configure("link set {0} nomaster", "link set {0}-far master lan")
+            stack.callback(configure, "link set {0}-far nomaster", "link set {0} master lan")
+            for machine in machines:
+                self._diverted_ports[machine] = f"{machine.hub_port}-far"
+                stack.callback(self._diverted_ports.pop, machine)
             yield
-        finally:
-            link.close()
-            run_ip_commands(self.hub, f"link set {port} master lan", "link del near")
 
 
 def run_ip_commands(machine: Machine, *commands: str) -> None:

@@ -102,3 +102,22 @@ def test_delayed_link_adds_latency_in_both_directions(
         assert _wait_for_delivery(one, other) >= DELAY_MS / 1_000
         assert _wait_for_delivery(other, one) >= DELAY_MS / 1_000
     _wait_for_delivery(one, other)
+
+
+def test_degraded_network_adds_half_the_round_trip_in_each_direction(
+    lan: Lan, socket_pair: tuple[socket.socket, socket.socket]
+) -> None:
+    one, other = socket_pair
+    with lan.degraded(round_trip_ms=2 * DELAY_MS):
+        lan.blackout(lan.machines[1], 0.01)
+        assert _wait_for_delivery(one, other) >= DELAY_MS / 1_000
+        assert _wait_for_delivery(other, one) >= DELAY_MS / 1_000
+    _wait_for_delivery(one, other)
+
+
+def test_degraded_network_drops_packets(lan: Lan, socket_pair: tuple[socket.socket, socket.socket]) -> None:
+    one, other = socket_pair
+    _wait_for_delivery(one, other)
+    with lan.degraded(loss=1):
+        assert _is_cut(one, other)
+    _wait_for_delivery(one, other)
