@@ -1,11 +1,61 @@
-"""Small file systems that a fault can fill."""
+"""Small file systems that a fault can fill, or that lose unsynced data in a power cut."""
 
+import fcntl
+import os
+import struct
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Self
 
 from pycluster.chaos.namespaces import unshare_mounts
+
+IMAGE_BYTES = 512 << 20
+"""XFS needs at least 300 MB. The image is a sparse file."""
+# From linux/ext4.h. XFS uses the same numbers.
+IOC_SHUTDOWN, SHUTDOWN_NOLOGFLUSH = 0x8004587D, 2
+
+
+class DiskImage:
+    """Context manager that mounts a new ext4 or XFS image in a private namespace. Raises `OSError`."""
+
+    def __init__(self, path: Path, file_system: str) -> None:
+        self._path, self._image, self._file_system = path, path.with_suffix(".img"), file_system
+
+    def __enter__(self) -> Self:
+        unshare_mounts()
+        self._path.mkdir()
+        with self._image.open("xb") as image:
+            image.truncate(IMAGE_BYTES)
+        _run(f"mkfs.{self._file_system}", "-q", str(self._image))
+        self._mount()
+        self._path.chmod(0o700)
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        _run("umount", "--lazy", str(self._path))
+
+    def lose_unsynced_data(self) -> None:
+        """Discard the page cache and the uncommitted journal, and mount the image again."""
+        descriptor = os.open(self._path, os.O_RDONLY)
+        try:
+            # Without the mount, the ioctl would shut down the file system that contains the image.
+            if not self._path.is_mount():
+                raise OSError(f"{self._image} is not mounted at {self._path}")
+            fcntl.ioctl(descriptor, IOC_SHUTDOWN, struct.pack("I", SHUTDOWN_NOLOGFLUSH))
+        finally:
+            os.close(descriptor)
+        # Mount a copy, because other mount namespaces may keep the old file system alive.
+        copy = self._image.with_suffix(".copy")
+        _run("cp", "--sparse=always", str(self._image), str(copy))
+        _run("umount", "--lazy", str(self._path))
+        copy.replace(self._image)
+        self._mount()
+
+    def _mount(self) -> None:
+        options = "loop,nouuid" if self._file_system == "xfs" else "loop"
+        _run("mount", "-t", self._file_system, "-o", options, str(self._image), str(self._path))
 
 
 @contextmanager

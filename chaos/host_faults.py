@@ -8,10 +8,16 @@ from contextlib import AbstractContextManager, contextmanager
 from pycluster.chaos.hosts import Host, HostCluster
 from pycluster.chaos.timeline import Event, FaultInjector
 
-FAULT_KINDS = ("cut-off", "mute", "deafen", "split", "delay", "freeze", "kill-host")
+FAULT_KINDS = (
+    *("cut-off", "mute", "deafen", "split", "delay", "freeze", "kill-host"),
+    *("latency", "packet-loss", "blackout", "cut-link", "reboot", "reboot-late-network"),
+)
 FAULT_S_MIN, FAULT_S_MAX = 0.2, 5.0
 """Fault durations range from a blip that should go unnoticed to more than the node timeout plus a lease."""
 DELAY_MS_MAX = 200
+ROUND_TRIPS_MS = (2, 80)
+LOSS_PERCENTAGES = (1, 10)
+BLACKOUT_S_MAX = 1.0
 
 
 class HostFaults(FaultInjector):
@@ -30,7 +36,24 @@ class HostFaults(FaultInjector):
 
     def inject(self, name: str) -> None:
         """Inject the named fault into a random host for a random duration, and record it."""
+        host, seconds = self._rng.choice(self._cluster.hosts), self._rng.uniform(FAULT_S_MIN, FAULT_S_MAX)
+        if name == "blackout":
+            seconds = self._rng.uniform(FAULT_S_MIN, BLACKOUT_S_MAX)
+            self.record(f"host {host.name} has a blackout of {seconds:.1f} s")
+            self._cluster.lan.blackout(host.machine, seconds)
+        elif name == "reboot":
+            self.record(f"host {host.name} reboots")
+            self._cluster.reboot([host])
+        elif name == "reboot-late-network":
+            self.record(f"host {host.name} reboots, and has no network for {seconds:.1f} s")
+            self._cluster.reboot([host], network_delay_s=seconds)
+        else:
+            self._inject_for(seconds, name, host)
+
+    def _inject_for(self, seconds: float, name: str, host: Host) -> None:
         lan = self._cluster.lan
+        peer = self._rng.choice([each for each in self._cluster.hosts if each != host])
+        round_trip_ms, percentage = self._rng.choice(ROUND_TRIPS_MS), self._rng.choice(LOSS_PERCENTAGES)
         delay_ms = self._rng.randint(1, DELAY_MS_MAX)
         faults: dict[str, tuple[str, Callable[[Host], AbstractContextManager[None]]]] = {
             "cut-off": ("is cut off", lambda host: lan.isolate(host.machine)),
@@ -43,9 +66,20 @@ class HostFaults(FaultInjector):
             ),
             "freeze": ("is paused", Host.frozen),
             "kill-host": ("is powered off", _host_killed),
+            "latency": (
+                f"and its peers have round trips of {round_trip_ms} ms",
+                lambda _host: lan.degraded(round_trip_ms=round_trip_ms),
+            ),
+            "packet-loss": (
+                f"and its peers lose {percentage} % of their packets",
+                lambda _host: lan.degraded(loss=percentage / 100),
+            ),
+            "cut-link": (
+                f"is partitioned from host {peer.name}",
+                lambda host: lan.partition([host.machine], [peer.machine]),
+            ),
         }
         text, fault = faults[name]
-        host, seconds = self._rng.choice(self._cluster.hosts), self._rng.uniform(FAULT_S_MIN, FAULT_S_MAX)
         with fault(host):
             self.record(f"host {host.name} {text} for {seconds:.1f} s")
             time.sleep(seconds)

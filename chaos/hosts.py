@@ -3,11 +3,14 @@
 import shutil
 import subprocess
 import tempfile
+import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from pathlib import Path
 from typing import Self
 
+from pycluster.chaos.disks import DiskImage
 from pycluster.chaos.faults import describe_unhealthy, paused
 from pycluster.chaos.namespaces import Lan, Machine
 from pycluster.chaos.supervisors import START_TIMEOUT_S, Supervisor
@@ -45,6 +48,7 @@ class Host:
     def __init__(self, machine: Machine, path: Path) -> None:
         self.machine = machine
         self.directory = ClusterDirectory(path)
+        self.disk: DiskImage | None = None
         self._supervisor = Supervisor(self.directory, machine.address)
 
     @property
@@ -85,6 +89,13 @@ class Host:
         """Kill all of the host's processes at once, simulating a power failure."""
         self.machine.kill_all()
         self._supervisor.close()
+
+    def power_cut(self) -> None:
+        """Reboot the machine without starting the host. A ``disk`` keeps only its synced data."""
+        self.kill()
+        if self.disk is not None:
+            self.disk.lose_unsynced_data()
+        self._supervisor.command_prefix = self.machine.reboot(self.directory.path.parent)
 
     def frozen(self) -> AbstractContextManager[None]:
         """Pause all of the host's processes during the block, simulating a paused virtual machine."""
@@ -130,7 +141,7 @@ class HostCluster:
         spread: bool = True,
         host_options: Sequence[Sequence[str]] = (),
         spare_count: int = 0,
-        disk: Callable[[Path], AbstractContextManager[object]] = nullcontext,
+        disk: Callable[[Path], AbstractContextManager[DiskImage | None]] = lambda _path: nullcontext(),
     ) -> None:
         self._count = count
         self._options = options
@@ -149,7 +160,7 @@ class HostCluster:
             hosts = [Host(machine, Path(folder) / str(number)) for number, machine in enumerate(machines, 1)]
             self.hosts, self.spare_hosts = hosts[: self._count], hosts[self._count :]
             for host in hosts:
-                stack.enter_context(self._disk(host.directory.path))
+                host.disk = stack.enter_context(self._disk(host.directory.path))
                 stack.callback(host.kill)
             first, *others = self.hosts
             layout = ("--nodes", str(SHARDS), "--replicas", "0")
@@ -176,6 +187,24 @@ class HostCluster:
     def cluster_map(self) -> ClusterMap:
         """The newest cluster map that any host has persisted."""
         return max((host.cluster_map for host in self.hosts), key=lambda each: each.version)
+
+    def reboot(self, hosts: Sequence[Host], *, network_delay_s: float = 0.0) -> None:
+        """Cut the power of ``hosts`` at once, and start them ``network_delay_s`` before their network works.
+
+        Raises:
+            StartError: A host failed to start.
+        """
+        machines = [host.machine for host in hosts]
+        others = [each for each in self.lan.machines if each not in machines]
+        # The partition also drops the TCP resets, which a machine without power would not send.
+        with ThreadPoolExecutor(len(hosts)) as threads, self.lan.partition(machines, others):
+            with paused(*(process for each in machines for process in each.processes())):
+                for host in hosts:
+                    host.power_cut()
+            starts = [threads.submit(host.start) for host in hosts]
+            time.sleep(network_delay_s)
+        for start in starts:
+            start.result()
 
     def spread_primaries(self) -> None:
         """Rebalance the cluster so that each shard has its share of the slots and a primary on a different

@@ -19,6 +19,7 @@ from typing import Self, TypeVar
 import attrs
 import psutil
 
+from pycluster.chaos.boot import boot
 from pycluster.chaos.slow_link import NICENESS, SlowLink, link_process
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.processes.process import wait_for_exit
@@ -39,6 +40,7 @@ class Machine:
 
     address: str
     namespace: int
+    current_boot: ExitStack = attrs.field(factory=ExitStack, eq=False, repr=False)
 
     @property
     def command_prefix(self) -> list[str]:
@@ -89,6 +91,16 @@ class Machine:
                 process.send_signal(signal.SIGKILL)
             wait_for_exit(processes, timeout_ms=EXIT_TIMEOUT_MS)
 
+    def reboot(self, folder: Path) -> tuple[str, ...]:
+        """Kill all processes, and boot with a new boot clock, new process IDs and an empty `/tmp`.
+
+        Returns:
+            The prefix that runs a command in the new boot, in ``folder``. It is valid until the next reboot.
+        """
+        self.kill_all()
+        self.current_boot.close()
+        return (*self.command_prefix, *self.current_boot.enter_context(boot(folder)))
+
     def _contains(self, pid: int) -> bool:
         return os.path.samestat(Path(f"/proc/{pid}/ns/net").stat(), os.fstat(self.namespace))
 
@@ -129,6 +141,7 @@ class Lan:
     def close(self) -> None:
         """Close the namespace descriptors. Each namespace disappears when its last process exits."""
         for machine in (*self.machines, *([self.hub] if hasattr(self, "hub") else ())):
+            machine.current_boot.close()
             os.close(machine.namespace)
         self.machines = ()
 

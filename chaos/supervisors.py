@@ -16,6 +16,7 @@ class Supervisor:
     """The supervisor of one host. It stops the host when the calling process exits."""
 
     def __init__(self, directory: ClusterDirectory, host_name: str) -> None:
+        self.command_prefix: tuple[str, ...] = ()
         self._directory = directory
         self._host_name = host_name
         self._running: tuple[subprocess.Popen[str], socket.socket] | None = None
@@ -32,6 +33,7 @@ class Supervisor:
             {},
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
+            command_prefix=self.command_prefix,
         )
         lifeline.settimeout(START_TIMEOUT_S)
         try:
@@ -55,7 +57,7 @@ class Supervisor:
         """Start a pycluster command on the host's directory, unless it has the option ``--from``."""
         command = ["pycluster.supervisor", args[0]] if "--from" in args else self._module_args(args[0])
         return subprocess.Popen(
-            [sys.executable, "-m", *command, *args[1:]],
+            [*self.command_prefix, sys.executable, "-m", *command, *args[1:]],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,

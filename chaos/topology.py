@@ -5,13 +5,13 @@ from collections.abc import Sequence
 
 import attrs
 
+from pycluster.chaos.boot import record_holder
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.configuration.port_records import memcached_records, proxy_records
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.connections.probe import Target
 
 
@@ -112,9 +112,9 @@ class Topology:
 
     def process(self, node_id: str) -> ProcessIdentity | None:
         """Return a local node's process, or None if it is not running."""
-        nodes = control.request_report(self.directory(node_id).control_socket).nodes
-        pid = next((each.pid for each in nodes if each.node_id == node_id), None)
-        return None if pid is None else ProcessIdentity.from_pid(pid)
+        directory, config = open_cluster(self.directory(node_id).path)
+        plan = next((each for each in config.nodes if each.node_id == node_id), None)
+        return None if plan is None else record_holder(directory.node_record_file(plan))
 
     def _shared_ports(self, host_id: str) -> list[Endpoint]:
         config = self._configs[host_id]

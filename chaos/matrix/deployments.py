@@ -15,7 +15,8 @@ import attrs
 import psutil
 
 from pycluster.chaos import planned_steps
-from pycluster.chaos.disks import private_tmpfs
+from pycluster.chaos.boot import record_holder
+from pycluster.chaos.disks import DiskImage, private_tmpfs
 from pycluster.chaos.faults import describe_unhealthy
 from pycluster.chaos.hosts import PORT, SHARDS, HostCluster
 from pycluster.chaos.matrix.database import SourceDatabase, postgres_problem
@@ -31,6 +32,7 @@ from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.processes.lifeline import last_error_line
@@ -67,6 +69,7 @@ class Profile:
         zones: The zone of each host. A cluster with zones uses automatic placement.
         replicas: The replicas of each shard under automatic placement.
         disk_mb: The size of each host's tmpfs, or 0 to use the temporary directory's own file system.
+        file_system: The type of each host's `DiskImage`, which replaces the tmpfs.
         is_full_cache: Whether the shards are filled before each event, and their peak memory is checked.
     """
 
@@ -76,6 +79,7 @@ class Profile:
     zones: tuple[str, ...] = ()
     replicas: int = 0
     disk_mb: int = 64
+    file_system: str = ""
     is_full_cache: bool = False
 
     def compressed(self) -> "Profile":
@@ -118,6 +122,8 @@ SHIFTING = Profile(
     disk_mb=0,
 )
 """A cache for the event `shift-sizes` alone, which therefore always gets a new cluster."""
+LONG_NODE_TIMEOUT = attrs.evolve(STORE, options=(*STORE.options, "--cluster-node-timeout", "20000"))
+"""For faults that must stay below half the node timeout, even on a busy machine."""
 PLACED = attrs.evolve(STORE, zones=("a", "b", "c"), replicas=1)
 REPLICA_PER_ZONE = attrs.evolve(STORE, hosts=4, zones=("a", "b", "c", "a"), replicas=2)
 """Accepts writes without zone `a`, which has half of the hosts."""
@@ -140,6 +146,7 @@ class Capabilities:
     no_postgres: str = ""
     no_django: str = ""
     no_storage: str = ""
+    no_images: str = ""
 
 
 def probe_capabilities(*, single_host: bool) -> Capabilities:
@@ -160,7 +167,14 @@ def probe_capabilities(*, single_host: bool) -> Capabilities:
         no_postgres=postgres_problem(),
         no_django="" if find_spec("django") else "needs Django: run `pip install django`",
         no_storage=_storage_problem(),
+        no_images=no_disks or _image_problem(),
     )
+
+
+def _image_problem() -> str:
+    if Path("/dev/loop-control").exists() and shutil.which("mkfs.ext4") and shutil.which("mkfs.xfs"):
+        return ""
+    return "needs loop devices, and the packages e2fsprogs and xfsprogs"
 
 
 def _storage_problem() -> str:
@@ -225,8 +239,11 @@ class Deployment(ABC):
         return f"{name} failed: {error.removeprefix('pycluster: ')}" if process.returncode else ""
 
     def running_node(self, node_id: str) -> adoption.RunningNode | None:
-        """Return a node's process. Unlike `Topology.process`, this works without a supervisor."""
-        return adoption.running_node(*self._nodes[node_id])
+        """Return a node's process and its `run_id`, or None if the node is not running."""
+        directory, plan = self._nodes[node_id]
+        record = directory.node_record_file(plan)
+        process, run_id = record_holder(record), read_record(record).get("run_id")
+        return adoption.RunningNode(process, run_id) if process and run_id else None
 
     def address(self, port: Port) -> tuple[str, int]:
         """Return the address to which clients of ``port`` connect first."""
@@ -237,12 +254,13 @@ class Deployment(ABC):
         """A port number that is free on every host."""
         return self._base_port + _SPARE_OFFSET
 
-    def connect(self, port: Port, **settings: Any) -> Cluster[str]:
-        """Create a client for a port that uses the Redis protocol."""
+    def connect(self, port: Port, *, host: str = "", **settings: Any) -> Cluster[str]:
+        """Create a client for a port that uses the Redis protocol, by default at its `address`."""
+        default_host, number = self.address(port)
         settings |= {"unix_sockets": port is Port.UNIX}
         if port in CLUSTER_PORTS:
             settings["seeds"] = self.seeds
-        return Cluster(*self.address(port), decode_responses=True, **settings)
+        return Cluster(host or default_host, number, decode_responses=True, **settings)
 
     def fail_back(self) -> str:
         """Request a switchover to each original primary that has been replaced, and describe those shards."""
@@ -375,7 +393,9 @@ class SingleHost(Deployment):
 def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]:
     """Run a temporary cluster during the block. Raises `SupervisorError` if it fails to start."""
 
-    def disk(path: Path) -> AbstractContextManager[None]:
+    def disk(path: Path) -> AbstractContextManager[DiskImage | None]:
+        if profile.file_system:
+            return DiskImage(path, profile.file_system)
         if capabilities.no_disks or not profile.disk_mb:
             return nullcontext()
         return private_tmpfs(path, profile.disk_mb)

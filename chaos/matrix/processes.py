@@ -5,9 +5,9 @@ from contextlib import suppress
 
 import psutil
 
+from pycluster.chaos.boot import record_holder
 from pycluster.chaos.matrix.deployments import Deployment
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.directory import adoption
 
 
 def primary_ids(deployment: Deployment) -> list[str]:
@@ -37,7 +37,7 @@ def _nodes(deployment: Deployment, node_ids: list[str]) -> list[ProcessIdentity 
 
 
 def _fork_server(deployment: Deployment) -> ProcessIdentity | None:
-    if (supervisor := adoption.running_supervisor(deployment.directories[0])) is None:
+    if (supervisor := record_holder(deployment.directories[0].supervisor_lock_path)) is None:
         return None
     with suppress(psutil.NoSuchProcess):
         for child in psutil.Process(supervisor.pid).children():
@@ -50,12 +50,12 @@ def _fork_server(deployment: Deployment) -> ProcessIdentity | None:
 PROCESSES: Mapping[str, Callable[[Deployment], list[ProcessIdentity | None]]] = {
     "primary": lambda it: _nodes(it, primary_ids(it)),
     "replica": lambda it: _nodes(it, replica_ids(it)),
-    "bus": lambda it: [adoption.running_bus(it.directories[0])],
-    "supervisor": lambda it: [adoption.running_supervisor(it.directories[0])],
+    "bus": lambda it: [record_holder(it.directories[0].bus_pid_file)],
+    "supervisor": lambda it: [record_holder(it.directories[0].supervisor_lock_path)],
     "fork-server": lambda it: [_fork_server(it)],
-    "proxy": lambda it: [adoption.lock_holder(it.directories[0].proxy_pid_file)],
-    "relay": lambda it: [adoption.lock_holder(each.relay_pid_file) for each in it.directories[1:2]],
-    "metrics": lambda it: [adoption.lock_holder(it.directories[0].metrics_pid_file)],
+    "proxy": lambda it: [record_holder(it.directories[0].proxy_pid_file)],
+    "relay": lambda it: [record_holder(each.relay_pid_file) for each in it.directories[1:2]],
+    "metrics": lambda it: [record_holder(it.directories[0].metrics_pid_file)],
 }
 """The processes of each kind, with None for one that is not running."""
 

@@ -31,8 +31,8 @@ def run_matrix(
 ) -> Generator[tuple[str, dict[Cell, Result]], None, None]:
     """Yield each event with the results of its cells.
 
-    A cluster is replaced if it has zones, if it has not recovered, or if the next event needs another
-    profile. After an event with a violated or inconclusive cell, the cluster's logs are copied to ``logs``.
+    A cluster is replaced if it has zones, has rebooted or has not recovered, or if the next event needs
+    another profile. After an event with a violated or inconclusive cell, the logs are copied to ``logs``.
 
     Raises:
         SupervisorError: A cluster failed to start.
@@ -52,7 +52,7 @@ def run_matrix(
                 if needs_postgres and not hasattr(deployment, "database"):
                     deployment.database = cluster.enter_context(SourceDatabase())
                 load = Load([CellRun(cell, WORKLOADS[cell.workload], deployment, seed) for cell in runnable])
-                if not _run_event(event, Stage(deployment, load)) or event.profile.zones:
+                if not _run_event(event, Stage(deployment, load)) or event.profile.zones or event.reboots:
                     running = None
                 results |= load.results
                 if logs is not None and any(results[cell].status is not Status.PASSED for cell in runnable):
@@ -77,6 +77,8 @@ def exclusion(cell: Cell, capabilities: Capabilities) -> Result | None:
         return Result(Status.SKIPPED, capabilities.no_hosts)
     if capabilities.no_disks and event.needs_disks:
         return Result(Status.SKIPPED, capabilities.no_disks)
+    if capabilities.no_images and event.profile.file_system:
+        return Result(Status.SKIPPED, capabilities.no_images)
     if capabilities.no_storage and event.profile.is_full_cache:
         return Result(Status.SKIPPED, capabilities.no_storage)
     return None

@@ -4,7 +4,6 @@ from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
-from hosts.boot import end_boots
 from hosts.logs import log_excerpt
 from hosts.machines import Host, wait_for_replicas
 from hosts.runbook import PORTS_AND_CACHE, Runbook
@@ -23,13 +22,6 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     if report.failed and LOG_FOLDER in item.stash:
         report.sections.append(("Logs of the hosts", log_excerpt(item.stash[LOG_FOLDER])))
     return report
-
-
-@pytest.fixture(autouse=True)
-def _boots() -> Iterator[None]:
-    """Remove the namespaces of a test's rebooted hosts."""
-    yield
-    end_boots()
 
 
 @pytest.fixture(scope="session")

@@ -10,16 +10,15 @@ from typing import Any
 
 import attrs
 import redis
-from hosts.boot import boot, inner_pid
 from support.command_line import CommandLine, pycluster
 from support.waiting import wait_until
 
+from pycluster.chaos.boot import record_holder
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.chaos.namespaces import Machine
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement_changes import is_placement_pending
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.directory.records import is_locked, read_record
 
 PORT, BUS_PORT = 7000, 17000
 
@@ -46,13 +45,11 @@ class Host:
 
         This replaces `cli`. The pid records of the new boot are valid only for commands that `cli` runs.
         """
-        self.machine.kill_all()
-        self.cli = attrs.evolve(self.cli, command_prefix=(*self.machine.command_prefix, *boot(self.folder)))
+        self.cli = attrs.evolve(self.cli, command_prefix=self.machine.reboot(self.folder))
 
     def process(self, record: Path) -> ProcessIdentity | None:
         """Return the process that holds a pid record, also after a `power_cut`."""
-        pid = read_record(record).get("pid") if is_locked(record) else None
-        return next((each for each in self.machine.processes() if pid and inner_pid(each) == pid), None)
+        return record_holder(record)
 
     @property
     def folder(self) -> Path:

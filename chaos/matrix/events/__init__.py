@@ -1,14 +1,16 @@
 """The events of the matrix. To add one, write a function that takes a `Stage` and register it here."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import combinations
 
 import attrs
 
+from pycluster.chaos.host_faults import LOSS_PERCENTAGES, ROUND_TRIPS_MS
 from pycluster.chaos.matrix.deployments import (
     CACHE,
     EVENTUAL,
+    LONG_NODE_TIMEOUT,
     LOSSY,
     PLACED,
     REPLICA_PER_ZONE,
@@ -25,10 +27,11 @@ from pycluster.chaos.matrix.events import (
     placement,
     processes,
     resources,
+    short_faults,
 )
-from pycluster.chaos.matrix.events.base import Event
+from pycluster.chaos.matrix.events.base import Event, Stage
 from pycluster.chaos.matrix.events.size_shift import shift_sizes
-from pycluster.chaos.matrix.ports import KEYSPACES, SHARDED_PORTS, Port, keyspace_of
+from pycluster.chaos.matrix.ports import ALL_PORTS, KEYSPACES, SHARDED_PORTS, Port, keyspace_of
 from pycluster.chaos.matrix.processes import PROCESSES, primary_ids, replica_ids
 from pycluster.chaos.matrix.workloads.compression import COMPRESSED_EVENTS
 
@@ -51,6 +54,20 @@ def _while_suspended(kind: str, event: Event) -> Event:
 
 def _lag_then_crash(*kinds: str) -> Event:
     return Event(partial(network.lag_then_crash, kinds=kinds), profile=EVENTUAL, needs_hosts=True)
+
+
+def _short_fault(act: Callable[[Stage], None]) -> Event:
+    return Event(act, is_planned=True, profile=LONG_NODE_TIMEOUT, needs_hosts=True)
+
+
+def _reboot(hosts: slice, *, network_delay_s: float = 0.0, file_system: str = "") -> Event:
+    return Event(
+        partial(network.reboot, hosts=hosts, network_delay_s=network_delay_s),
+        reboots=True,
+        ports=ALL_PORTS - {Port.UNIX},
+        profile=attrs.evolve(STORE, file_system=file_system),
+        needs_hosts=True,
+    )
 
 
 def _compressed(event: Event) -> Event:
@@ -127,6 +144,7 @@ _UNCOMPRESSED = {
     **{f"backup-from-{port}": _backup_from(port) for port in Port if port is not Port.UNIX},
     "partition-primary": Event(partial(network.partition, host_index=0), needs_hosts=True),
     "partition-replica": Event(partial(network.partition, host_index=1), needs_hosts=True),
+    "cut-link": Event(network.cut_link, needs_hosts=True),
     "full-disk": Event(partial(resources.full_disk, hosts=slice(1)), needs_disks=True),
     "full-disks": Event(partial(resources.full_disk, hosts=slice(None)), needs_disks=True, needs_hosts=True),
     "full-memory": Event(resources.full_memory),
@@ -173,6 +191,20 @@ _WITH_SNAPSHOTS = (
 
 EVENTS: Mapping[str, Event] = {
     **_UNCOMPRESSED,
+    **{
+        f"latency-{ms}ms": _short_fault(partial(short_faults.degrade, round_trip_ms=ms))
+        for ms in ROUND_TRIPS_MS
+    },
+    **{
+        f"packet-loss-{each}": _short_fault(partial(short_faults.degrade, round_trip_ms=2, loss=each / 100))
+        for each in LOSS_PERCENTAGES
+    },
+    "blackout-primary": _short_fault(partial(short_faults.black_out, host_index=0)),
+    "blackout-replica": _short_fault(partial(short_faults.black_out, host_index=1)),
+    "reboot-host": _reboot(slice(1)),
+    "reboot-late-network": _reboot(slice(1), network_delay_s=network.LATE_NETWORK_S),
+    "reboot-all": _reboot(slice(None)),
+    **{f"power-cut-{each}": _reboot(slice(None), file_system=each) for each in ("ext4", "xfs")},
     "shift-sizes": Event(shift_sizes, profile=SHIFTING),
     **{f"snapshot-{name}": _after_snapshot(_UNCOMPRESSED[name]) for name in _WITH_SNAPSHOTS},
     "snapshot-lag+crash-replica": _after_snapshot(Event(outdated_files.crash_stalled_replica)),

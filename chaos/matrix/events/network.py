@@ -1,4 +1,4 @@
-"""Partitions, replication lag and the loss of a host."""
+"""Partitions, replication lag and crashes and reboots of hosts."""
 
 import time
 from contextlib import ExitStack, closing
@@ -16,6 +16,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 
 FAILOVER_TIMEOUT_S = 60.0
 PARTITION_S = 4.0
+LATE_NETWORK_S = 8.0
 LOADING_S = 1.0
 LAG_S = 1.5
 UNNOTICED_LAG_S = 0.5
@@ -25,7 +26,7 @@ FSYNC_S = 2.0
 
 def partition(stage: Stage, *, host_index: int) -> None:
     """Cut one host off from the other hosts until its primaries are replaced. Clients reach all hosts."""
-    cluster = _cluster(stage)
+    cluster = host_cluster(stage)
     isolated = cluster.hosts[host_index]
     with cluster.lan.partition(
         [isolated.machine], [each.machine for each in cluster.hosts if each != isolated]
@@ -37,15 +38,28 @@ def partition(stage: Stage, *, host_index: int) -> None:
     raise NotCarriedOutError(f"the isolated primaries were not replaced within {FAILOVER_TIMEOUT_S:.0f} s")
 
 
+def cut_link(stage: Stage) -> None:
+    """Partition the primaries' host from the second host. The third host and the clients reach both."""
+    cluster = host_cluster(stage)
+    with cluster.lan.partition([cluster.hosts[0].machine], [cluster.hosts[1].machine]):
+        time.sleep(2 * PARTITION_S)
+
+
+def reboot(stage: Stage, *, hosts: slice, network_delay_s: float) -> None:
+    """Cut the power of some hosts, and start them in a new boot."""
+    cluster = host_cluster(stage)
+    cluster.reboot(cluster.hosts[hosts], network_delay_s=network_delay_s)
+
+
 def crash_host(stage: Stage) -> None:
     """Kill all processes of the host that runs the primaries, and start it again."""
-    _cluster(stage).hosts[0].kill()
+    host_cluster(stage).hosts[0].kill()
     stage.deployment.start_supervisor()
 
 
 def lose_writes(stage: Stage) -> None:
     """Block replication so briefly that the replicas stay in sync, and then kill the primaries' host."""
-    cluster = _cluster(stage)
+    cluster = host_cluster(stage)
     first, *others = cluster.hosts
     with cluster.lan.drop_tcp_except_ports([first.machine], [each.machine for each in others], BUS_PORT):
         time.sleep(UNNOTICED_LAG_S)
@@ -58,7 +72,7 @@ def lose_writes(stage: Stage) -> None:
 
 def lag_then_crash(stage: Stage, *, kinds: tuple[str, ...]) -> None:
     """Block replication, and then crash the primaries, whose files are the only copy of recent writes."""
-    cluster = _cluster(stage)
+    cluster = host_cluster(stage)
     first, *others = (host.machine for host in cluster.hosts)
     with cluster.lan.drop_tcp_except_ports([first], others, BUS_PORT):
         _write_to_every_shard(stage)
@@ -103,6 +117,7 @@ def _write_to_every_shard(stage: Stage) -> None:
             client.mset(dict.fromkeys(keys, 1))
 
 
-def _cluster(stage: Stage) -> HostCluster:
+def host_cluster(stage: Stage) -> HostCluster:
+    """Return the hosts and the network of a multi-host deployment."""
     assert isinstance(stage.deployment, MultiHost), "the event must be registered with needs_hosts"
     return stage.deployment.cluster
