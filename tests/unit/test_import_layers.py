@@ -20,7 +20,7 @@ MAY_IMPORT = {
     "supervisor": ("node", "bus", "shared_state", "cluster", "runtime"),
     "transfer": ("client", "supervisor", "node", "cluster", "runtime"),
     "cdc": ("client", "runtime"),
-    "chaos": ("cdc", "client", "supervisor", "bus", "shared_state", "cluster", "runtime"),
+    "chaos": ("transfer", "cdc", "client", "supervisor", "bus", "node", "shared_state", "cluster", "runtime"),
     "bench": ("chaos", "cdc", "client", "supervisor", "bus", "cluster", "runtime"),
     "cli": (
         "bench",
