@@ -98,7 +98,7 @@ def _history_notes(directory: ClusterDirectory) -> list[Finding]:
     except OSError as exc:
         gaps, emptied, losses = [f"cannot be read: {exc}"], (), ()
     remedy = Remedy("search the logs of all hosts for `new primary of` and for disk errors")
-    restore = Remedy("restore a backup if those keys are needed")
+    restore = Remedy("if those keys are needed, restore a backup, or import any `*.obsolete-*` files")
     details = Remedy("show the details", format_command("history", directory.path))
     return [
         *(Finding("emptied", "history", each, restore, is_note=True) for each in emptied),
