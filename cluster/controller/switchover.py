@@ -120,7 +120,7 @@ class Switchover:
             if (report := incarnations.live_report(incarnation)) is not None
         ]
         # When a replica reports its offset, it also reports again whether it is ready and has the same keys.
-        equal = [each for each in candidates if not (each.data and each.data.needs_full_sync)]
+        equal = [each for each in candidates if not _differs(each, shard.entry_version)]
         replicas = self._best_prepared(equal, primary_report)
         if not replicas or now_ms >= self.deadline_ms:
             if replicas:
@@ -218,6 +218,13 @@ def _unprepared_outcome(
     """Return the obstacle that is most likely to end soon."""
     obstacles = {promotion_obstacle(each.data, primary.data) for each in replicas}
     return next(SwitchoverOutcome(each.value) for each in Obstacle if each in obstacles)
+
+
+def _differs(report: IncarnationReport, fence_version: int) -> bool:
+    """Whether a fenced replica needs a full sync. The fence has closed its link, so that sync follows."""
+    return (
+        report.data is not None and report.data.fence_version == fence_version and report.data.needs_full_sync
+    )
 
 
 def _has_reached_offset(report: IncarnationReport, fence_version: int, offset: int) -> bool:

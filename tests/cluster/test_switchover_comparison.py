@@ -1,4 +1,4 @@
-"""A planned switchover does not promote a replica that has another key count than its primary."""
+"""A planned switchover does not promote a replica that is known to differ from its primary."""
 
 from typing import Any
 
@@ -30,5 +30,7 @@ def test_replica_that_lacks_keys_is_promoted_only_after_a_full_sync(command_line
     assert "is a primary" in command_line.run("restart", str(port), "--resync").stderr
 
     lose_key()
+    primary.append("session", " renewed")  # makes the key counts equal again
+    wait_until(lambda: "its data differs" in command_line.run("doctor").stdout, "the difference in doctor")
     command_line.succeed("restart", str(port))
-    assert (replica.role()[0], replica.get("session")) == (b"master", b"value")
+    assert (replica.role()[0], replica.get("session")) == (b"master", b"value renewed")

@@ -255,6 +255,7 @@ def test_data_that_fits_only_when_compressed_survives_the_upgrade(
         ("primary first", ("--appendonly", "yes", "--consistency", "acknowledged")),
         ("replica first", ()),
         ("containers", ()),
+        ("shutdown", ()),
     ],
 )
 def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
@@ -276,6 +277,12 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
     if procedure == "containers":
         command = [*first.cli.command_prefix, str(installed / "bin/python"), "-", str(first.cli.path)]
         subprocess.run(command, input=Path(resync.__file__).read_bytes(), check=True)
+    elif procedure == "shutdown":
+        install(installed, CHECKOUT / ".venv")
+        for command in (("down",), ("up", "--detach")):
+            for host in both:
+                host.cli.succeed(*command)
+        wait_until(lambda: first.cli.run("status").returncode == 0, "a healthy cluster")
     else:
         install(installed, CHECKOUT / ".venv")
         (first if procedure == "primary first" else second).cli.succeed(

@@ -17,8 +17,8 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.monitoring.connections.exchange import Command
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
 
-AFFECTED_RELEASE = "0.7."
-"""A restarted replica of this release could expire keys that its primary had renewed."""
+AFFECTED_RELEASES = tuple(f"0.{minor}." for minor in range(1, 8))
+"""A restarted replica of these releases could expire keys that its primary had renewed."""
 REPLY_TIMEOUT_S = 30.0
 RECONNECT_TIMEOUT_S = 30.0
 SYNC_TIMEOUT_S = 3_600.0
@@ -55,21 +55,39 @@ def resync_replica(config: ClusterConfig, plan: NodePlan) -> None:
 def resync_replicas_of_old_primary(
     directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, report: Callable[[str], None]
 ) -> bool:
-    """If a node is a primary of release 0.7.0, give each replica on another host a full sync, one at a time.
+    """If a node is a primary of a release before 0.8.0, give each remote replica a full sync, one at a time.
 
     A local replica needs none, because it is upgraded first, and then requests a full sync itself.
 
     Returns whether there was such a replica. Raises `SupervisorError`.
     """
-    if not running_versions(directory, config).get(plan.name, "").startswith(AFFECTED_RELEASE):
+    if not running_versions(directory, config).get(plan.name, "").startswith(AFFECTED_RELEASES):
         return False
     primary = _Node(config, plan)
     links = primary.remote_replicas()
     for client_id, host in links.items():
+        report(f"giving the replica of {plan.name} on {host} a full sync")
         _force_full_sync(primary, client_id)
         primary.wait_until(primary.are_replicas_online, f"the full sync of {host}", SYNC_TIMEOUT_S)
-        report(f"the replica of {plan.name} on {host} has completed a full sync")
     return bool(links)
+
+
+def resync_before_stop(
+    directory: ClusterDirectory, config: ClusterConfig, report: Callable[[str], None]
+) -> None:
+    """Resync the replicas to which this host's old primaries would switch over. Raises `SupervisorError`."""
+    for plan in config.active_nodes:
+        try:
+            resync_replicas_of_old_primary(directory, config, plan, report)
+        except _UnreachableError as exc:
+            report(f"warning: {exc}")  # a host with a hung node must still stop
+        except SupervisorError as exc:
+            # The other hosts may be stopping too.
+            if _Node(config, plan).remote_replicas():
+                raise SupervisorError(
+                    f"{exc}. A replica of this release can lack keys; to stop anyway, send SIGTERM to the "
+                    "supervisor"
+                ) from exc
 
 
 def _force_full_sync(primary: "_Node", client_id: str) -> None:
@@ -85,17 +103,26 @@ def _force_full_sync(primary: "_Node", client_id: str) -> None:
             # The AOF retains the first filler until the second one is written.
             for _ in range(2):
                 primary.send(("CLIENT", "CONSISTENCY", "EVENTUAL"), *fill)
-            primary.wait_until(
-                lambda: bool(primary.remote_replicas().keys() - others),
-                "a replica to reconnect",
-                RECONNECT_TIMEOUT_S,
-            )
-            if primary.info("sync_full") != full_syncs:
+            is_back = _poll(lambda: bool(primary.remote_replicas().keys() - others), RECONNECT_TIMEOUT_S)
+            # A replica that returns later cannot resume from the backlog either.
+            if not is_back or primary.info("sync_full") != full_syncs:
                 return
             client_id = min(primary.remote_replicas().keys() - others, default=client_id)
     finally:
         primary.send(("CONFIG", "SET", _BACKLOG, backlog_size))
     raise SupervisorError(f"{primary.name} did not start a full sync of its replica; repeat the command")
+
+
+def _poll(condition: Callable[[], bool], timeout_s: float) -> bool:
+    """Return whether `condition` becomes true in time."""
+    deadline_s = time.monotonic() + timeout_s
+    while not (is_met := condition()) and time.monotonic() < deadline_s:
+        time.sleep(POLL_INTERVAL_S)
+    return is_met
+
+
+class _UnreachableError(SupervisorError):
+    """A local node does not respond."""
 
 
 class _Node:
@@ -110,7 +137,7 @@ class _Node:
         try:
             replies = execute(self._target, commands, timeout_s=REPLY_TIMEOUT_S)
         except OSError as exc:
-            raise SupervisorError(f"cannot reach {self.name} for a full sync: {exc}") from exc
+            raise _UnreachableError(f"cannot reach {self.name} for a full sync: {exc}") from exc
         if error := next((each for each in replies if isinstance(each, Exception)), None):
             raise SupervisorError(f"{self.name} refused a command that the full sync needs: {error}")
         return replies[-1]
@@ -127,28 +154,19 @@ class _Node:
         return {each["id"]: each["addr"].rpartition(":")[0] for each in clients if "U" not in each["flags"]}
 
     def are_replicas_online(self) -> bool:
-        """Whether there are replicas, and none is in a full sync."""
+        """Whether no replica is in a full sync."""
         text = str(self.send(("INFO", "replication")))
-        return 0 < text.count(",state=") == text.count(",state=online")
+        return text.count(",state=") == text.count(",state=online")
 
     def wait_until(self, condition: Callable[[], bool], awaited: str, timeout_s: float) -> None:
-        deadline_s = time.monotonic() + timeout_s
-        while not condition():
-            if time.monotonic() >= deadline_s:
-                raise SupervisorError(
-                    f"{self.name} is still waiting for {awaited} after {timeout_s:.0f} s; `status` shows why"
-                )
-            time.sleep(POLL_INTERVAL_S)
-
-
-def _resync_host(path: Path) -> None:
-    try:
-        directory, config = open_cluster(path)
-        for plan in config.active_nodes:
-            resync_replicas_of_old_primary(directory, config, plan, print)
-    except SupervisorError as exc:
-        sys.exit(str(exc))
+        if not _poll(condition, timeout_s):
+            raise SupervisorError(
+                f"{self.name} is still waiting for {awaited} after {timeout_s:.0f} s; `status` shows why"
+            )
 
 
 if __name__ == "__main__":
-    _resync_host(Path(sys.argv[1]))
+    try:
+        resync_before_stop(*open_cluster(Path(sys.argv[1])), print)
+    except SupervisorError as failure:
+        sys.exit(str(failure))

@@ -51,6 +51,7 @@ impl Replication {
         {
             *has_arrived = true;
             *difference = sample.find_difference(keyspace);
+            self.needs_full_sync |= difference.is_some();
         }
     }
 

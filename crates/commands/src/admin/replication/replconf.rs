@@ -47,6 +47,10 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             b"pycluster-compare" => {
                 let id = call.parse_integer(index + 1)? as u64;
                 answer = Some(call.server.replication.poll_comparison(id));
+                // The AOF cannot record the flag while the primary's commands are being applied.
+                if call.server.replication.needs_full_sync {
+                    call.server.on_position_changed(call.keys.keyspace);
+                }
             }
             b"pycluster-sample" => {
                 let id = call.parse_integer(index + 1)? as u64;

@@ -63,7 +63,7 @@ impl Server {
     }
 
     /// Writes the replication position to the AOF after the replication id or data version has changed.
-    pub(crate) fn on_position_changed(&mut self, keyspace: &mut Keyspace) {
+    pub fn on_position_changed(&mut self, keyspace: &mut Keyspace) {
         if self.persistence.aof.is_enabled() {
             self.dispatch_changes(keyspace);
             self.persistence.aof.flush_to_writer(&self.stream.log);
