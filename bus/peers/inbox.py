@@ -31,10 +31,13 @@ _SUPERSEDED_TYPES = tuple(
 
 def drop_superseded(frames: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return one host's undecoded frames in order, without those that a later frame supersedes."""
-    newest = {frame["t"]: frame for frame in frames if frame.get("t") in _SUPERSEDED_TYPES}
-    return [
-        frame for frame in frames if frame.get("t") not in _SUPERSEDED_TYPES or newest[frame["t"]] is frame
-    ]
+    newest = {_kind(frame): frame for frame in frames if frame.get("t") in _SUPERSEDED_TYPES}
+    return [each for each in frames if each.get("t") not in _SUPERSEDED_TYPES or newest[_kind(each)] is each]
+
+
+def _kind(frame: dict[str, Any]) -> tuple[str, bool]:
+    # After a blackout, only the older lease requests show the two-way contact that prevents a failover.
+    return frame["t"], frame.get("is_answered") is False
 
 
 class Inbox:

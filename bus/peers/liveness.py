@@ -13,14 +13,12 @@ from typing import TypeVar
 
 import trio
 
-from pycluster.runtime.sockets.tcp_links import SILENCE_MAX_S, check_not_stalled
+from pycluster.runtime.sockets.tcp_links import PROBE_INTERVAL_S, LinkTimeout, check_not_stalled
 
 T = TypeVar("T")
 
 RELAXED_PROBE_IDLE_S = 30
 """The idle time before a TCP keepalive probe, on connections that exist between all pairs of hosts."""
-POSTPONE_WITHIN_S = 0.6
-"""Exceeds the interval between the lease requests to one voter."""
 
 _QUEUED_BYTES = struct.Struct("i")
 
@@ -35,10 +33,11 @@ class StallDetector:
 
     def record_send(self) -> None:
         """Schedule a check, unless one is pending. Call this before and after each send."""
-        now_s = trio.current_time()
-        # Postpone a nearly due check if all earlier data is acknowledged, to avoid a useless wakeup.
-        if self._check_s == inf or (self._check_s - now_s < POSTPONE_WITHIN_S and self._is_acknowledged()):
-            self._check_s = self._receiving.deadline = now_s + SILENCE_MAX_S
+        due_s = trio.current_time() + LinkTimeout.seconds()
+        # Postpone the check if all earlier data is acknowledged. Probes may be rare, so the idle time before
+        # this send must not count as silence.
+        if self._check_s == inf or (due_s - self._check_s > PROBE_INTERVAL_S and self._is_acknowledged()):
+            self._check_s = self._receiving.deadline = due_s
 
     async def receive(self, receive: Callable[[], Awaitable[T]]) -> T:
         """Return the result of `receive`, which must be safe to cancel and repeat.

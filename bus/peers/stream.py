@@ -28,7 +28,8 @@ from pycluster.runtime.frames import RECEIVE_BYTES, FrameError, encode_frame
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.sockets.tcp_links import (
     PROBE_INTERVAL_S,
-    enable_probes,
+    LinkTimeout,
+    configure_link,
     open_tcp_link,
     root_cause,
 )
@@ -38,8 +39,6 @@ HANDSHAKE_TIMEOUT_S = 3.0
 PASSWORD_EXCHANGE_TIMEOUT_S = 5.0
 """Extra handshake time for password authentication: both sides must import and run SPAKE2."""
 CONNECT_TIMEOUT_S = 1.0
-FRAME_TIMEOUT_S = 10.0
-"""Timeout for receiving the rest of a partially received frame."""
 
 
 Connection = trio.SocketStream | TlsStream
@@ -131,13 +130,13 @@ class PeerStream:
             self._handshake.receive(data)
         if (frame := self._handshake.next_frame()) is not None:
             return frame
-        with trio.move_on_after(FRAME_TIMEOUT_S):
+        with trio.move_on_after(timeout_s := 2 * LinkTimeout.seconds()):
             while (frame := self._handshake.next_frame()) is None:
                 if not (data := await self._receive_some()):
                     return None
                 self._handshake.receive(data)
             return frame
-        raise PeerError(f"a frame was still incomplete after {FRAME_TIMEOUT_S:.0f} s")
+        raise PeerError(f"a frame was still incomplete after {timeout_s:.0f} s")
 
     async def receive_batches(self, handle: Callable[[list[dict[str, Any]]], None]) -> None:
         """Pass the frames of each read to `handle`, until the peer closes the connection. Nothing may be sent
@@ -262,7 +261,7 @@ async def accept_peer(
     Raises:
         PeerError: the peer is rejected.
     """
-    enable_probes(connected.socket)
+    configure_link(connected.socket)
     handshake = ServerHandshake(identity, secret, os.urandom(NONCE_BYTES))
     stream: Connection = connected
     with trio.move_on_after(HANDSHAKE_TIMEOUT_S) as timeout_scope:

@@ -16,6 +16,7 @@ import trio
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeRecord, Role
 from pycluster.runtime.member_login import secrets_of
+from pycluster.runtime.sockets.tcp_links import LinkTimeout
 
 log = logging.getLogger(__name__)
 
@@ -66,7 +67,8 @@ class RelayRouteSender:
         self._memcached = memcached
 
     async def run(self) -> None:
-        """Send the routes after each change, until cancelled."""
+        """Send the node timeout and the routes after each change, until cancelled."""
+        timeout = b"node-timeout %d\n" % LinkTimeout.node_timeout_ms
         with trio.socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:
             while True:
                 changed = self._changed()
@@ -74,6 +76,7 @@ class RelayRouteSender:
                     [await self._format_routes(node) for node in plain_port_primaries(self._state()[1])]
                 )
                 try:
+                    await connection.sendto(timeout, str(self._path))
                     await connection.sendto(message.encode(), str(self._path))
                 except OSError as exc:
                     # The relay is still starting, or this host has none.

@@ -42,6 +42,7 @@ from pycluster.node.replication.slot_export import SlotExport
 from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.sockets.client_sockets import socket_path
+from pycluster.runtime.sockets.tcp_links import LinkTimeout
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME
 
 log = logging.getLogger(__name__)
@@ -98,6 +99,8 @@ class Member:
         plain_port: PlainPort | None = None,
         export: SlotExport | None = None,
     ) -> None:
+        if NODE_TIMEOUT_SETTING in spec.settings:
+            LinkTimeout.node_timeout_ms = int(spec.settings[NODE_TIMEOUT_SETTING])
         self._export = export
         self._plain_port = plain_port
         self._replication = replication

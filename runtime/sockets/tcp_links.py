@@ -1,13 +1,13 @@
-"""TCP connections between hosts that recover within two seconds after a network partition.
+"""TCP connections between hosts that survive a short network fault, and are reset after a long one.
 
-TCP doubles its retransmission timeout for as long as a partition lasts, so a stalled connection is reset and
-reopened instead. ``crates/system/src/tcp_liveness.rs`` explains the rule and applies it to the engine's
-links.
+``crates/system/src/tcp_liveness.rs`` explains the rule and its constants, and applies it to the links of the
+engine, the proxy and the relay.
 """
 
 import socket
 import struct
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import TypeVar
 
 import trio
@@ -15,10 +15,10 @@ import trio
 T = TypeVar("T")
 
 CHECK_INTERVAL_S = 0.25
-SILENCE_MAX_S = 2.5
+TIMEOUT_MARGIN_S = 3.0
+TIMEOUT_S_MAX = 60.0
 UNANSWERED_SEGMENTS_MIN = 2
 PROBE_INTERVAL_S = 1
-PROBE_COUNT = 5
 ATTEMPT_INTERVAL_S = 0.5
 """How often a new connection attempt starts while the earlier attempts get no response."""
 ATTEMPT_TIMEOUT_S = 15.0
@@ -28,6 +28,20 @@ _TCP_INFO = struct.Struct("2xBBB47xII")
 """The fields ``retransmits``, ``probes``, ``backoff``, ``last_data_recv`` and ``last_ack_recv`` of Linux's
 ``struct tcp_info``.
 """
+_TCP_THIN_LINEAR_TIMEOUTS = 16
+_TCP_RTO_MAX_MS = 44
+_LOWEST_RTO_MAX_MS = 1_000
+
+
+class LinkTimeout:
+    """The silence after which a link with undelivered data is dead. It applies to the entire process."""
+
+    node_timeout_ms = 2_000
+
+    @classmethod
+    def seconds(cls) -> float:
+        """Return the timeout."""
+        return min(cls.node_timeout_ms / 1_000 + TIMEOUT_MARGIN_S, TIMEOUT_S_MAX)
 
 
 async def open_tcp_link(host: str, port: int) -> trio.SocketStream:
@@ -58,7 +72,7 @@ async def open_tcp_link(host: str, port: int) -> trio.SocketStream:
                 extra.socket.close()
     if isinstance(first, OSError):
         raise first
-    enable_probes(first.socket)
+    configure_link(first.socket)
     return first
 
 
@@ -69,11 +83,17 @@ def root_cause(error: BaseException) -> BaseException:
     return error
 
 
-def enable_probes(connection: trio.socket.SocketType) -> None:
-    """Make the kernel probe an idle connection every second, and close it if the probes stay unanswered."""
+def configure_link(connection: trio.socket.SocketType) -> None:
+    """Limit TCP's backoff, and probe an idle connection until it is silent for twice the link timeout."""
+    timeout_s = LinkTimeout.seconds()
+    # Linux before 6.15 lacks the second option, and some sandboxes lack both.
+    with suppress(OSError):
+        connection.setsockopt(socket.IPPROTO_TCP, _TCP_THIN_LINEAR_TIMEOUTS, 1)
+        rto_max_ms = max(int(timeout_s * 1_000) // 10, _LOWEST_RTO_MAX_MS)
+        connection.setsockopt(socket.IPPROTO_TCP, _TCP_RTO_MAX_MS, rto_max_ms)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_INTERVAL_S)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_INTERVAL_S)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, PROBE_COUNT)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 2 * int(timeout_s) // PROBE_INTERVAL_S)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
 
@@ -103,7 +123,7 @@ def check_not_stalled(connection: trio.socket.SocketType) -> float:
         raise trio.ClosedResourceError
     info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
     retransmits, probes, backoff, *silences_ms = _TCP_INFO.unpack(info)
-    remaining_s: float = SILENCE_MAX_S - min(silences_ms) / 1_000
+    remaining_s: float = LinkTimeout.seconds() - min(silences_ms) / 1_000
     # Window probes back off, and keepalive probes do not.
     if remaining_s <= 0 and max(retransmits, probes if backoff else 0) >= UNANSWERED_SEGMENTS_MIN:
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

@@ -17,21 +17,23 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.bus.plain.relay import CONTROL_SOCKET_NAME
 from pycluster.chaos.namespaces import Lan
-from pycluster.runtime.sockets.tcp_links import PROBE_COUNT, PROBE_INTERVAL_S
 from pycluster.supervisor.directory import adoption
 
 PLAIN_PORT = 6379
 LONG_PARTITION_S = 14
 """TCP retransmits 12.6 s after a loss, and then not before 25.4 s."""
 RECOVERY_S_MAX = 2
+SUSPENSION_S = 18
+"""Longer than the link timeout, and than the kernel retransmits with a limited backoff."""
 
 
 @pytest.fixture
-def pair(lan: Lan, hosts: tuple[Host, ...]) -> Iterator[tuple[Host, Host]]:
+def pair(lan: Lan, hosts: tuple[Host, ...], request: pytest.FixtureRequest) -> Iterator[tuple[Host, Host]]:
     """Two hosts. The first has the primaries and is the only voter. The test runs on a third machine."""
     first, second, _ = hosts
+    timeout = getattr(request, "param", "4000")
     first.up(
-        "--nodes", "1", "--replicas", "0", "--plain-port", str(PLAIN_PORT), "--cluster-node-timeout", "60000"
+        "--nodes", "1", "--replicas", "0", "--plain-port", str(PLAIN_PORT), "--cluster-node-timeout", timeout
     )
     second.join(first)
     wait_for_replicas(first, 1)
@@ -81,6 +83,7 @@ def test_stalled_links_are_replaced_and_replication_continues_with_a_partial_res
     assert client(second, PLAIN_PORT).get("late") is None
 
 
+@pytest.mark.parametrize("pair", ["60000"], ids=["no watchdog"], indirect=True)
 def test_relay_delivers_replies_through_planned_steps_and_hides_its_handshake(
     pair: tuple[Host, Host],
 ) -> None:
@@ -147,9 +150,14 @@ def test_links_to_a_suspended_primary_with_a_closed_window_are_kept(pair: tuple[
     request = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n" % (len(LARGE_VALUE), LARGE_VALUE)
     with start_request((second.machine.address, PLAIN_PORT), b"PING\r\n") as relayed:
         assert relayed.recv(100) == b"+PONG\r\n"
+        # The bus would kill the suspended node, and the supervisor would replace the suspended bus.
+        first.cli.kill_supervisor()
+        bus = adoption.running_bus(first.cli.directory)
+        assert bus is not None
+        bus.send_signal(signal.SIGSTOP)
         process.suspend()
         sent = relayed.send(request)
-        time.sleep((PROBE_COUNT + 3) * PROBE_INTERVAL_S)
+        time.sleep(SUSPENSION_S)
         process.resume()
         relayed.sendall(request[sent:])
         assert relayed.recv(100) == b"+OK\r\n"

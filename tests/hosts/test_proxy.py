@@ -62,8 +62,8 @@ def test_every_host_serves_all_keys_and_hides_the_loss_of_a_host(lan: Lan, hosts
 @pytest.mark.extended("test_every_host_serves_all_keys_and_hides_the_loss_of_a_host")
 def test_links_recover_promptly_after_a_partition(lan: Lan, hosts: tuple[Host, ...]) -> None:
     remote, local, _ = hosts
-    # With this node timeout the routes do not change, so only TCP can detect the partition.
-    options = ("--cluster-node-timeout", "240000", "--protected-mode", "no")
+    # The primary's host is the only voter, so the routes do not change and only TCP detects the partition.
+    options = ("--protected-mode", "no")
     remote.up("--nodes", "1", "--replicas", "0", "--proxy-port", f"{PROXY_PORT},timeout=60", *options)
     local.join(remote)
     with lan.machines[3].in_namespace(), ExitStack() as stack:
@@ -92,6 +92,7 @@ def test_links_recover_promptly_after_a_partition(lan: Lan, hosts: tuple[Host, .
             if subscriber.get_message(timeout=0.05):
                 break
         assert time.monotonic() - healed_s < 2
+        assert counter.info("proxy")["proxy_subscription_gaps"] == 1
 
 
 def test_planned_steps_lose_no_message_between_hosts(hosts: tuple[Host, ...], tmp_path: Path) -> None:

@@ -413,6 +413,12 @@ impl Config {
         find(name.as_bytes()).map(|(row, _)| row.get(self))
     }
 
+    /// Returns `cluster-node-timeout`.
+    pub fn node_timeout_ms(&self) -> u64 {
+        let value = self.get("cluster-node-timeout").and_then(|text| text.parse().ok());
+        value.expect("the setting has a default, and accepts only non-negative integers")
+    }
+
     /// Configures the access clock with the eviction policy, the LFU settings and `maxmemory`.
     pub fn configure_access_clock(&self, clock: &mut AccessClock) {
         let factor = |value: i64| u32::try_from(value).unwrap_or(u32::MAX);

@@ -57,6 +57,7 @@ impl Engine {
     ) -> Result<Self, EngineError> {
         let mut config = Config::default();
         config.set_at_start(settings)?;
+        pycluster_system::tcp_liveness::set_node_timeout(config.node_timeout_ms());
         let lines = std::mem::take(&mut config.users);
         let basis = RuleContext { commands: registry(), all_channels: config.acl_all_channels };
         let users = (!lines.is_empty()).then(|| Users::from_settings(&lines, basis)).transpose();

@@ -72,6 +72,7 @@ impl Proxy {
         let mut config = Config::default();
         config.set_at_start(settings).map_err(|error| error.to_string())?;
         config.tls.is_member = true;
+        pycluster_system::tcp_liveness::set_node_timeout(config.node_timeout_ms());
         budget::raise_limit(config.maxclients as u64);
         let tls = TlsSetup::new(&config.tls)?;
         *lock(&self.shared.settings) = Arc::new(Settings { config, tls, secret: secret.to_vec() });
@@ -103,7 +104,7 @@ impl Proxy {
     }
 
     /// Returns the gauges and counters, summed over the workers.
-    pub fn stats(&self) -> [(&'static str, u64); 12] {
+    pub fn stats(&self) -> [(&'static str, u64); 13] {
         self.shared.stats()
     }
 

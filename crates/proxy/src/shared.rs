@@ -138,6 +138,8 @@ pub(crate) struct Shared {
     pub(crate) evicted_clients: AtomicU64,
     /// The number of panics that the workers have contained.
     pub(crate) panics: AtomicU64,
+    /// The number of resubscriptions that may have missed messages.
+    pub(crate) subscription_gaps: AtomicU64,
     pub(crate) last_client_id: AtomicU64,
     pub(crate) latest_round: AtomicU64,
     /// The number of subscribers for which a round would wait, summed over the workers.
@@ -190,6 +192,7 @@ impl Shared {
             output_limit_disconnections: AtomicU64::new(0),
             evicted_clients: AtomicU64::new(0),
             panics: AtomicU64::new(0),
+            subscription_gaps: AtomicU64::new(0),
             last_client_id: AtomicU64::new(0),
             latest_round: AtomicU64::new(0),
             unconfirmed_subscribers: AtomicU64::new(0),
@@ -233,7 +236,7 @@ impl Shared {
         self.sum(|worker| &worker.clients)
     }
 
-    pub(crate) fn stats(&self) -> [(&'static str, u64); 12] {
+    pub(crate) fn stats(&self) -> [(&'static str, u64); 13] {
         [
             ("workers", self.workers.len() as u64),
             ("connected_clients", self.connected_clients()),
@@ -246,6 +249,7 @@ impl Shared {
             ("retries", self.sum(|worker| &worker.retries)),
             ("timeouts", self.sum(|worker| &worker.timeouts)),
             ("refused_commands", lock(&self.refusals).total),
+            ("subscription_gaps", self.subscription_gaps.load(Ordering::Relaxed)),
             ("panics", self.panics.load(Ordering::Relaxed)),
         ]
     }

@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use pycluster_resp::Protocol;
 use pycluster_system::descriptors::{Accepted, Acceptor, Budget, Role};
 use pycluster_system::sockets::{MAX_CLIENTS_ERROR, send_rejection};
-use pycluster_system::tcp_liveness::CHECK_INTERVAL;
+use pycluster_system::tcp_liveness::{CHECK_INTERVAL, set_node_timeout};
 use rustix::net::{RecvFlags, SocketAddrUnix, getpeername, getsockname, recv};
 
 use crate::pair::{ConnectionPair, NextAction};
 use crate::pairs::ConnectionPairs;
 use crate::poll::{Event, Poll, Source};
-use crate::routes::{Route, parse};
+use crate::routes::{Route, parse, parse_node_timeout};
 
 /// Size of one read, and therefore the maximum buffered per direction.
 const READ_BYTES: usize = 16 << 10;
@@ -186,6 +186,10 @@ impl<'a> Relay<'a> {
         while let Ok((length, _)) = recv(self.control, &mut message, RecvFlags::DONTWAIT) {
             if &message[..length] == SHUTDOWN_MESSAGE {
                 self.shutdown_at.get_or_insert(now);
+                continue;
+            }
+            if let Some(timeout_ms) = parse_node_timeout(&message[..length]) {
+                set_node_timeout(timeout_ms);
                 continue;
             }
             match parse(&message[..length]) {

@@ -30,6 +30,11 @@ pub fn parse(message: &[u8]) -> Option<Vec<Route>> {
     std::str::from_utf8(message).ok()?.lines().map(parse_line).collect()
 }
 
+/// Parses the message `node-timeout MILLISECONDS`.
+pub(crate) fn parse_node_timeout(message: &[u8]) -> Option<u64> {
+    std::str::from_utf8(message).ok()?.strip_prefix("node-timeout ")?.trim_end().parse().ok()
+}
+
 fn parse_line(line: &str) -> Option<Route> {
     let (line, is_memcached) = match line.strip_suffix(" memcached") {
         Some(rest) => (rest, true),

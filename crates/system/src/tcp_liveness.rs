@@ -1,48 +1,65 @@
-//! Detects TCP connections that a network partition has stalled. The relay compiles this file too.
+//! The rule for a dead TCP link between hosts. `runtime/sockets/tcp_links.py` applies it to Python's links.
 //!
-//! TCP doubles its retransmission timeout for as long as a partition lasts, so a connection would stay silent
-//! for about as long again after the network is back. A link between hosts is therefore reset and reopened
-//! once its backoff could exceed two seconds. The decision uses only the acknowledgements of the peer's kernel,
-//! which continue while the peer's process is slow, suspended or not reading. `TCP_USER_TIMEOUT` cannot do
-//! this, because it also ends a connection whose receive window stays closed.
+//! A link is dead once it has undelivered data and the peer's kernel has been silent for the *link timeout*, which
+//! derives from the node timeout. Failovers do not wait for it, because a new cluster map closes the old links. The
+//! kernel's acknowledgements continue while the peer's process is slow, suspended or not reading.
+//! `TCP_USER_TIMEOUT` is unsuitable, because it also ends a connection whose receive window stays closed.
 
 use std::os::fd::{AsFd, AsRawFd};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use rustix::net::sockopt;
 
 /// How often the owner of a link calls [`is_stalled`].
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// On a LAN, TCP retransmits after 0.2, 0.6, 1.4, 3.0 and 6.2 s. A link must be reset before the last of these
-/// gaps begins.
-const SILENCE_MAX: Duration = Duration::from_millis(2_500);
+/// Allows for a probe interval of silence before a fault, and for the retransmissions after it.
+const TIMEOUT_MARGIN_MS: u64 = 3_000;
+/// The kernel accepts at most 127 keepalive probes.
+const TIMEOUT_MS_MAX: u64 = 60_000;
 /// A single unanswered segment may still be in flight.
 const UNANSWERED_SEGMENTS_MIN: u8 = 2;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// The kernel closes an idle link after this many unanswered probes.
-const PROBE_COUNT: u32 = 5;
 /// The socket option for the longest retransmission timeout, which `libc` lacks. Linux 6.15 added it.
 const TCP_RTO_MAX_MS: libc::c_int = 44;
-const LIMITED_RTO_MAX_MS: libc::c_int = 1_000;
+const LOWEST_RTO_MAX_MS: libc::c_int = 1_000;
 const DEFAULT_RTO_MAX_MS: libc::c_int = 120_000;
+const STATE_SYN_SENT: u8 = 2;
 
-/// Makes the kernel probe an idle link every second. If the peer has reset its end during a partition, the
-/// first probe after the partition detects that.
-pub fn enable_probes(socket: impl AsFd) {
+static NODE_TIMEOUT_MS: AtomicU64 = AtomicU64::new(2_000);
+
+/// Sets `cluster-node-timeout` for all links of this process.
+pub fn set_node_timeout(timeout_ms: u64) {
+    NODE_TIMEOUT_MS.store(timeout_ms, Relaxed);
+}
+
+/// Returns the silence after which a link with undelivered data is dead.
+pub fn link_timeout() -> Duration {
+    Duration::from_millis(NODE_TIMEOUT_MS.load(Relaxed).saturating_add(TIMEOUT_MARGIN_MS).min(TIMEOUT_MS_MAX))
+}
+
+/// Limits the link's backoff, and makes the kernel probe it every second while it is idle. Probes are rarer than
+/// retransmissions, so the kernel closes an idle link only after twice the link timeout.
+pub fn configure_link(socket: impl AsFd) {
     // These calls fail only on a Unix socket, which cannot be partitioned.
     let _ = sockopt::set_tcp_keepidle(&socket, PROBE_INTERVAL);
     let _ = sockopt::set_tcp_keepintvl(&socket, PROBE_INTERVAL);
-    let _ = sockopt::set_tcp_keepcnt(&socket, PROBE_COUNT);
+    let _ =
+        sockopt::set_tcp_keepcnt(&socket, (2 * link_timeout().as_secs() / PROBE_INTERVAL.as_secs()) as u32);
     let _ = sockopt::set_socket_keepalive(&socket, true);
+    limit_backoff(socket, true);
 }
 
-/// Sets whether the kernel retransmits at least once per second, so that a transfer resumes promptly after a
-/// partition. The kernel then closes the link after about 15 s of silence. Older kernels keep their backoff.
+/// Sets whether TCP's exponential backoff is limited, so that a link resumes promptly after a fault. The first six
+/// retransmissions of a light stream then have no backoff, and Linux 6.15 or later caps the remaining ones.
 pub fn limit_backoff(socket: impl AsFd, is_limited: bool) {
-    let rto_max_ms = if is_limited { LIMITED_RTO_MAX_MS } else { DEFAULT_RTO_MAX_MS };
+    // The kernel closes a link after about 12 of the longest intervals, which must exceed the link timeout.
+    let limit_ms = (link_timeout().as_millis() as libc::c_int / 10).max(LOWEST_RTO_MAX_MS);
+    let rto_max_ms = if is_limited { limit_ms } else { DEFAULT_RTO_MAX_MS };
     let (fd, length) = (socket.as_fd().as_raw_fd(), size_of::<libc::c_int>() as libc::socklen_t);
+    // This call and the next fail only on a Unix socket, and on a kernel without the option.
+    let _ = sockopt::set_tcp_thin_linear_timeouts(&socket, is_limited);
     // SAFETY: the descriptor is borrowed for the call, and the kernel reads `length` bytes from `rto_max_ms`.
-    // The call fails only on a Unix socket, and on a kernel without the option.
     unsafe {
         libc::setsockopt(fd, libc::IPPROTO_TCP, TCP_RTO_MAX_MS, (&raw const rto_max_ms).cast(), length)
     };
@@ -59,8 +76,9 @@ pub fn is_transfer_stalled(socket: impl AsFd, age: Duration) -> bool {
     tcp_info(socket).is_some_and(|info| {
         // Window probes back off, and keepalive probes do not.
         let window_probes = if info.tcpi_backoff > 0 { info.tcpi_probes } else { 0 };
+        // A connection attempt has no state to lose, and a new one avoids the SYN backoff.
         info.tcpi_retransmits.max(window_probes) >= UNANSWERED_SEGMENTS_MIN
-            && silence_of(&info) >= SILENCE_MAX.max(age / 2)
+            && (info.tcpi_state == STATE_SYN_SENT || silence_of(&info) >= link_timeout().max(age / 2))
     })
 }
 

@@ -18,6 +18,11 @@ def test_backlog_keeps_the_newest_lease_request_and_every_incremental_update():
     assert drop_superseded(backlog) == backlog[1:]
 
 
+def test_backlog_keeps_the_newest_lease_request_that_shows_two_way_contact():
+    backlog = [encode(LeaseRequest(round=each, version=1, got_recent_reply=each < 2)) for each in range(4)]
+    assert drop_superseded(backlog) == backlog[1::2]
+
+
 def test_malformed_frames_are_left_for_the_decoder_to_report():
     frames: list[dict[str, object]] = [{}, {"t": []}, {"t": "Unknown"}, {"t": "Unknown"}]
     assert drop_superseded(frames) == frames

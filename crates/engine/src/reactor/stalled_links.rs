@@ -5,7 +5,9 @@ use std::time::Duration;
 use pycluster_server::clients::{ReplicaState, SessionFlags};
 use pycluster_server::replication::LinkState;
 use pycluster_server::{Core, Server};
-use pycluster_system::tcp_liveness::{enable_probes, is_transfer_stalled, limit_backoff, reset_on_close};
+use pycluster_system::tcp_liveness::{
+    configure_link, is_transfer_stalled, limit_backoff, link_timeout, reset_on_close, silence,
+};
 
 const WATCHED: SessionFlags = SessionFlags::PRIMARY
     .union(SessionFlags::INTERNAL)
@@ -25,9 +27,9 @@ pub(super) fn reset_stalled_links(core: &mut Core) {
             continue;
         }
         if let Some(replica) = &client.session.replica {
-            limit_backoff(&client.socket, replica.state != ReplicaState::Online);
-        } else if flags.contains(SessionFlags::PRIMARY) {
-            limit_backoff(&client.socket, is_loading);
+            // With a limited backoff, the kernel would soon close a dead link that retains the stream.
+            let is_alive = silence(&client.socket) < link_timeout();
+            limit_backoff(&client.socket, is_alive || replica.state != ReplicaState::Online);
         }
         if !flags.intersects(WATCHED) || flags.intersects(EXEMPT) {
             continue;
@@ -36,7 +38,7 @@ pub(super) fn reset_stalled_links(core: &mut Core) {
         // Unanswered probes would end a long migration that its source still wants to continue.
         if !is_import && !flags.contains(SessionFlags::PROBED) {
             client.session.flags.insert(SessionFlags::PROBED);
-            enable_probes(&client.socket);
+            configure_link(&client.socket);
         }
         let is_transfer = is_import || (is_loading && flags.contains(SessionFlags::PRIMARY));
         let age_us = now.monotonic_us.saturating_sub(client.session.created.monotonic_us);

@@ -4,7 +4,9 @@ use std::os::fd::AsFd;
 use std::rc::Rc;
 
 use pycluster_resp::Reply;
+use pycluster_system::tcp_liveness::configure_link;
 use rustix::io::Errno;
+use rustix::net::sockopt;
 
 use super::{Backend, LINK_TOKEN_BIT, Link, Pending, Pool};
 use crate::connection::Connection;
@@ -52,6 +54,10 @@ impl Backend {
             leading_replies,
         });
         let pending = pending.collect();
+        // Release 0.7.0 set a short user timeout. The call fails only on a Unix socket.
+        if sockopt::set_tcp_user_timeout(&connection.socket, 0).is_ok() {
+            configure_link(&connection.socket);
+        }
         let mut output = Reply::default();
         output.raw(&record.output);
         let key = self.links.insert(|key| {

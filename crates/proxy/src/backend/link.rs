@@ -6,7 +6,6 @@
 use std::collections::{HashSet, VecDeque};
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
-use std::time::Duration;
 
 use pycluster_protocol::proxy_link::{
     CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, SCRIPT_COMMAND, SUBSCRIBER_OPTION,
@@ -14,6 +13,7 @@ use pycluster_protocol::proxy_link::{
 use pycluster_protocol::{INTERNAL_USER, proxy_token};
 use pycluster_resp::Reply;
 use pycluster_resp::frames::FrameScanner;
+use pycluster_system::tcp_liveness::configure_link;
 use pycluster_tls::{TlsStream, Transport};
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType, sockopt};
@@ -27,11 +27,6 @@ use crate::routes::NodeRoute;
 use crate::shared::{Purpose, Settings, Shared, lock};
 use crate::table::Key;
 
-/// A TCP link fails once the node's host has not acknowledged a SYN, data or a keepalive probe for this long. The
-/// proxy then connects again, so TCP's exponential backoff cannot outlast a partition. A link also fails if a busy
-/// node keeps its receive window closed for this long, and its operations are then retried.
-const UNACKNOWLEDGED_TIMEOUT_MS: u32 = 1_500;
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// A Unix socket's buffer does not grow as TCP's does, and a large value would wait for the node several times.
 const UNIX_SEND_BUFFER_BYTES: usize = 512 << 10;
 /// The most scripts that a link remembers having loaded.
@@ -209,10 +204,7 @@ pub(super) fn connect(node: &NodeRoute, settings: &Settings) -> Result<(OwnedFd,
     }
     let socket = open(if node.address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 })?;
     sockopt::set_tcp_nodelay(&socket, true)?;
-    sockopt::set_socket_keepalive(&socket, true)?;
-    sockopt::set_tcp_keepidle(&socket, KEEPALIVE_INTERVAL)?;
-    sockopt::set_tcp_keepintvl(&socket, KEEPALIVE_INTERVAL)?;
-    sockopt::set_tcp_user_timeout(&socket, UNACKNOWLEDGED_TIMEOUT_MS)?;
+    configure_link(&socket);
     match net::connect(&socket, &node.address) {
         Ok(()) | Err(Errno::INPROGRESS) => {}
         Err(error) => return Err(error),

@@ -1,8 +1,11 @@
 //! The state that few clients have, and the links that belong to one client.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
+use pycluster_system::log_lines;
 use pycluster_system::sockets::{format_address, unknown_address};
+use pycluster_system::tcp_liveness::reset_on_close;
 use rustix::io::Errno;
 
 use super::Client;
@@ -70,9 +73,20 @@ impl Client {
         self.close_links(backend, |lane| lane == Lane::Private || changes_user);
         if let Some(subscriptions) = self.subscriptions_mut().filter(|_| changes_user) {
             subscriptions.needs_restore = true;
-            self.state_mut().tolerates_gap = true;
+            self.tolerate_gap(backend, "its user has changed");
         }
         self.pool = backend.pool(profile);
+    }
+
+    /// Lets the next resubscription proceed without proof of continuity, and logs and counts the possible gap.
+    pub(crate) fn tolerate_gap(&mut self, backend: &Backend, cause: &str) {
+        if !std::mem::replace(&mut self.state_mut().tolerates_gap, true) {
+            backend.shared.subscription_gaps.fetch_add(1, Ordering::Relaxed);
+            let (port, address) = (backend.options.port, self.peer_address());
+            log_lines::add(&format!(
+                "port {port}: resubscribing client {address}, which may miss messages: {cause}"
+            ));
+        }
     }
 
     pub(crate) fn subscriptions_mut(&mut self) -> Option<&mut Subscriptions> {
@@ -82,7 +96,12 @@ impl Client {
     /// Closes the client's links in the selected lanes. Their operations get no reply.
     pub(crate) fn close_links(&mut self, backend: &mut Backend, is_selected: impl Fn(Lane) -> bool) {
         for key in self.state.iter().flat_map(|state| &state.links) {
-            if backend.links.get(*key).is_some_and(|link| is_selected(link.lane)) {
+            if let Some(link) = backend.links.get(*key).filter(|link| is_selected(link.lane)) {
+                // A graceful close would hold a local port in TIME_WAIT for a minute. If the reset is lost, the
+                // node's next keepalive probe causes another one.
+                if link.pending.iter().all(|pending| pending.client != self.key) {
+                    reset_on_close(&link.connection.socket);
+                }
                 self.may_connect |= backend.links.remove(*key).is_some_and(|link| link.is_tracking);
             }
         }

@@ -50,7 +50,8 @@ impl Worker {
         if link.retirement.is_some() || was_unread {
             client.abort("it may have missed messages from its former primary");
         } else {
-            client.state_mut().tolerates_gap = true;
+            let cause = if let LinkFailure::Lost(cause) = failure { cause } else { "its link has failed" };
+            client.tolerate_gap(&self.backend, cause);
         }
     }
 }

@@ -4,6 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use pycluster_system::tcp_liveness::{is_stalled, reset_on_close};
+
 use super::links::LinkFailure;
 use super::{Worker, enqueue};
 use crate::acceptor::TICK_US;
@@ -71,6 +73,7 @@ impl Worker {
         self.maintain_pools();
         if now_us >= self.next_sweep_us || self.is_draining() {
             self.next_sweep_us = now_us + SWEEP_US;
+            self.reset_dead_links();
             self.sweep_clients();
         }
     }
@@ -113,6 +116,21 @@ impl Worker {
                     .for_each(|it| it.needs_restore |= it.has_failed_restore);
                 enqueue(&mut self.queued, client);
             }
+        }
+    }
+
+    /// Resets the links whose host has been silent for the link timeout. The kernel closes the idle ones.
+    fn reset_dead_links(&mut self) {
+        let mut dead = Vec::new();
+        for link in self.backend.links.values_mut() {
+            let awaits_reply = !link.pending.is_empty() || link.awaits_handshake || link.setup_replies > 0;
+            if awaits_reply && is_stalled(&link.connection.socket) {
+                reset_on_close(&link.connection.socket);
+                dead.push(link.key);
+            }
+        }
+        for key in dead {
+            self.close_link(key, &LinkFailure::Lost("its primary's host does not respond".to_owned()));
         }
     }
 

@@ -13,9 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use pycluster_resp::frames::split_header;
-use pycluster_system::tcp_liveness::{
-    CHECK_INTERVAL, enable_probes, is_transfer_stalled, limit_backoff, reset_on_close,
-};
+use pycluster_system::tcp_liveness::{CHECK_INTERVAL, configure_link, is_transfer_stalled, reset_on_close};
 use pycluster_system::waker::Waker;
 use pycluster_tls::TlsStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -76,8 +74,7 @@ impl Link {
         rustix::io::ioctl_fionbio(&socket, true)?;
         // Ignore errors: Unix sockets neither support nor need this option.
         let _ = net::sockopt::set_tcp_nodelay(&socket, true);
-        enable_probes(&socket);
-        limit_backoff(&socket, true);
+        configure_link(&socket);
         let shared = Arc::new(SharedLinkState {
             waker: Waker::new()?,
             is_sleeping: AtomicBool::new(false),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use pycluster_protocol::{Challenge, INTERNAL_USER};
 use pycluster_resp::frames::split_header;
 use pycluster_resp::{Reply, parse_i64};
-use pycluster_system::tcp_liveness::{enable_probes, is_stalled, reset_on_close};
+use pycluster_system::tcp_liveness::{configure_link, is_stalled, reset_on_close};
 use pycluster_tls::LinkTlsConfig;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
@@ -94,7 +94,7 @@ impl Connection {
     ) -> io::Result<Self> {
         let socket = connect(address)?;
         socket.set_nodelay(true)?;
-        enable_probes(&socket);
+        configure_link(&socket);
         socket.set_read_timeout(Some(CHECK_INTERVAL))?;
         socket.set_write_timeout(Some(CHECK_INTERVAL))?;
         let stream: Box<dyn Stream> = match credentials.tls.connector_for(&socket) {
