@@ -6,6 +6,7 @@ gets only the latest view, so no backlog builds up.
 """
 
 import logging
+import resource
 import signal
 import socket
 import sys
@@ -31,6 +32,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.sockets.private_socket import listen_privately
 from pycluster.runtime.sockets.shared_sockets import offer_socket_path, offer_sockets
+from pycluster.runtime.sockets.tcp_links import LinkTimeout
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage, remove_page
 from pycluster.shared_state.state_file import StateFile, load
@@ -60,6 +62,12 @@ def run(spec: BusSpec) -> ExecRequest | None:
     logs.setup("bus", log_format=spec.log_format, file=spec.log_file, output=logs.STDOUT_STDERR_FDS)
     # Keep running when the terminal closes.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    # Every node, peer and command needs a descriptor, and the usual soft limit is only 1,024.
+    _soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    except (OSError, ValueError) as exc:
+        log.warning("cannot raise the open file limit to %d: %s", hard, exc)
     try:
         return trio.run(serve, spec)
     except (BusError, OSError) as exc:
@@ -82,6 +90,7 @@ async def serve(
     node_timeout_ms = spec.node_timeout_ms
     if spec.bus_port:
         node_timeout_ms = max(node_timeout_ms, NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN)
+    LinkTimeout.node_timeout_ms = node_timeout_ms
     rules = FailoverRules(
         ack_replicas=spec.ack_replicas,
         fsync_always=spec.files_first,
@@ -93,7 +102,9 @@ async def serve(
     bus = Bus(host, state_file, node_timeout_ms=node_timeout_ms, has_supervisor=spec.has_supervisor)
     if spec.bus_port or host.lease_until_ms is not None:
         # Even without a bus port, nodes need a lease whenever other hosts are voters.
-        bus.runner.lease = SharedLease(LeasePage(spec.directory / PAGE_FILE_NAME))
+        bus.runner.lease = SharedLease(
+            LeasePage(spec.directory / PAGE_FILE_NAME), node_timeout_ms=node_timeout_ms
+        )
     else:
         remove_page(spec.directory)
     # Created before the runner starts, which would otherwise publish a lease.

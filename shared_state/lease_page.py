@@ -14,6 +14,11 @@ PAGE_FILE_NAME = "lease"
 PAGE_BYTES = 4_096
 ERROR_MESSAGE_BYTES = 1_024
 NO_EXPIRY = 2**64 - 1
+RECENT_EXPIRIES_MAX = 5
+
+# The indexes of the header's 64-bit fields, after the expiry time and the selector of the error message.
+_WAIT, _EXPIRY_COUNT, _RECENT_EXPIRIES = 2, 3, 4
+_HEADER_BYTES = 8 * (_RECENT_EXPIRIES + RECENT_EXPIRIES_MAX)
 
 
 class LeasePage:
@@ -31,7 +36,7 @@ class LeasePage:
             self._memory = mmap.mmap(descriptor, PAGE_BYTES)
         finally:
             os.close(descriptor)
-        self._header = memoryview(self._memory)[:16].cast("Q")
+        self._header = memoryview(self._memory)[:_HEADER_BYTES].cast("Q")
 
     def write(self, until_ms: int | None) -> None:
         """Set the lease expiry, on the clock that includes suspended time. None means that it never
@@ -43,6 +48,15 @@ class LeasePage:
     def expires_at_ms(self) -> int:
         """The lease expiry, which may be in the past, or :data:`NO_EXPIRY` if the lease never expires."""
         return self._header[0]
+
+    def set_wait(self, wait_ms: int) -> None:
+        """Set how long after the expiry requests wait for a renewal before they fail."""
+        self._header[_WAIT] = wait_ms
+
+    def record_expiry(self) -> None:
+        """Count the expiry of the current lease."""
+        self._header[_RECENT_EXPIRIES + self._header[_EXPIRY_COUNT] % RECENT_EXPIRIES_MAX] = self._header[0]
+        self._header[_EXPIRY_COUNT] += 1
 
     def set_error_message(self, text: str) -> None:
         """Set the error message that clients receive while the lease is expired."""
@@ -75,6 +89,20 @@ def read_page(directory: Path) -> tuple[int | None, str]:
     until_ms, number = (int.from_bytes(page[start : start + 8], sys.byteorder) for start in (0, 8))
     text = page[(1 + number % 2) * ERROR_MESSAGE_BYTES :].partition(b"\0")[0].decode("utf-8", "replace")
     return None if until_ms == NO_EXPIRY else until_ms, text
+
+
+def read_expiries(directory: Path) -> tuple[int, list[int]]:
+    """Return how often a host's lease has expired, and the boot-clock times of the latest expiries.
+
+    Raises:
+        OSError: the page cannot be read.
+    """
+    try:
+        page = (directory / PAGE_FILE_NAME).read_bytes()
+    except FileNotFoundError:
+        return 0, []
+    header = memoryview(page[:_HEADER_BYTES].ljust(_HEADER_BYTES, b"\0")).cast("Q")
+    return header[_EXPIRY_COUNT], [at_ms for at_ms in header[_RECENT_EXPIRIES:] if at_ms]
 
 
 def remove_page(directory: Path) -> None:

@@ -1,5 +1,6 @@
 """Publishes the host's lease to its nodes, along with the error message for clients once it expires."""
 
+import logging
 from datetime import UTC, datetime
 
 from pycluster.cluster.controller.deposed import DeposedPrimaries
@@ -7,6 +8,8 @@ from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.constants import RECOVERY_ADVICE_START
 from pycluster.shared_state.lease_page import LeasePage
+
+log = logging.getLogger(__name__)
 
 REGAINED_LEASE_DELAY_MS = 100
 """How long to withhold a lease that was regained after expiry. The delay lets nodes first learn of changes
@@ -17,7 +20,9 @@ that were committed without this host.
 class SharedLease:
     """Keeps the shared-memory lease page in sync with the state machine."""
 
-    def __init__(self, page: LeasePage) -> None:
+    def __init__(self, page: LeasePage, *, node_timeout_ms: int) -> None:
+        self._node_timeout_ms = node_timeout_ms
+        self._expired_at_ms: int | None = None
         self._page = page
         self._until_ms: int | None = 0
         self._regained_ms: int | None = None
@@ -37,10 +42,12 @@ class SharedLease:
     def update(self, host: Host, *, now_ms: int, unix_ms: int) -> None:
         """Write any changes to the page. Must be called before sending messages that depend on them."""
         until_ms = 0 if self.withheld_reason else host.lease_until_ms
+        self._report_expiry(now_ms)
         has_deposed = self._deposed.has_any(host) and bool(until_ms)
         if until_ms != self._until_ms and not has_deposed and self._may_publish(until_ms, now_ms):
             self._until_ms = until_ms
             self._page.write(until_ms)
+            self._report_renewal(now_ms)
         is_expired = until_ms is not None and now_ms >= until_ms
         message_inputs = (host.cluster_map, is_expired, self.withheld_reason)
         if (
@@ -49,10 +56,22 @@ class SharedLease:
             or message_inputs[1:] != self._message_inputs[1:]
         ):
             self._message_inputs = message_inputs
+            self._page.set_wait(self._node_timeout_ms if host.host_id in host.cluster_map.hosts_by_id else 0)
             self._page.set_error_message(
                 self.withheld_reason
                 or lease_expired_message(host.cluster_map, host.host_id, unix_ms if is_expired else None)
             )
+
+    def _report_expiry(self, now_ms: int) -> None:
+        if self._expired_at_ms is None and self._until_ms and now_ms >= self._until_ms:
+            self._expired_at_ms = self._until_ms
+            self._page.record_expiry()
+            log.warning("the write lease has expired; writes wait up to %d ms", self._node_timeout_ms)
+
+    def _report_renewal(self, now_ms: int) -> None:
+        if self._expired_at_ms is not None and now_ms < self._page.expires_at_ms:
+            log.info("the write lease was renewed %d ms after its expiry", now_ms - self._expired_at_ms)
+            self._expired_at_ms = None
 
     def _may_publish(self, until_ms: int | None, now_ms: int) -> bool:
         """Return whether the lease may be published. After an expiry, other nodes may have been promoted in

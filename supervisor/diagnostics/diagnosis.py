@@ -17,7 +17,11 @@ from pycluster.supervisor.diagnostics.checks.cluster_checks import check_indexes
 from pycluster.supervisor.diagnostics.checks.context import CheckContext
 from pycluster.supervisor.diagnostics.checks.duty_checks import check_backups, check_duties, check_followers
 from pycluster.supervisor.diagnostics.checks.file_checks import check_files, read_cluster_files
-from pycluster.supervisor.diagnostics.checks.host_checks import check_hosts, check_membership
+from pycluster.supervisor.diagnostics.checks.host_checks import (
+    check_hosts,
+    check_lease_expiries,
+    check_membership,
+)
 from pycluster.supervisor.diagnostics.checks.process_checks import (
     check_exits,
     check_processes,
@@ -145,6 +149,7 @@ def _query(
 def _check_own_host(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> Iterator[Finding]:
     yield from check_disk_and_certificate(host.directory, host.config, cluster.format_cmd)
     yield from check_processes(host, cluster, supervisor)
+    yield from check_lease_expiries(host.directory.path, cluster.format_cmd)
     yield from check_proxy_ports(cluster, host.proxy_stats, usable_cores_count())
     yield from check_resources(cluster, host.directory.path)
     yield from check_backups(host.directory.path, host.config.cluster_id, cluster.format_cmd)

@@ -9,6 +9,7 @@ from pycluster.cluster.map.fault_tolerance import effect_of_losing, hosts_by_zon
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.shared_state.history import HISTORY_FILE_NAME, parse_failover_records, read_history
+from pycluster.shared_state.lease_page import read_expiries
 from pycluster.supervisor.diagnostics.tail import Tail
 from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -100,6 +101,8 @@ def add_host_metrics(cluster: Series, host: HostState, failed: frozenset[str] = 
     """
     help_text = "Whether this host holds a lease from a majority of the voters"
     cluster.gauge("pycluster_has_quorum", help_text, int(lease_error(host.directory) is None))
+    help_text = "Expiries of this host's lease, each of which delayed or refused writes"
+    cluster.counter("pycluster_lease_expiries_total", help_text, read_expiries(host.directory.path)[0])
     help_text = "0 if a majority of the voters has declared the host unreachable"
     for each in host.hosts:
         address = f"{each.bus_host}:{each.bus_port}" if each.bus_port else ""

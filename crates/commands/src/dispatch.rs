@@ -390,6 +390,9 @@ fn check<const SLOW_PATH: bool, const IS_REPLAY: bool>(
             Err(error) => return Err(redirect(core, session, reply, entry, error)),
         }
     }
+    if core.server.ownership.lease.is_awaited() && core.server.pause_for_lease(session, spec, flags) {
+        return Err(Outcome::Postponed);
+    }
     let permitted = evict_if_needed(core, session, reply, args, flags)
         .and_then(|()| core.server.check_node_state::<SLOW_PATH>(session, reply.protocol, spec, flags));
     if let Err(error) = permitted

@@ -1,6 +1,7 @@
 """Checks the quorum, the addresses of the hosts and the links between them, and merges their findings."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import attrs
 
@@ -9,8 +10,10 @@ from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR
 from pycluster.cluster.messages.failures import LinkFault, classify_link_error
 from pycluster.cluster.messages.findings import Finding, FindingsReply, Remedy
 from pycluster.cluster.messages.versions import Versions
+from pycluster.runtime import clock
 from pycluster.runtime.bind import is_foreign_ip
 from pycluster.shared_state.join_files import read_probation
+from pycluster.shared_state.lease_page import RECENT_EXPIRIES_MAX, read_expiries
 from pycluster.supervisor.diagnostics.checks.context import ISOLATION, CheckContext, address_of
 from pycluster.supervisor.diagnostics.checks.remedies import CommandFormatter, remote_host_remedy
 from pycluster.supervisor.diagnostics.hosts import (
@@ -23,6 +26,7 @@ from pycluster.supervisor.diagnostics.outage import find_outage
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.monitoring.host import HostState
 
+EXPIRY_WINDOW_MINUTES = 10
 LOSS_WARNING = (
     "that loses the writes that only those hosts have, as does CLUSTER FAILOVER FORCE, after which a replica "
     "with old files serves overwritten values"
@@ -121,6 +125,19 @@ def _link_cause(peer: HostRecord, error: str, has_replies: bool) -> tuple[str, s
         f"its bus is down, so {remote_host_remedy(peer.bus_host, 'doctor')}"
     )
     return ("bus-port", "its nodes respond, but its bus port does not", action) if has_replies else None
+
+
+def check_lease_expiries(directory: Path, format_cmd: CommandFormatter) -> Iterator[Finding]:
+    """Report a lease that expires frequently. Clients notice only latency, so the cause is hard to find."""
+    since_ms = clock.boottime_ms() - EXPIRY_WINDOW_MINUTES * 60_000
+    if sum(at_ms > since_ms for at_ms in read_expiries(directory)[1]) == RECENT_EXPIRIES_MAX:
+        problem = (
+            f"has expired at least {RECENT_EXPIRIES_MAX} times in the last {EXPIRY_WINDOW_MINUTES} minutes, "
+            "which delays writes"
+        )
+        action = "check for packet loss between the hosts and for a CPU shortage at the times in the log"
+        remedy = Remedy(action, format_cmd("logs bus"))
+        yield Finding("lease-expiries", "write lease", problem, remedy, is_note=True)
 
 
 def check_membership(host: HostState) -> Finding | None:

@@ -19,7 +19,7 @@ from pycluster.cluster.map.changes import PromotePrimary, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord, Incarnation
 from pycluster.cluster.messages.incarnations import ReplicationState
 from pycluster.cluster.rules import FailoverRules
-from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage, read_page
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage, read_expiries, read_page
 
 VOTER = "b" * 40
 
@@ -34,7 +34,9 @@ def cluster_map_of(*voters: str) -> ClusterMap:
 def test_only_the_sole_voter_has_an_unlimited_lease(tmp_path: Path, voter: str, until_ms: int | None) -> None:
     rules = FailoverRules(node_timeout_ms=TIMEOUT_MS)
     host = Host(initial_state(cluster_map_of(voter), HOST_ID), rules, random.Random(1), now_ms=5)
-    SharedLease(LeasePage(tmp_path / PAGE_FILE_NAME)).update(host, now_ms=5, unix_ms=0)
+    SharedLease(LeasePage(tmp_path / PAGE_FILE_NAME), node_timeout_ms=TIMEOUT_MS).update(
+        host, now_ms=5, unix_ms=0
+    )
     assert read_page(tmp_path)[0] == until_ms
 
 
@@ -50,12 +52,13 @@ def test_expired_lease_is_renewed_only_after_nodes_get_the_latest_map(tmp_path: 
 
     page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.write(1_000)
-    lease = SharedLease(page)
+    lease = SharedLease(page, node_timeout_ms=TIMEOUT_MS)
     assert update(1_200, now_ms=900) == 1_200
     assert update(6_000, now_ms=5_000) == 1_200
     assert update(6_000, now_ms=5_000 + REGAINED_LEASE_DELAY_MS - 1) == 1_200
     assert update(6_250, now_ms=5_250) == 6_250
     assert update(6_500, now_ms=5_500) == 6_500
+    assert read_expiries(tmp_path) == (1, [1_200])
 
 
 def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path: Path) -> None:
@@ -79,7 +82,7 @@ def test_lease_is_not_extended_until_a_deposed_primary_has_stepped_down(tmp_path
 
     page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.write(1_000)
-    lease = SharedLease(page)
+    lease = SharedLease(page, node_timeout_ms=TIMEOUT_MS)
     as_primary = promote(cluster_map_of(VOTER), incarnation_of(0))
     nodes.update_replication_state(incarnation_of(0), ReplicationState(entry_version=as_primary.version))
     assert update(as_primary, 1_100) == 1_100
@@ -123,7 +126,7 @@ def test_new_bus_does_not_renew_the_lease_until_running_nodes_have_reported(tmp_
 
     page = LeasePage(tmp_path / PAGE_FILE_NAME)
     page.write(1_000)
-    lease = SharedLease(page)
+    lease = SharedLease(page, node_timeout_ms=TIMEOUT_MS)
     nodes.handle_started(incarnation_of(0), 1, unix_ms=0)
     assert update(1_100) == 1_000
     nodes.handle_hello(incarnation_of(0), 1, "127.0.0.1", 7000, unix_ms=0)

@@ -116,7 +116,7 @@ pub(super) fn redirect(
     error: CommandError,
 ) -> Outcome {
     // Without a lease the cluster map may be stale, and the redirect target may no longer exist.
-    let error = if core.server.ownership.lease.is_expired() && matches!(error.code(), b"MOVED" | b"ASK") {
+    let error = if core.server.ownership.lease.is_lost() && matches!(error.code(), b"MOVED" | b"ASK") {
         core.server.ownership.lease.error()
     } else {
         error

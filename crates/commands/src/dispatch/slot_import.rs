@@ -48,6 +48,9 @@ pub(super) fn run_from_source(
         session.waiting = WaitReason::Pause;
         return Outcome::Postponed;
     }
+    if core.server.ownership.lease.is_awaited() && core.server.pause_for_lease(session, spec, spec.flags) {
+        return Outcome::Postponed;
+    }
     let permitted = check_importing(core, session, slot)
         .and_then(|()| check_free_memory(core, session))
         .and_then(|()| evict_if_needed(core, session, reply, args, spec.flags))

@@ -64,6 +64,8 @@ impl Engine {
     /// # Errors
     /// The engine is closed.
     pub fn set_in_sync_replicas(&mut self, replicas: InSyncReplicas) -> Result<(), EngineError> {
+        // Each new version of the shard's entry arrives here, including one that deposes this node.
+        self.core.server.discard_withheld_output();
         self.ensure_open()?;
         let server = &mut self.core.server;
         if replicas.next.is_none() {

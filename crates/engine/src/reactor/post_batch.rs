@@ -25,6 +25,7 @@ impl Reactor {
         core.reclaim_if_grown();
         core.server.dispatch_changes(&mut core.keyspace);
         core.server.advance_subscription_moves(&mut core.keyspace);
+        core.server.advance_lease_wait(&mut core.keyspace);
         core.server.release_deferred_replies();
         let blocking_deadline_us = core.server.waiting.blocking.next_deadline_us();
         if blocking_deadline_us.is_some_and(|due_us| due_us <= core.server.now.monotonic_us) {
@@ -55,6 +56,7 @@ impl Reactor {
         self.deadline_timer.arm(core.server.waiting.deferred.next_deadline_us())?;
         self.deadline_timer.arm(core.server.replication.waits.next_deadline_us())?;
         self.deadline_timer.arm(core.server.waiting.sleepers.next_due_us())?;
+        self.deadline_timer.arm(core.server.next_lease_poll_us())?;
         self.deadline_timer.arm(core.next_expiry_us())
     }
 

@@ -81,18 +81,17 @@ impl Reactor {
         client: &mut Client,
         bytes_max: usize,
     ) -> Result<(), ConnectionClosed> {
-        let mut sent = 0u64;
-        let sendable = client.sendable_bytes();
-        let mut remaining = sendable.min(bytes_max);
         // Check deferred replies too: the next batch could not detect that those replies were produced
         // without a lease.
         if !client.reply.queue.is_empty()
             && core.server.ownership.lease.expired_since_refresh()
             && Self::needs_lease(client)
         {
-            client.session.flags.insert(SessionFlags::INTERRUPTED);
-            return Err(ConnectionClosed);
+            core.server.withhold_output(client);
         }
+        let mut sent = 0u64;
+        let sendable = client.sendable_bytes();
+        let mut remaining = sendable.min(bytes_max);
         if client.transport.has_unsent() {
             Self::flush_tls_records(client)?;
         }
@@ -164,7 +163,7 @@ impl Reactor {
     }
 
     /// Returns whether the client's replies may acknowledge writes that arrived after the host's lease
-    /// expired. Such writes do not count.
+    /// expired.
     #[cold]
     fn needs_lease(client: &Client) -> bool {
         !client.session.flags.intersects(SessionFlags::REPLICA | SessionFlags::PRIMARY)

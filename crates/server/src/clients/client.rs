@@ -53,6 +53,8 @@ pub struct Client {
     pub interest: Interest,
     /// True while this client is in [`super::Clients::touched`] or [`super::Clients::closing`].
     pub touched: bool,
+    /// No output may be sent until the host's lease is renewed.
+    pub(crate) is_output_withheld: bool,
     /// When the output first exceeded the soft limit, on the monotonic clock. `None` while it is within the
     /// limit.
     pub(crate) over_soft_limit_since_us: Option<u64>,
@@ -91,6 +93,7 @@ impl Client {
             session,
             interest: Interest { read: true, write: false },
             touched: false,
+            is_output_withheld: false,
             over_soft_limit_since_us: None,
             counted_bytes: 0,
         }
@@ -126,6 +129,9 @@ impl Client {
     /// Returns the number of output bytes that may be sent now.
     #[inline]
     pub fn sendable_bytes(&self) -> usize {
+        if self.is_output_withheld {
+            return 0;
+        }
         self.session.deferred.sendable_bytes(self.session.bytes_out, self.reply.queue.len())
     }
 

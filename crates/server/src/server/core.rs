@@ -29,6 +29,7 @@ impl Core {
         let Self { keyspace, server, .. } = self;
         keyspace.set_open_slots(topology.open_slots().collect());
         server.set_topology(topology);
+        server.discard_withheld_output();
         server.end_export_of_lost_slots(keyspace);
         server.reconcile_foreign_slots(keyspace);
         server.advance_subscription_moves(keyspace);

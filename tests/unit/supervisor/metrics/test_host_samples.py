@@ -28,6 +28,7 @@ def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lea
     add_host_metrics(page.series(), host.HostState(ClusterDirectory(tmp_path), Mock()))
     assert [line for line in page.encode().decode().splitlines() if not line.startswith("#")] == [
         f"pycluster_has_quorum {has_quorum}",
+        "pycluster_lease_expiries_total 0",
         f'pycluster_host_up{{host_id="{UP}",address="one:17000"}} 1',
         f'pycluster_host_up{{host_id="{DOWN}",address="two:17000"}} 0',
     ]

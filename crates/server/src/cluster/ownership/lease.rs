@@ -25,7 +25,10 @@ struct LeasePage {
     until_ms: AtomicU64,
     /// Selects the entry of `texts` that is completely written.
     text_index: AtomicU64,
-    _padding: [u8; ERROR_TEXT_BYTES - 16],
+    /// How long after the expiry requests wait for a renewal. Release 0.7.0 leaves it 0.
+    wait_ms: AtomicU64,
+    /// Includes the bus's statistics.
+    _unread: [AtomicU8; ERROR_TEXT_BYTES - 24],
     /// The NUL-terminated error text that clients get while the lease is expired, double-buffered.
     texts: [[AtomicU8; ERROR_TEXT_BYTES]; 2],
 }
@@ -38,6 +41,9 @@ pub struct Lease {
     /// `None` if the cluster runs on this host only.
     page: Option<NonNull<LeasePage>>,
     is_expired: bool,
+    is_awaited: bool,
+    /// A request or a reply may be waiting for a renewal.
+    pub(crate) has_waiters: bool,
 }
 
 // SAFETY: only the page's atomics are accessed, which any thread may read, and this value owns the mapping.
@@ -63,7 +69,7 @@ impl Lease {
 
     /// Unmaps the page, so that writes no longer depend on a lease.
     pub fn detach(&mut self) {
-        self.is_expired = false;
+        (self.is_expired, self.is_awaited) = (false, false);
         if let Some(page) = self.page.take() {
             // SAFETY: `page` came from `mmap` with this size, and `&mut self` guarantees that no references
             // to it remain.
@@ -74,20 +80,34 @@ impl Lease {
     /// Re-reads the lease before the next requests are served.
     #[inline]
     pub fn refresh(&mut self) {
-        if self.page.is_some() {
-            self.is_expired = self.is_expired_now();
-        }
+        let Some(page) = self.page() else { return };
+        let (until_ms, wait_ms) = (page.until_ms.load(Relaxed), page.wait_ms.load(Relaxed));
+        let overdue_ms = if until_ms == NEVER_EXPIRES { None } else { boottime_ms().checked_sub(until_ms) };
+        self.is_expired = overdue_ms.is_some();
+        // An expiry of 0 means that the host has had no lease, or that the bus withholds it.
+        self.is_awaited = overdue_ms.is_some_and(|overdue_ms| until_ms > 0 && overdue_ms < wait_ms);
+    }
+
+    /// Returns whether the lease expired so recently that requests wait for its renewal instead of failing.
+    #[inline]
+    pub fn is_awaited(&self) -> bool {
+        self.is_awaited
+    }
+
+    /// Returns whether the lease has expired and requests no longer wait for it.
+    pub fn is_lost(&self) -> bool {
+        self.is_expired && !self.is_awaited
     }
 
     /// Returns whether the lease had expired at the last [`Lease::refresh`]. If so, this host's primaries
-    /// must reject writes.
+    /// must execute no writes.
     #[inline]
     pub fn is_expired(&self) -> bool {
         self.is_expired
     }
 
     /// Returns whether the lease has expired since the last [`Lease::refresh`]. If so, writes made since then
-    /// must not be acknowledged.
+    /// must not be acknowledged before a renewal.
     #[inline]
     pub fn expired_since_refresh(&self) -> bool {
         self.page.is_some() && !self.is_expired && self.is_expired_now()

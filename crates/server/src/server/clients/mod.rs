@@ -8,6 +8,7 @@ mod command_names;
 mod confirmation;
 pub mod deferred;
 mod disconnects;
+mod lease_wait;
 mod memory_shortage;
 mod output_limit;
 mod pause;

@@ -45,6 +45,7 @@ impl Core {
                 server.replication.history = History::new(new_replication_id(&mut server.rng));
             }
             server.unblock_clients_on_demotion();
+            server.discard_withheld_output();
             // A reply that waits only for the fsync can still succeed: the append-only file continues until a
             // full sync.
             server.fail_deferred_replies(|durability| durability.replicas > 0);

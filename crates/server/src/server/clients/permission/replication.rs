@@ -52,11 +52,7 @@ pub(super) fn check_replication_state(
     let settings = &server.config.replication;
     let writes = flags.contains(Flags::WRITE);
     let Some(upstream) = &server.replication.upstream else {
-        // In acknowledged mode, reads need the lease too, because a new primary may have changed the data.
-        let may_read_stale = server.defers_read_replies()
-            && flags.intersects(Flags::USES_DATA)
-            && !session.flags.contains(SessionFlags::READONLY);
-        if server.ownership.lease.is_expired() && (writes || may_read_stale) {
+        if server.ownership.lease.is_expired() && server.needs_lease(session, flags) {
             return Err(server.ownership.lease.error());
         }
         let required_replicas = usize::try_from(settings.min_replicas_to_write).unwrap_or(usize::MAX);

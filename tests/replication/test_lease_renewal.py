@@ -1,0 +1,97 @@
+"""Requests and replies wait for the renewal of an expired lease."""
+
+import select
+import socket
+from array import array
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from replication.served_engine import HOST, ServedEngine
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.cluster.slots import SLOT_COUNT
+from pycluster.node._engine import Engine
+from pycluster.runtime import clock
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
+
+SCRIPT = b"EVAL \"return redis.call('set', 'k', 'v')\" 1 k\r\n"
+
+
+@pytest.fixture
+def page(tmp_path: Path) -> Iterator[LeasePage]:
+    with closing(LeasePage(tmp_path / PAGE_FILE_NAME)) as page:
+        page.write(None)
+        page.set_wait(2**62)
+        page.set_error_message("cut off")
+        yield page
+
+
+@pytest.fixture
+def node(page: LeasePage) -> Iterator[ServedEngine]:
+    def prepare(engine: Engine) -> None:
+        owners, endpoints = array("H", [0] * SLOT_COUNT).tobytes(), [(HOST, node.port)]
+        engine.set_topology(slot_owners=owners, endpoints=endpoints, mine=0, replica=False, down_reason=None)
+        with page.path.open("rb") as file:
+            engine.set_lease_file(file.fileno())
+
+    with ServedEngine("a") as node:
+        node.call(prepare)
+        yield node
+
+
+@pytest.fixture
+def writer(node: ServedEngine) -> Iterator[socket.socket]:
+    with socket.create_connection((HOST, node.port), WAIT_TIMEOUT_S) as connection:
+        yield connection
+
+
+@pytest.mark.parametrize("command", [b"SET k v\r\n", SCRIPT], ids=["set", "script"])
+@pytest.mark.parametrize("is_renewed", [True, False])
+def test_write_waits_unexecuted_until_the_lease_is_renewed_or_lost(
+    page: LeasePage, node: ServedEngine, writer: socket.socket, command: bytes, *, is_renewed: bool
+) -> None:
+    node.call(lambda _engine: page.write(1))
+    writer.sendall(command)
+    with node.client() as reader:
+        wait_until(lambda: reader.info("clients")["blocked_clients"] == 1, "the write to wait")
+        assert (reader.get("k"), reader.publish("news", "hello")) == (None, 0)
+        if is_renewed:
+            page.write(None)
+        else:
+            page.set_wait(1)
+        assert writer.recv(200).startswith(b"+OK" if is_renewed else b"-CLUSTERDOWN cut off")
+        assert reader.exists("k") == is_renewed
+
+
+def test_host_that_never_had_a_lease_refuses_writes_at_once(
+    page: LeasePage, node: ServedEngine, writer: socket.socket
+) -> None:
+    node.call(lambda _engine: page.write(0))
+    writer.sendall(b"SET k v\r\n")
+    assert writer.recv(100) == b"-CLUSTERDOWN cut off\r\n"
+
+
+@pytest.mark.parametrize("outcome", ["renewed", "lost", "deposed"])
+def test_reply_to_a_write_that_outlasts_the_lease_needs_a_renewal_without_a_failover(
+    page: LeasePage, node: ServedEngine, writer: socket.socket, outcome: str
+) -> None:
+    def execute(_engine: Engine) -> None:
+        writer.sendall(b"EXEC\r\n")
+        page.write(clock.boottime_ms() + 900)
+
+    for command in (b"MULTI\r\n", b"SET k v\r\n", b"DEBUG SLEEP 1\r\n"):
+        writer.sendall(command)
+        assert writer.recv(100).startswith(b"+")
+    node.call(execute)
+    with node.client() as reader:
+        wait_until(lambda: reader.get("k") == b"v", "the transaction")
+    assert not select.select([writer], [], [], 0)[0]
+    if outcome == "deposed":
+        node.call(lambda engine: engine.set_in_sync_replicas([]))
+    if outcome == "lost":
+        page.set_wait(1)
+    else:
+        page.write(None)
+    assert writer.recv(100) == (b"*2\r\n+OK\r\n+OK\r\n" if outcome == "renewed" else b"")
