@@ -14,7 +14,7 @@ from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.zones import ZONE_SETTING, zone_of
 from pycluster.supervisor.changes.checks.ports import check_bus_port
 from pycluster.supervisor.changes.joining import write_joined_state
-from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret
+from pycluster.supervisor.changes.options.host_options import HostOptions, read_secret, retained_address
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.ownership import StartNeeds, switch_to_owner
 from pycluster.supervisor.configuration.supplies import Supplies
@@ -103,9 +103,7 @@ def witness(
         config = stored_config.with_settings(settings)
         if bind is not None:
             config = attrs.evolve(config, bind=bind, host=main_host(bind))
-        config = up_options.applied_to(
-            config, Supplies(address=up_options.detect_address(config, config.bind))
-        )
+        config = up_options.applied_to(config, Supplies(address=retained_address(config, config.bind)))
     options = UpOptions(settings=settings, makes_certificates=makes_certificates, tls_names=tls_names)
     config = options.with_certificate(config).with_tls_directory(directory.path)
     config = attrs.evolve(config, log_format=log_format or config.log_format)

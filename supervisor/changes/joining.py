@@ -1,7 +1,6 @@
 """Adds this host to a cluster that runs on other hosts, for `up --join`."""
 
 import re
-import socket
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
@@ -107,19 +106,6 @@ class JoinTarget:
         if record is None or not record.bus_port:
             return self
         return attrs.evolve(self, host=record.bus_host, port=record.bus_port)
-
-    def local_address(self) -> str:
-        """Return this machine's address on the route to the bus, or "" if there is none. Sends no packet."""
-        try:
-            [(family, kind, _, _, address), *_] = socket.getaddrinfo(
-                self.host, self.port, type=socket.SOCK_DGRAM
-            )
-            with socket.socket(family, kind) as probe:
-                probe.connect(address)
-                return str(probe.getsockname()[0])
-        except OSError:
-            # The bus keeps trying this address, and reports why it fails.
-            return ""
 
     def __str__(self) -> str:
         return f"{self.host}:{self.port}"

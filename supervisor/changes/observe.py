@@ -12,6 +12,7 @@ from pycluster.supervisor.changes.checks.eviction_policies import query_policies
 from pycluster.supervisor.changes.checks.ports import bind_errno
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.changes.options.auto_nodes import with_auto_nodes
+from pycluster.supervisor.changes.options.host_options import retained_address
 from pycluster.supervisor.changes.options.port_requests import PORTS_MAX
 from pycluster.supervisor.changes.options.up_options import (
     NODES_DEFAULT,
@@ -44,7 +45,7 @@ def observe(directory: ClusterDirectory, options: UpOptions, *, is_running: bool
     shards_count = len({*options.opened_shard_ports} - {*config.plain_ports})
     supplies = Supplies(
         free_ports=_free_ports(bind, highest, shards_count * (1 + config.replicas)),
-        address=options.hosts.detect_address(config, bind),
+        address=retained_address(config, bind),
     )
     seen = Observation(path=directory.path, supplies=supplies, config=config, is_running=is_running)
     record = load_last_start(directory, config)

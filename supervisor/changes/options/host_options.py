@@ -6,7 +6,7 @@ from pathlib import Path
 import attrs
 
 from pycluster.cluster.view import WILDCARD_HOSTS
-from pycluster.runtime.bind import PORT_MAX, is_foreign_ip, is_loopback, main_host
+from pycluster.runtime.bind import PORT_MAX, is_foreign_ip, main_host
 from pycluster.runtime.secret_settings import SecretFileError, read_secret_text
 from pycluster.shared_state.join_files import end_probation, read_seed, write_probation, write_seed
 from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
@@ -119,17 +119,15 @@ class HostOptions:
             return config.with_announce_host(supplies.address, is_detected=bool(supplies.address))
         return config
 
-    def detect_address(self, config: ClusterConfig, bind: str) -> str:
-        """Return the detected address of an existing host, or a new one if the host no longer has it.
 
-        If no new address is found, the other hosts use this host's `--bind` address, or the source address of
-        its connections.
-        """
-        is_wildcard = config.is_announce_host_detected and main_host(bind) in WILDCARD_HOSTS
-        if is_wildcard and not is_foreign_ip(config.announce_host):
-            return config.announce_host
-        host = JoinTarget.parse(self.join, "", {}).local_address() if is_wildcard and self.join else ""
-        return "" if is_loopback(host) else host
+def retained_address(config: ClusterConfig, bind: str) -> str:
+    """Return the address that was detected when the host joined, or "" if the machine lacks it now.
+
+    The other hosts then use this host's `--bind` address, or the source address of its connections. Detecting
+    a new address would store the wrong one if the private interface is not up yet.
+    """
+    is_wildcard = config.is_announce_host_detected and main_host(bind) in WILDCARD_HOSTS
+    return config.announce_host if is_wildcard and not is_foreign_ip(config.announce_host) else ""
 
 
 def check_bus_port_conflict(config: ClusterConfig) -> None:

@@ -143,7 +143,8 @@ def test_joining_host_config_is_derived_from_cluster() -> None:
 @pytest.mark.parametrize(
     ("options", "bind", "has_moved", "announced"),
     [
-        (HostOptions(join="10.0.1.1:17000"), "0.0.0.0", True, "10.0.1.2"),
+        # The route to --join may use another interface until the private one is up.
+        (HostOptions(join="10.0.1.1:17000"), "0.0.0.0", True, ""),
         (HostOptions(join="10.0.1.1:17000"), "0.0.0.0", False, "10.0.0.2"),
         (HostOptions(), "0.0.0.0", True, ""),
         (HostOptions(), "10.0.1.3", False, ""),
@@ -154,15 +155,15 @@ def test_only_a_detected_address_follows_the_machine(
     monkeypatch: pytest.MonkeyPatch, options: HostOptions, bind: str, announced: str, *, has_moved: bool
 ) -> None:
     monkeypatch.setattr(host_options, "is_foreign_ip", lambda _host: has_moved)
-    monkeypatch.setattr(JoinTarget, "local_address", lambda _target: "10.0.1.2")
     joined = attrs.evolve(joining_host(), is_address_detected=True).host_config("0.0.0.0", {})
     config = options.applied_to(
-        attrs.evolve(joined, host=bind, bind=bind), Supplies(address=options.detect_address(joined, bind))
+        attrs.evolve(joined, host=bind, bind=bind),
+        Supplies(address=host_options.retained_address(joined, bind)),
     )
     assert config.announce_host == announced
     assert (
         HostOptions(join=options.join)
-        .applied_to(config, Supplies(address=options.detect_address(config, bind)))
+        .applied_to(config, Supplies(address=host_options.retained_address(config, bind)))
         .announce_host
         == announced
     )
