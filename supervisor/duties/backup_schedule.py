@@ -65,6 +65,10 @@ class Schedule:
         count, unit = min(units)
         return f"backing up every {count}{unit} to {self.folder}, keeping the last {self.keep}"
 
+    def failures_since(self, unix_ms: int) -> list[Failure]:
+        """Return the failures from `unix_ms` until now, skipping those of a clock that was ahead."""
+        return [each for each in self.failures if unix_ms <= each.unix_ms <= clock.unix_ms()]
+
     @classmethod
     def load(cls, directory: Path) -> Self:
         """Read the schedule from a cluster directory. Raises `InputError` if the file is corrupt."""
@@ -147,6 +151,6 @@ def last_backup_error(directory: Path, cluster_id: str) -> str:
         return str(exc)
     if not schedule.folder or not schedule.failures:
         return ""
-    last = schedule.failures[-1]
     newest_ms = max(list_backups(Path(schedule.folder), cluster_id).values(), default=0)
-    return "" if newest_ms > last.unix_ms else str(last)
+    failures = schedule.failures_since(newest_ms)
+    return str(failures[-1]) if failures else ""

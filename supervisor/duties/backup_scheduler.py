@@ -81,7 +81,7 @@ class BackupScheduler:
         retry_now, self._retry_now = self._retry_now, False
         newest_ms = max(_own_backups(folder, cluster_id).values(), default=0)
         due_ms = newest_ms + schedule.every_s * 1_000
-        failures = [one for one in schedule.failures if one.unix_ms >= newest_ms]
+        failures = schedule.failures_since(newest_ms)
         if failures and not retry_now:
             limit_s = min(schedule.every_s, RETRY_MAX_S)
             retry_s = backoff_delay(RETRY_INITIAL_S, limit_s, len(failures) - 1, RETRY_FACTOR)

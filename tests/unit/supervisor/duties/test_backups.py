@@ -201,3 +201,14 @@ def test_schedule_is_described_in_one_line() -> None:
     assert str(schedule) == "backing up every 90m to /backups, keeping the last 8"
     assert str(Schedule()) == "scheduled backups are disabled"
     assert list_backups(Path("/nowhere"), CLUSTER) == {}
+
+
+async def test_failure_while_the_clock_was_ahead_does_not_suspend_the_schedule(
+    harness: BackupHarness, autojump_clock: MockClock
+) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(clock, "unix_ms", lambda: 2 * NOW_MS)
+        Schedule.load(harness.directory).with_failure("the certificate has expired").store(harness.directory)
+    await harness.run(60)
+    assert harness.attempts_s == [0]
+    assert last_backup_error(harness.directory, CLUSTER) == ""
