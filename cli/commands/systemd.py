@@ -24,6 +24,7 @@ UNIT_TEMPLATE = """\
 Description={description}
 Wants=network-online.target
 After=network-online.target
+RequiresMountsFor={mounts}
 StartLimitIntervalSec=0
 
 [Service]
@@ -41,6 +42,7 @@ OOMPolicy=continue
 # Retry after every failure, including status 2: a busy port or an unreachable peer may be temporary.
 Restart=on-failure
 RestartSec=5
+LimitNOFILE=524288
 NoNewPrivileges=yes
 
 [Install]
@@ -72,7 +74,7 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
         raise InputError(
             f"cannot generate a unit for {name!r}: COMMAND must be one of {', '.join(SERVICE_TYPES)}"
         )
-    validate_options(name, options)
+    data_directory = validate_options(name, options)
     for note in (*cache_dir_warnings(Path(sys.prefix)), *password_warnings(name, options)):
         click.echo(note, err=True)
     program, *arguments = program_args()
@@ -83,6 +85,7 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
             type=SERVICE_TYPES[name],
             user=_user_value(user),
             folder=folder,
+            mounts=_mounts_value(data_directory),
             command=" ".join(
                 [_quote_executable(program), *map(_quote_argument, [*arguments, name, *options])]
             ),
@@ -91,8 +94,11 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
     )
 
 
-def validate_options(name: str, options: list[str]) -> None:
-    """Validate the command's options without running it. Invalid options raise the command's own errors."""
+def validate_options(name: str, options: list[str]) -> Path:
+    """Validate the command's options without running it, and return its data directory.
+
+    Invalid options raise the command's own errors.
+    """
     command = load_command(name)
     with command.make_context(name, list(options)) as context:
         if context.params.get("detach"):
@@ -108,6 +114,7 @@ def validate_options(name: str, options: list[str]) -> None:
         if "is_check" in context.params:
             context.params["is_check"] = True
             command.invoke(context)
+        return Path(context.params["path"] or ".")
 
 
 def cache_dir_warnings(environment: Path) -> list[str]:
@@ -164,6 +171,17 @@ def _directory_value(path: Path) -> str:
         )
     # systemd strips trailing spaces, and a trailing backslash continues the line.
     return _escape_specifiers(f"{text}/" if text.endswith((" ", "\\")) else text)
+
+
+def _mounts_value(directory: Path) -> str:
+    """Format the value of `RequiresMountsFor=`: the directory, and its target if it is behind a symlink."""
+    words = []
+    for path in (Path(os.path.normpath(directory.absolute())), directory.resolve()):
+        # This setting has no escapes for control characters, so such a name is replaced by its parent.
+        text = next(filter(_needs_no_escaping, map(str, (path, *path.parents))))
+        escaped = _escape_specifiers(text).replace("\\", "\\\\").replace('"', '\\"')
+        words.append(f'"{escaped}"')
+    return " ".join(dict.fromkeys(words))
 
 
 def _user_value(user: str) -> str:

@@ -47,6 +47,15 @@ def test_unit_restarts_after_any_failure_without_a_start_limit(unit, command: st
     assert "RestartPreventExitStatus" not in fields
 
 
+@pytest.mark.parametrize("command", ["up", "witness", "node"])
+def test_unit_waits_for_the_data_disk_and_raises_the_file_limit(unit, tmp_path: Path, command: str) -> None:
+    (tmp_path / "the disk").mkdir()
+    (tmp_path / "link").symlink_to("the disk")
+    fields, _errors = unit(command, "--dir", "link/data")
+    assert str(tmp_path / "the disk/data") in shlex.split(fields["RequiresMountsFor"])
+    assert int(fields["LimitNOFILE"]) >= 65_536
+
+
 def test_arguments_are_escaped_in_exec_start(unit) -> None:
     command = unit("up", "--nodes", "3", "--replicas", "0", "--requirepass", 'a b%h$HOME"\\')[0]["ExecStart"]
     assert command.endswith(' up --nodes 3 --replicas 0 --requirepass "a b%%h$$HOME\\"\\\\"')
@@ -160,5 +169,7 @@ def test_systemd_reads_back_the_directory_and_arguments(tmp_path, monkeypatch, c
     settings = [line.lstrip("\t") for line in result.stdout.split("\n")]
     assert f"WorkingDirectory: {tmp_path / name}" in settings
     assert "Type: exec" in settings
+    [mount] = [line for line in settings if line.startswith("RequiresMountsFor:")]
+    assert mount.startswith(f"RequiresMountsFor: {tmp_path / name} (")
     [command] = [line for line in settings if line.startswith("Command Line:")]
     assert command.endswith(r' --dir "a\rExecStartPre=x\n%h\\" --announce-host ";"')
