@@ -11,6 +11,7 @@ import attrs
 from pycluster.runtime import clock
 
 PROC_DIR = Path("/proc")
+CPU_DIR = Path("/sys/devices/system/cpu")
 INITIAL_PID_NAMESPACE = Path("pid:[4026531836]")
 """The initial PID namespace, whose inode number is fixed in Linux."""
 
@@ -62,10 +63,11 @@ def claim_core(cores: Sequence[int]) -> CoreClaim | None:
     """Claim a core from `cores` that no node of any cluster has claimed. Return None if all are taken.
 
     The claim is an abstract Unix socket name. The kernel grants it to one process and releases it when that
-    process exits for any reason.
+    process exits for any reason. Distinct physical cores are claimed before their SMT siblings.
     """
     # Use random order, because containers cannot see each other's claims.
-    for core in clock.new_rng().sample(cores, k=len(cores)):
+    shuffled = clock.new_rng().sample(cores, k=len(cores))
+    for core in sorted(shuffled, key=_sibling_ranks(cores).__getitem__):
         name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         try:
             name.bind(f"\0pycluster-core-{core}")
@@ -74,6 +76,21 @@ def claim_core(cores: Sequence[int]) -> CoreClaim | None:
         else:
             return CoreClaim(core, name)
     return None
+
+
+def _sibling_ranks(cores: Sequence[int]) -> dict[int, int]:
+    """Map each of `cores` to the number of lower `cores` that share its physical core."""
+    ranks: dict[int, int] = {}
+    counts: dict[str, int] = {}
+    for core in sorted(cores):
+        try:
+            siblings = (CPU_DIR / f"cpu{core}/topology/thread_siblings_list").read_text()
+        except OSError:
+            # Some sandboxes hide the topology.
+            siblings = str(core)
+        ranks[core] = counts.get(siblings, 0)
+        counts[siblings] = ranks[core] + 1
+    return ranks
 
 
 def pin_to_core(cores: Sequence[int]) -> CoreClaim | None:

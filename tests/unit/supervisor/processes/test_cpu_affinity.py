@@ -51,3 +51,18 @@ def test_core_claim_is_exclusive_until_released() -> None:
     assert again.core == first.core
     second.close()
     again.close()
+
+
+def test_physical_cores_are_claimed_before_their_siblings(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cores = [os.getpid() * 100_000 + number for number in range(16)]
+    for core in cores:
+        (topology := tmp_path / f"cpu{core}/topology").mkdir(parents=True)
+        (topology / "thread_siblings_list").write_text(f"{core & ~1}-{core | 1}\n")
+    monkeypatch.setattr(cpu_affinity, "CPU_DIR", tmp_path)
+    claims = [claim for _ in cores if (claim := claim_core(cores[1:]))]
+    for claim in claims:
+        claim.close()
+    assert len({claim.core // 2 for claim in claims[:8]}) == 8
+    assert len(claims) == 15
