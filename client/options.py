@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypedDict
 import attrs
 from attrs.validators import ge, gt, in_, instance_of, optional
 
+from pycluster.client.address import Address
 from pycluster.client.events import Event
 from pycluster.client.protocol.tokens import TokenSource
 from pycluster.client.unix_sockets import UnixSockets
@@ -70,6 +71,7 @@ class Settings(OtherSettings, total=False):
     pipeline_depth_max: int
     ssl_context: ssl.SSLContext | None
     unix_sockets: bool
+    address_remap: Callable[[tuple[str, int]], tuple[str, int]] | None
     on_event: Callable[[Event], Any] | None
 
 
@@ -102,6 +104,8 @@ class ClientOptions:
         pipeline_depth_max: The maximum number of commands in one pipeline.
         ssl_context: The TLS context, or None for plaintext connections.
         unix_sockets: Connect to nodes on this machine over their Unix sockets, if they have any.
+        address_remap: A function from the ``(host, port)`` of a seed or node to the address to connect to,
+            for example behind NAT. TLS verifies the original host.
         on_event: A callback for redirects, retries, reconnections and stale hits. It receives a
             :class:`Redirected`, :class:`Retried`, :class:`Reconnected` or :class:`StaleHit` event.
         decode_responses: Return strings as ``str`` instead of ``bytes``. They are decoded as UTF-8, and
@@ -127,6 +131,7 @@ class ClientOptions:
     pipeline_depth_max: int = attrs.field(default=10_000, validator=[instance_of(int), gt(0)])
     ssl_context: ssl.SSLContext | None = None
     unix_sockets: bool = True
+    address_remap: Callable[[tuple[str, int]], tuple[str, int]] | None = None
     on_event: Callable[[Event], Any] | None = None
     decode_responses: bool = False
     # Precomputed, because every command needs it.
@@ -142,6 +147,10 @@ class ClientOptions:
         """Pass an event to the ``on_event`` callback, if one is set."""
         if self.on_event is not None:
             self.on_event(event)
+
+    def dial_address(self, address: Address) -> Address:
+        """Return the address to connect to for the node at ``address``."""
+        return address if self.address_remap is None else Address(*self.address_remap(address))
 
     def limit_ms(self, timeout_s: float | None, *, held_ms: int = 0) -> int:
         """Convert ``timeout_s`` to whole milliseconds, at least 1.

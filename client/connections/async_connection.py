@@ -58,12 +58,13 @@ class AsyncConnection(Channel):
                 AuthenticationError, LoadingError: see
                 :func:`~pycluster.client.connections.handshake.handshake_steps`.
         """
+        dialed = options.dial_address(address)
         remaining_s = anyio.current_effective_deadline() - anyio.current_time()
         limit_s = min(remaining_s / 2, options.connect_timeout_s)
         with anyio.move_on_after(limit_s):
             if unix_connection := await cls._open_unix(address, options):
                 return unix_connection
-            connection = await cls._from_socket(await _connect(address), address, options)
+            connection = await cls._from_socket(await _connect(dialed), address, options)
             # The handshake may have just revealed the node's Unix socket.
             if unix_connection := await cls._open_unix(address, options):
                 connection.close()

@@ -84,11 +84,12 @@ class Connection(Channel):
                 AuthenticationError, LoadingError: see
                 :func:`~pycluster.client.connections.handshake.handshake_steps`.
         """
+        dialed = options.dial_address(address)
         now_ms = clock.monotonic_ms()
         deadline_ms = now_ms + min((deadline_ms - now_ms) // 2, options.connect_timeout_ms)
         if unix_connection := cls._open_unix(address, options, deadline_ms):
             return unix_connection
-        connection = cls._from_socket(_connect(address, deadline_ms), address, options, deadline_ms)
+        connection = cls._from_socket(_connect(dialed, deadline_ms), address, options, deadline_ms)
         # The handshake may have just revealed the node's Unix socket.
         if unix_connection := cls._open_unix(address, options, deadline_ms):
             connection.close()
