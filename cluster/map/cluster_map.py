@@ -333,6 +333,12 @@ class ClusterMap:
         member = self.members_by_id.get(node_id)
         return None if member is None else self.shards_by_id[member.shard_id]
 
+    def addressed_member(self, node_id: NodeId) -> MemberRecord:
+        """Return a member with its host's current `bus_host`, which is its address if it binds a wildcard."""
+        member = self.members_by_id[node_id]
+        host = self.hosts_by_id[member.host_id]
+        return attrs.evolve(member, bus_host=host.bus_host) if host.bus_port else member
+
     def zone_of(self, node_id: NodeId) -> str:
         """Return the zone of a member's host."""
         return self.hosts_by_id[self.members_by_id[node_id].host_id].zone

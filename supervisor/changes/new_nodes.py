@@ -72,7 +72,7 @@ class AddNodesOptions:
                 for port in self._choose_ports(config, self.count)
             )
             if shard.plain_port and shard.plain_port not in config.plain_ports:
-                primary = cluster_map.members_by_id[shard.primary_id]
+                primary = cluster_map.addressed_member(shard.primary_id)
                 _check_replica_policy(config.with_nodes(plans), shard.plain_port, primary)
             return plans
         required = config.ack_replicas

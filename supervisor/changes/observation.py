@@ -71,7 +71,7 @@ class Observation:
         if self.config is None or self.cluster_map is None or not self.has_other_hosts:
             return {}
         return {
-            shard.plain_port: self.cluster_map.members_by_id[shard.primary_id]
+            shard.plain_port: self.cluster_map.addressed_member(shard.primary_id)
             for shard in self.cluster_map.shards
             if shard.plain_port not in (0, *self.config.plain_ports)
         }

@@ -134,7 +134,12 @@ def _query_all(
 ) -> tuple[dict[str, list[str]], list[str]]:
     """Send a command to `members`. Return the replies by node name, and the nodes that failed."""
     nodes = [
-        locate_node(config, each, cluster_map.shards_by_id[each.shard_id].plain_port) for each in members
+        locate_node(
+            config,
+            cluster_map.addressed_member(each.node_id),
+            cluster_map.shards_by_id[each.shard_id].plain_port,
+        )
+        for each in members
     ]
     answers = query_nodes(nodes, Query([command], lambda replies: replies[command]))
     replies = {node.name: node.reply for node in answers if isinstance(node.reply, list)}

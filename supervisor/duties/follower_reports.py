@@ -78,7 +78,7 @@ def report_holders(config: ClusterConfig, cluster_map: "ClusterMap") -> list[Nod
     """Return the primary that owns the hash in each keyspace: the sharded one and those of single ports."""
     slot = key_slot(REPORTS_KEY.encode())
     return [
-        locate_node(config, cluster_map.members_by_id[shard.primary_id], shard.plain_port)
+        locate_node(config, cluster_map.addressed_member(shard.primary_id), shard.plain_port)
         for shard in cluster_map.shards
         if shard.plain_port or any(each.start <= slot <= each.end for each in shard.slots)
     ]

@@ -45,7 +45,10 @@ def local_nodes(config: ClusterConfig, plans: Iterable[NodePlan]) -> list[NodeSt
 
 
 def locate_node(config: ClusterConfig, node: "NodeRecord | MemberRecord", plain_port: int) -> NodeState[Any]:
-    """Return a local or remote node of a view or a cluster map, ready to be queried."""
+    """Return a local or remote node, ready to be queried. This decides how every tool reaches a node.
+
+    `node` comes from a view or from `ClusterMap.addressed_member`.
+    """
     if local := local_nodes(config, (plan for plan in config.nodes if plan.node_id == node.node_id)):
         return local[0]
     host = node.bus_host if node.host in WILDCARD_HOSTS else node.host

@@ -97,7 +97,8 @@ class Membership:
                     move = MoveReplica(node_id=replica.node_id, shard_id=primary.shard_id)
                     await self._request_change(move)
                 else:
-                    await trio.to_thread.run_sync(reassign_replica, config, replica, primary)
+                    addressed = cluster_map.addressed_member(replica.node_id)
+                    await trio.to_thread.run_sync(reassign_replica, config, addressed, primary)
                 moved[member_display_name(replica, config)] = member_display_name(primary, config)
             await self.remove(removal.leaving)
         except SupervisorError as exc:

@@ -99,7 +99,7 @@ def _plan_replica(tree: ProcessTree, plain_port: int) -> tuple[NodePlan, ...]:
         check_maxmemory_shares(tree.directory, config, after)
     except InputError as exc:
         raise SupervisorError(f"{exc}; {CACHE_HINT}") from exc
-    primary = cluster_map.members_by_id[primary_id]
+    primary = cluster_map.addressed_member(primary_id)
     if overflow := describe_replica_overflow(after, primary, plain_port):
         raise SupervisorError(f"{overflow}; {CACHE_HINT if after.cache else 'raise maxmemory there'}")
     if losses := predict_impact(tree.directory, config, after).losses:

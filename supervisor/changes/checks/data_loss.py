@@ -126,7 +126,7 @@ def predict_deletions(config: ClusterConfig, ports: Sequence[int], cluster_map: 
     """Describe the data that closing `ports` deletes on all hosts. Blocks while it queries the primaries."""
     losses = []
     for shard in (each for each in cluster_map.shards if each.plain_port in ports):
-        node = locate_node(config, cluster_map.members_by_id[shard.primary_id], shard.plain_port)
+        node = locate_node(config, cluster_map.addressed_member(shard.primary_id), shard.plain_port)
         losses += _describe_deletion(f"port {shard.plain_port}", [_query_memory(node)])
     return losses
 
@@ -140,7 +140,7 @@ def predict_new_replicas(config: ClusterConfig, plans: Iterable[NodePlan], clust
     for plan in plans:
         if (member := cluster_map.members_by_id.get(plan.replica_of or "")) is None:
             continue
-        primary = cluster_map.members_by_id[cluster_map.shards_by_id[member.shard_id].primary_id]
+        primary = cluster_map.addressed_member(cluster_map.shards_by_id[member.shard_id].primary_id)
         limit = maxmemory_bytes(config, plan.plain_port)
         if primary.node_id not in local and 0 < limit < (primary.maxmemory_bytes or math.inf):
             limits[_remote_node(config, primary, plan.plain_port)] = limit
@@ -207,9 +207,12 @@ def _describe_deletion(label: str, usage: Sequence[_MemoryUsage | None]) -> list
 
 
 def _remote_primaries(config: ClusterConfig, cluster_map: ClusterMap) -> list[NodeState[None]]:
-    local, members = {plan.node_id for plan in config.nodes}, cluster_map.members_by_id
+    local = {plan.node_id for plan in config.nodes}
     shards = (each for each in cluster_map.shards if each.primary_id not in local)
-    return [_remote_node(config, members[each.primary_id], each.plain_port) for each in shards]
+    return [
+        _remote_node(config, cluster_map.addressed_member(each.primary_id), each.plain_port)
+        for each in shards
+    ]
 
 
 def _remote_node(config: ClusterConfig, member: MemberRecord, plain_port: int) -> NodeState[None]:

@@ -68,7 +68,7 @@ def plan_replica(directory: ClusterDirectory, config: ClusterConfig, port: int) 
     plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
     after = config.with_nodes(plans)
     check_maxmemory_shares(directory, config, after)
-    policies = query_policies(after, {port: cluster_map.members_by_id[primary_id]})
+    policies = query_policies(after, {port: cluster_map.addressed_member(primary_id)})
     if replica_ports_needing_noeviction(after, policies):
         raise InputError(f"it would evict keys under {eviction_policy(after, port)}, unlike its primary")
     return plans
