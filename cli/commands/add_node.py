@@ -13,6 +13,7 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.changes.checks.data_loss import predict_impact, predict_new_replicas
 from pycluster.supervisor.changes.checks.machine import memory_warnings
+from pycluster.supervisor.changes.checks.ports import check_announced_port
 from pycluster.supervisor.changes.checks.settings_validation import check_maxmemory_shares
 from pycluster.supervisor.changes.new_nodes import AddNodesOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
@@ -132,6 +133,7 @@ def _predict_memory_impact(
     plans = new_nodes.plan_nodes(config, cluster_map)
     after = config.with_nodes(plans)
     check_maxmemory_shares(directory, config, after)
+    check_announced_port(config, after)
     impact, known = predict_impact(directory, config, after), memory_warnings(config)
     new_notes = [note for note in memory_warnings(after) if note not in known]
     remote = predict_new_replicas(after, plans, cluster_map)

@@ -11,6 +11,7 @@ from pycluster.supervisor.changes.checks.databases import check_databases
 from pycluster.supervisor.changes.checks.machine import check_socket_group
 from pycluster.supervisor.changes.checks.ports import (
     check_added_ports,
+    check_announced_port,
     check_bus_port,
     check_http_ports,
     check_ports,
@@ -65,6 +66,7 @@ def check_config(plan: Plan) -> None:
         check_user_source(plan.before.settings, config.settings, options.settings, entries)
     if plan.seen.config is None or options.cache or options.port_settings or options.opened_shard_ports:
         check_maxmemory_share(config)
+    check_announced_port(plan.seen.config, config)
 
 
 def check_host(directory: ClusterDirectory, plan: Plan) -> list[str]:

@@ -210,3 +210,16 @@ def _try_listen(host: str, port: int) -> int | None:
     except OSError as exc:
         return exc.errno
     return None
+
+
+def check_announced_port(before: ClusterConfig | None, after: ClusterConfig) -> None:
+    """Raise `InputError` if a change makes several nodes announce one port. A new host has no `before`."""
+    name = "cluster-announce-port"
+    port, count = after.settings.get(name, "0"), len(after.sharded_nodes)
+    # Earlier releases accepted this setting, and their hosts must still start.
+    is_known = before is not None and before.settings.get(name) == port and len(before.sharded_nodes) >= count
+    if port != "0" and count > 1 and not is_known:
+        raise InputError(
+            f"--{name} {port}: {count} nodes would announce the same port; set it to 0, and publish each "
+            "node's port under its own number"
+        )
