@@ -48,6 +48,11 @@ def main_host(text: str) -> str:
     return next((each.host for each in addresses if not each.is_optional), addresses[0].host)
 
 
+def connect_host(bind_host: str) -> str:
+    """Return the address at which this machine reaches a listener: loopback for a wildcard address."""
+    return {"0.0.0.0": "127.0.0.1", "*": "127.0.0.1", "::": "::1"}.get(bind_host, bind_host)
+
+
 def is_loopback(host: str) -> bool:
     """Return whether `host` is a loopback name or address."""
     return host.startswith("127.") or host in ("localhost", "::1")

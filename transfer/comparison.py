@@ -12,6 +12,7 @@ import trio
 
 from pycluster.client import AsyncCluster
 from pycluster.transfer.changes import ChangeTracker
+from pycluster.transfer.concurrency import gather
 from pycluster.transfer.copying import copy_keys
 from pycluster.transfer.errors import VerificationError
 from pycluster.transfer.preflight import count_keys
@@ -159,8 +160,10 @@ class Comparison:
                 f"key {key!r} differs: it is {_describe_value(on_source)} on the source and "
                 f"{_describe_value(on_target)} in the cluster"
             )
+        # `count_keys` would spend another round trip of the pause on reloading the slots.
+        counts = await gather(lambda node: self._source.execute("DBSIZE", node=node), self._source.primaries)
         return VerificationResult(
-            keys=await count_keys(self._source),
+            keys=sum(counts),
             compared_values=self._compared,
             recopied_keys=self._recopied,
         )

@@ -5,6 +5,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pycluster.runtime.bind import connect_host
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
@@ -59,25 +60,20 @@ def cluster_endpoint(path: Path) -> Endpoint:
     """Return the endpoint of the sharded nodes in a cluster directory. Raises InputError if it has no
     cluster.
     """
-    _directory, config = open_cluster(path)
-    from pycluster.supervisor.monitoring.connections.probe import Target, client_options
-
-    targets = [Target.from_bind(config.host, plan.port) for plan in config.sharded_nodes]
-    return [(target.host, target.port) for target in targets], client_options(config)
+    directory, config = open_cluster(path)
+    seeds = [(connect_host(config.host), plan.port) for plan in config.sharded_nodes]
+    return seeds, _client_settings(directory, config)
 
 
 def endpoints_by_port(path: Path) -> dict[int, Endpoint]:
     """Return the endpoints in a cluster directory by plain port. Port 0 is the sharded keyspace, if it has
     local nodes.
     """
-    from pycluster.supervisor.monitoring.connections.probe import Target
-
     directory, config = open_cluster(path)
     seeds, settings = cluster_endpoint(path)
     endpoints: dict[int, Endpoint] = {0: (seeds, settings)} if seeds else {}
     for port in config.plain_ports:
-        target = Target.from_bind(*shard_address(directory, config, port))
-        endpoints[port] = ([(target.host, target.port)], settings)
+        endpoints[port] = ([shard_address(directory, config, port)], settings)
     return endpoints
 
 
@@ -95,13 +91,13 @@ def shard_address(directory: "ClusterDirectory", config: "ClusterConfig", plain_
     """Return the host and port at which the primary of a shard without slots accepts the cluster secret."""
     if plain_port in config.port_numbers("redis", "memcached"):
         # No node serves the Redis protocol at these ports.
-        return _primary_address(directory, plain_port)
+        return _primary_address(directory, config, plain_port)
     if plain_port in config.relayed_ports:
         from pycluster.supervisor.directory.bus_state import load_cluster_map
 
         if all(shard.plain_port != plain_port for shard in load_cluster_map(directory).shards):
             raise _no_shard_error(directory, plain_port)
-    return config.host, plain_port
+    return connect_host(config.host), plain_port
 
 
 def all_endpoints(path: Path) -> dict[int, Endpoint]:
@@ -111,7 +107,6 @@ def all_endpoints(path: Path) -> dict[int, Endpoint]:
         StaleDataError: this host has no lease, so its cluster map may lack shards.
     """
     from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
-    from pycluster.supervisor.monitoring.connections.probe import Target, client_options
 
     directory, config = open_cluster(path)
     if not has_other_hosts(directory):
@@ -122,18 +117,20 @@ def all_endpoints(path: Path) -> dict[int, Endpoint]:
         shard.plain_port for shard in load_cluster_map(directory).shards if shard.plain_port or shard.slots
     }
     for port in ports - endpoints.keys():
-        target = Target.from_bind(*_primary_address(directory, port))
-        endpoints[port] = ([(target.host, target.port)], client_options(config))
+        endpoints[port] = ([_primary_address(directory, config, port)], _client_settings(directory, config))
     return dict(sorted(endpoints.items()))
 
 
 def current_primaries(path: Path, plain_port: int) -> list[tuple[str, int]]:
     """Return the node addresses of a keyspace's primaries in the latest map of a cluster directory."""
-    from pycluster.supervisor.monitoring.connections.probe import Target
+    return list(_primary_addresses(*open_cluster(path), plain_port))
 
-    directory, _config = open_cluster(path)
-    targets = [Target.from_bind(*each) for each in _primary_addresses(directory, plain_port)]
-    return [(target.host, target.port) for target in targets]
+
+def _client_settings(directory: "ClusterDirectory", config: "ClusterConfig") -> dict[str, Any]:
+    from pycluster.supervisor.monitoring.connections.probe import client_options
+    from pycluster.transfer.direct_addresses import DirectAddresses
+
+    return {**client_options(config), "address_remap": DirectAddresses(directory, config)}
 
 
 def _wait_for_lease(directory: "ClusterDirectory") -> None:
@@ -146,23 +143,25 @@ def _wait_for_lease(directory: "ClusterDirectory") -> None:
     raise StaleDataError("this host", f"it has no lease. {reason}")
 
 
-def _primary_address(directory: "ClusterDirectory", plain_port: int) -> tuple[str, int]:
+def _primary_address(
+    directory: "ClusterDirectory", config: "ClusterConfig", plain_port: int
+) -> tuple[str, int]:
     """Return the host and node port of the primary of the shard behind `plain_port`."""
-    if (address := next(_primary_addresses(directory, plain_port), None)) is None:
+    if (address := next(_primary_addresses(directory, config, plain_port), None)) is None:
         raise _no_shard_error(directory, plain_port)
     return address
 
 
-def _primary_addresses(directory: "ClusterDirectory", plain_port: int) -> Iterator[tuple[str, int]]:
-    from pycluster.cluster.view import WILDCARD_HOSTS
+def _primary_addresses(
+    directory: "ClusterDirectory", config: "ClusterConfig", plain_port: int
+) -> Iterator[tuple[str, int]]:
     from pycluster.supervisor.directory.bus_state import load_cluster_map
+    from pycluster.transfer.direct_addresses import direct_address
 
     cluster_map = load_cluster_map(directory)
     for shard in cluster_map.shards:
         if shard.plain_port == plain_port:
-            member = cluster_map.members_by_id[shard.primary_id]
-            bus_host = cluster_map.hosts_by_id[member.host_id].bus_host
-            yield bus_host if member.host in WILDCARD_HOSTS else member.host, member.port
+            yield direct_address(config, cluster_map.addressed_member(shard.primary_id))
 
 
 def _no_shard_error(directory: "ClusterDirectory", plain_port: int) -> SupervisorError:

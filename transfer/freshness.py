@@ -176,12 +176,14 @@ class FreshnessVerifier:
                 raise StaleDataError(primary, f"its replica {replica} has gone through a failover")
 
     @contextmanager
-    def _connect(self, address: Address, timeout_ms: int = TIMEOUT_MS) -> Iterator["_Node"]:
+    def _connect(self, address: Address, timeout_ms: int = TIMEOUT_MS) -> Iterator["QueriedNode"]:
         # One connection for all queries: behind a plain port, a second connection could reach a different
         # node.
-        deadline_ms = clock.monotonic_ms() + timeout_ms
-        with closing(Connection.open(address, self._options, deadline_ms=deadline_ms)) as connection:
-            yield _Node(connection, timeout_ms)
+        with closing(self._open(address, timeout_ms)) as connection:
+            yield QueriedNode(address, lambda args: connection.call_many([args], timeout_ms)[0])
+
+    def _open(self, address: Address, timeout_ms: int) -> Connection:
+        return Connection.open(address, self._options, deadline_ms=clock.monotonic_ms() + timeout_ms)
 
 
 def verify(options: ClientOptions, check: Callable[[FreshnessVerifier], T]) -> T:
@@ -213,21 +215,17 @@ def online_replicas(info_map: Mapping[str, str], primary: Address) -> Iterator[t
 
 
 @attrs.frozen
-class _Node:
-    """A connection to one node."""
+class QueriedNode:
+    """A node, with the function that sends it a command and returns the reply or error."""
 
-    _connection: Connection
-    _timeout_ms: int
-
-    @property
-    def address(self) -> Address:
-        return self._connection.address
+    address: Address
+    _query: Callable[[tuple[str, ...]], Any]
 
     def call(self, *args: str) -> Any:
         """Return the reply to a command, or None if the node does not support SENTINEL. Other errors raise
         `StaleDataError`.
         """
-        [reply] = self._connection.call_many([args], self._timeout_ms)
+        reply = self._query(args)
         if not isinstance(reply, ResponseError):
             return reply
         if args[0] == "SENTINEL" and is_unknown_command(reply.message):
@@ -247,7 +245,7 @@ def is_pycluster_node(info_map: Mapping[str, str]) -> bool:
     )
 
 
-def _check_quorum(node: _Node, info_map: Mapping[str, str]) -> None:
+def _check_quorum(node: QueriedNode, info_map: Mapping[str, str]) -> None:
     if is_proxy(info_map) or is_pycluster_node(info_map):
         # A proxy queries every primary. Without a lease the reply is NOQUORUM, even from a node with slots,
         # which otherwise has no SENTINEL.
@@ -262,7 +260,7 @@ def _check_quorum(node: _Node, info_map: Mapping[str, str]) -> None:
             raise StaleDataError(node.address, f"its cluster_state is {state}")
 
 
-def _plain_port_replicas(node: _Node) -> list[Address]:
+def _plain_port_replicas(node: QueriedNode) -> list[Address]:
     """Return the replicas in the cluster map. `INFO` omits a replica once it has been promoted."""
     replicas = map(reply_to_dict, node.call("SENTINEL", "REPLICAS", "any") or ())
     return [
@@ -272,7 +270,7 @@ def _plain_port_replicas(node: _Node) -> list[Address]:
     ]
 
 
-def _wait_for_replica_acks(node: _Node, position: Position, required: int) -> None:
+def _wait_for_replica_acks(node: QueriedNode, position: Position, required: int) -> None:
     """Wait until `required` replicas have acknowledged `position`."""
     # The engine defers this reply until all earlier writes are acknowledged, and requests ACKs from its
     # replicas.
@@ -289,7 +287,7 @@ def _wait_for_replica_acks(node: _Node, position: Position, required: int) -> No
     raise StaleDataError(node.address, f"its writes are confirmed by {count} of {required} replicas")
 
 
-def _get_setting(node: _Node, name: str) -> str:
+def _get_setting(node: QueriedNode, name: str) -> str:
     return str(reply_to_dict(node.call("CONFIG", "GET", name)).get(name, ""))
 
 

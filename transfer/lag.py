@@ -6,6 +6,7 @@ import attrs
 
 from pycluster.client import Address, AsyncCluster, ClusterError
 from pycluster.runtime import clock
+from pycluster.transfer.concurrency import gather
 from pycluster.transfer.preflight import info
 from pycluster.transfer.source import READ_TIMEOUT_S, Source
 
@@ -60,8 +61,10 @@ class LagTracker:
 
     async def catch_up(self) -> None:
         """Wait until the target has everything that the sources have now. Raises ClusterError."""
-        for source in self.sources:
-            await source.wait_applied(await self._query_offset(source))
+        await gather(self._catch_up_with, self.sources)
+
+    async def _catch_up_with(self, source: Source) -> None:
+        await source.wait_applied(await self._query_offset(source))
 
     async def _query_offset(self, source: Source) -> int:
         return int((await info(self.client, source.address, "replication"))["master_repl_offset"])

@@ -7,7 +7,7 @@ it has caught up.
 
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 import attrs
 import hiredis
@@ -20,6 +20,7 @@ from pycluster.supervisor.monitoring.connections.probe import Target, execute
 from pycluster.transfer.errors import SourceError, TargetError, TransferError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier, Position, verify
 from pycluster.transfer.persistence import PAUSE_EXPIRED_ERROR, persist_target
+from pycluster.transfer.prepared_check import PreparedCheck
 from pycluster.transfer.proxy_ports import reject_proxy_source
 from pycluster.transfer.replies import decode
 from pycluster.transfer.search.copier import MISSING_INDEX_HINT, IndexCopier
@@ -46,6 +47,7 @@ class Server:
     port: int
     login: tuple[str, ...] = attrs.field(default=(), repr=False)
     secret: str = attrs.field(default="", repr=False)
+    address_remap: Callable[[tuple[str, int]], tuple[str, int]] | None = None
 
     def call(self, *commands: tuple[str, ...]) -> list[object]:
         """Send commands and return their replies. Raises TransferError on an error reply or a connection
@@ -65,7 +67,7 @@ class Server:
     def verify(self, check: Callable[[FreshnessVerifier, Address], object]) -> None:
         """Run a freshness check on this server; raises `TransferError`."""
         user, password = self._credentials
-        options = ClientOptions(username=user, password=password)
+        options = ClientOptions(username=user, password=password, address_remap=self.address_remap)
         try:
             verify(options, lambda verifier: check(verifier, Address(self.host, self.port)))
         except ClusterError as exc:
@@ -82,7 +84,14 @@ class Server:
         user, password = self._credentials
         try:
             with closing(
-                Cluster(self.host, self.port, username=user, password=password, connect_timeout_s=TIMEOUT_S)
+                Cluster(
+                    self.host,
+                    self.port,
+                    username=user,
+                    password=password,
+                    connect_timeout_s=TIMEOUT_S,
+                    address_remap=self.address_remap,
+                )
             ) as client:
                 yield client
         except ClusterError as exc:
@@ -122,11 +131,18 @@ def import_into_plain_port(
     primary_node = _preflight(source, target, plan)
     if result := source.check_sentinels():
         report(result)
-    with _temporary_replication(source, primary_node):
+    with _temporary_replication(source, primary_node), ExitStack() as stack:
         _wait_for_sync(primary_node, report)
         if plan.follow is not None:
             report("the cluster is replicating from the source; press Ctrl-C to cut over")
             plan.follow()
+        # Connect before the pause, which would otherwise include the handshakes.
+        source_client = stack.enter_context(source.client())
+        source_client.connect()
+        address, copied = Address(source.host, source.port), Position.from_info(primary_node.info())
+        # The check reads `copied` when it runs, and so uses the final position during the pause.
+        check = PreparedCheck(source_client.options, lambda each: each.check_copied_position(address, copied))
+        stack.enter_context(closing(check)).prepare()
         report(f"pausing writes on the source for at most {plan.pause_ms / 1_000:g} s")
         pause_end_s = time.monotonic() + plan.pause_ms / 1_000
         source.call(("CLIENT", "PAUSE", str(plan.pause_ms), "WRITE"))
@@ -134,14 +150,14 @@ def import_into_plain_port(
         try:
             keys = _verify_caught_up(source, primary_node, plan.pause_ms)
             copied = Position.from_info(primary_node.info())
-            source.verify(lambda verifier, address: verifier.check_copied_position(address, copied))
+            check.run()
             primary_node.call(("REPLICAOF", "NO", "ONE"))
             primary_node.verify(FreshnessVerifier.check_primary)
             if time.monotonic() >= pause_end_s:
                 raise VerificationError(
                     "verification took longer than the write pause: try again with a longer --pause"
                 )
-            _copy_indexes(source, primary_node, report)
+            _copy_indexes(source_client, primary_node, report)
             if plan.cut_over and time.monotonic() >= pause_end_s:
                 raise VerificationError(
                     "indexing took longer than the write pause: try again with a longer --pause"
@@ -166,10 +182,12 @@ def _persist(primary_node: Server, report: Callable[[str], None]) -> None:
             report(f"warning: {warning}")
 
 
-def _copy_indexes(source: Server, primary_node: Server, report: Callable[[str], None]) -> None:
-    """Create the search indexes that replication did not carry, as from Redis. Raises TransferError."""
-    with source.client() as client:
-        definitions = run_blocking(client, read_definitions())
+def _copy_indexes(source: Cluster[bytes], primary_node: Server, report: Callable[[str], None]) -> None:
+    """Create the search indexes that replication did not carry, as from Redis.
+
+    Raises `TransferError`, or `ClusterError` if the source fails.
+    """
+    definitions = run_blocking(source, read_definitions())
     copier = IndexCopier(True, lambda text: report(f"warning: {text}"))
     with primary_node.client() as client:
         run_blocking(client, copier.copy(definitions))

@@ -9,6 +9,7 @@ import trio
 
 from pycluster.client import Address, AsyncCluster
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
+from pycluster.transfer.concurrency import gather
 from pycluster.transfer.databases import blocking_client
 from pycluster.transfer.errors import SourceError, TargetError
 from pycluster.transfer.freshness import verify_primaries
@@ -93,9 +94,8 @@ async def check_all_primaries_replicated(source: AsyncCluster[bytes], primaries:
     """Check that no node other than `primaries` holds keys of the source. Raises SourceError or
     ClusterError.
     """
-    ownerships = [
-        SlotOwnership.parse(await source.execute("CLUSTER", "NODES", node=each), each) for each in primaries
-    ]
+    replies = await gather(lambda node: source.execute("CLUSTER", "NODES", node=node), primaries)
+    ownerships = [SlotOwnership.parse(reply, node) for reply, node in zip(replies, primaries, strict=True)]
     replicated_ids = {ownership.node_id for ownership in ownerships}
     owned = 0
     for ownership in ownerships:

@@ -1,20 +1,20 @@
 """Orchestrates an import: preflight checks, copy, replicate and compare, cut over, verify."""
 
-from collections.abc import Mapping
-from contextlib import AsyncExitStack
+from collections.abc import Callable, Sequence
+from contextlib import AsyncExitStack, closing
 from functools import partial
 
 import attrs
 import trio
 
 from pycluster.client import AsyncCluster, ClusterError
-from pycluster.node._engine import Engine
 from pycluster.runtime import clock
 from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.comparison import PENDING_CHANGES_MAX, Comparison, VerificationResult
+from pycluster.transfer.concurrency import gather
 from pycluster.transfer.databases import connect_database
 from pycluster.transfer.errors import SourceError, VerificationError
-from pycluster.transfer.freshness import FreshnessVerifier, verify, verify_primaries
+from pycluster.transfer.freshness import FreshnessVerifier
 from pycluster.transfer.functions import copy_functions
 from pycluster.transfer.lag import LagTracker
 from pycluster.transfer.persistence import PAUSE_EXPIRED_ERROR, persist_target
@@ -24,6 +24,7 @@ from pycluster.transfer.preflight import (
     check_evictions,
     run_preflight,
 )
+from pycluster.transfer.prepared_check import PreparedCheck
 from pycluster.transfer.progress import PlainProgress, ProgressState
 from pycluster.transfer.replies import as_target_error
 from pycluster.transfer.search.copier import BACKFILL_POLL_INTERVAL_S, MISSING_INDEX_HINT, IndexCopier
@@ -53,7 +54,6 @@ class ImportPlan:
     """The options of an import.
 
     Attributes:
-        tls: The ``tls-*`` settings for the replication link, or empty for plaintext.
         replace: Allow a target that has data. Keys with the same name are overwritten.
         follow: Keep replicating until the user stops the import.
         cut_over: Leave the source paused after verification, so that its clients can be switched to the
@@ -63,7 +63,6 @@ class ImportPlan:
 
     user: str = ""
     password: str = attrs.field(default="", repr=False)
-    tls: Mapping[str, str] = attrs.field(factory=dict)
     replace: bool = False
     follow: bool = False
     cut_over: bool = False
@@ -128,12 +127,9 @@ class Import:
         ):
             self._progress.report(verdict)
         self._table = await Sink(self._target, self._catalog).command_table()
-        plan, engine = self._plan, None
-        if plan.tls:
-            engine = Engine()
-            engine.config_set({**plan.tls, "tls-replication": "yes"})
+        plan, ssl_context = self._plan, self._source.options.ssl_context
         sources = [
-            Source(address, plan.user, plan.password, engine, report=self._report_source_event)
+            Source(address, plan.user, plan.password, ssl_context, report=self._report_source_event)
             for address in self._preflight.primaries
         ]
         self._lag = LagTracker(self._source, sources)
@@ -290,6 +286,16 @@ class Import:
         await self._sync_and_compare()
 
     async def _cut_over(self) -> VerificationResult | None:
+        """Prepare the checks that both sides' primaries are current, then run `_verify_paused`."""
+        with (
+            closing(PreparedCheck(self._source.options, self._check_sources_current)) as source_check,
+            closing(PreparedCheck(self._target.options, self._check_targets_current)) as target_check,
+        ):
+            await gather(_run_in_thread, [source_check.prepare, target_check.prepare])
+            await self._sync_and_compare()
+            return await self._verify_paused([source_check, target_check])
+
+    async def _verify_paused(self, checks: Sequence[PreparedCheck]) -> VerificationResult | None:
         """Pause writes on the source and verify that the target has everything. Unpause on failure.
 
         Returns None if deletions may have been missed since the last full comparison.
@@ -316,14 +322,14 @@ class Import:
                 if await copy_functions(self._source, self._target):
                     self._progress.report("function libraries were copied")
                 await self._copy_indexes()
-                first, *others = [await comparison.finish() for comparison in self._comparisons]
+                first, *others = await gather(Comparison.finish, self._comparisons)
                 # Some servers may have executed a write despite the pause.
                 await self._lag.catch_up()
                 if self._needs_full_comparison():
                     return None
                 if self._lag.applied_command_count != changes:
                     raise VerificationError("the source accepted a write during the write pause: try again")
-                await trio.to_thread.run_sync(self._check_primaries_current, abandon_on_cancel=True)
+                await gather(_run_in_thread, [check.run for check in checks])
             if reason := self._indexes.failure_reason:
                 raise VerificationError(f"all keys were copied, but {reason}; {MISSING_INDEX_HINT}")
             keep_paused = self._plan.cut_over
@@ -344,15 +350,13 @@ class Import:
         self._progress.report(f"verified {paused_ms} ms into the pause")
         return sum(others, first)
 
-    def _check_primaries_current(self) -> None:
-        """Check that the comparison ran between the current primaries of both sides. Blocking."""
+    def _check_sources_current(self, verifier: FreshnessVerifier) -> None:
+        for source in self._lag.sources:
+            verifier.check_copied_position(source.address, source.applied_position)
 
-        def check_sources(verifier: FreshnessVerifier) -> None:
-            for source in self._lag.sources:
-                verifier.check_copied_position(source.address, source.applied_position)
-
-        verify(self._source.options, check_sources)
-        verify_primaries(self._target.options, self._target.primaries)
+    def _check_targets_current(self, verifier: FreshnessVerifier) -> None:
+        for primary in self._target.primaries:
+            verifier.check_primary(primary)
 
     async def _pause_source_writes(self) -> None:
         try:
@@ -361,16 +365,20 @@ class Import:
             raise SourceError(f"cannot pause writes on the source: {exc}") from exc
 
     async def _resume_source_writes(self) -> None:
+        self._pause_end_ms = 0
         with trio.CancelScope(shield=True), trio.move_on_after(1):
             await self._execute_on_sources("CLIENT", "UNPAUSE")
 
     async def _execute_on_sources(self, *args: str | int) -> None:
-        for source in self._lag.sources:
-            await self._source.execute(*args, node=source.address, repeatable=True)
+        await gather(
+            lambda node: self._source.execute(*args, node=node, repeatable=True), self._preflight.primaries
+        )
 
     async def _show_progress(self) -> None:
         while True:
-            if all(source.snapshot_applied for source in self._lag.sources):
+            # During the pause, a poll could occupy a connection and make the verification open another one.
+            is_paused = clock.monotonic_ms() < self._pause_end_ms
+            if not is_paused and all(source.snapshot_applied for source in self._lag.sources):
                 await self._lag.poll()
             self._progress.show(self._progress_state())
             await trio.sleep(POLL_INTERVAL_S)
@@ -388,3 +396,7 @@ class Import:
             lag_bytes=0 if copying else self._lag.lag_bytes,
             dirty_keys=sum(len(database.changes.dirty) for database in self._databases.values()),
         )
+
+
+async def _run_in_thread(function: Callable[[], None]) -> None:
+    await trio.to_thread.run_sync(function, abandon_on_cancel=True)

@@ -4,6 +4,7 @@ A lost link is reconnected with a partial resync, or a full resync if the source
 the gap.
 """
 
+import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NoReturn
 
@@ -11,13 +12,13 @@ import attrs
 import trio
 
 from pycluster.client import Address
-from pycluster.node._engine import Engine
 from pycluster.node.replication.handshake import NO_REPLICATION_ID, HandshakeError, ReplicaInfo, SyncStart
 from pycluster.node.replication.link_stream import LinkStream
-from pycluster.node.replication.primary_link import PrimaryAddress, connect, describe_error
+from pycluster.node.replication.primary_link import PrimaryAddress, connect, describe_error, start_sync
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.freshness import Position
+from pycluster.transfer.tls_link import ClientTlsLink
 from pycluster.transfer.translation.stream import KeyRecord, SourceStream, StreamCommand
 
 RECEIVE_BYTES = 256 * 1024
@@ -61,7 +62,7 @@ class Source:
 
     Attributes:
         address: The primary's address.
-        engine: Holds the TLS certificates. None for a plaintext link.
+        ssl_context: The TLS context, or None for a plaintext link.
         stream: The parser of the replication stream. Set once the sync has started.
         applied_offset: The replication offset applied to the target, or negative if there is none yet.
         snapshot_applied: Whether the entire snapshot has been applied to the target.
@@ -76,7 +77,7 @@ class Source:
     address: Address
     user: str = ""
     password: str = attrs.field(default="", repr=False)
-    engine: Engine | None = None
+    ssl_context: ssl.SSLContext | None = None
     stream: SourceStream | None = None
     applied_offset: int = -1
     snapshot_applied: bool = False
@@ -150,12 +151,11 @@ class Source:
             offset=self.stream.offset if self.stream is not None and can_resume else -1,
         )
         try:
-            return await connect(
-                PrimaryAddress(*self.address),
-                handshake,
-                timeout_s=READ_TIMEOUT_S,
-                engine=self.engine,
-            )
+            if self.ssl_context is None:
+                return await connect(PrimaryAddress(*self.address), handshake, timeout_s=READ_TIMEOUT_S)
+            with trio.fail_after(READ_TIMEOUT_S):
+                link = await ClientTlsLink.open(self.address, self.ssl_context)
+            return link, await start_sync(link, handshake, timeout_s=READ_TIMEOUT_S)
         except (HandshakeError, OSError, trio.BrokenResourceError, trio.TooSlowError) as exc:
             raise SourceError(f"cannot replicate from {self._name}: {describe_error(exc)}") from exc
 

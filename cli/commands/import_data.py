@@ -1,7 +1,7 @@
 """``pycluster import``: parses the command line and connects to the source and the target."""
 
 import signal
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -116,13 +116,12 @@ def import_command(
         source_seeds, source_settings = endpoint_from_url(source, client_password(password_file))
         target_password = read_password(to_password_file) if to_password_file else None
         target_endpoint = endpoint_from_url(target, target_password) if target else cluster_endpoint(path)
-        tls = _replica_tls_settings(source_settings)
     except ValueError as exc:
         raise InputError(str(exc)) from exc
     if not target and (warning := shards_target_warning(path)):
         click.echo(f"warning: {warning}", err=True)
     user, password = source_settings.get("username"), source_settings.get("password")
-    plan = attrs.evolve(plan, user=user or "", password=password or "", tls=tls)
+    plan = attrs.evolve(plan, user=user or "", password=password or "")
     endpoints = ((source_seeds, source_settings), target_endpoint)
     trio.run(_run, endpoints, plan, restrict_keyboard_interrupt_to_checkpoints=True)
 
@@ -131,7 +130,7 @@ def _import_to_plain_port(
     source: str, password: str | None, target: str | None, path: Path, plain_port: int, options: "ImportPlan"
 ) -> None:
     """Import an entire standalone server into a Redis port or a plain port."""
-    from pycluster.supervisor.monitoring.connections.probe import Target
+    from pycluster.transfer.direct_addresses import DirectAddresses
     from pycluster.transfer.plain_port import PlainPortImportPlan, Server, import_into_plain_port
 
     if target is not None:
@@ -147,7 +146,7 @@ def _import_to_plain_port(
         raise InputError(str(exc)) from exc
     if settings.get("ssl"):
         raise InputError("--redis-port does not support a TLS source: enable a plaintext port on the source")
-    local_address = Target.from_bind(*shard_address(directory, config, plain_port))
+    local_host, local_port = shard_address(directory, config, plain_port)
     login = tuple(settings[name] for name in ("username", "password") if settings.get(name))
     plan = PlainPortImportPlan(
         port=plain_port,
@@ -156,7 +155,12 @@ def _import_to_plain_port(
         pause_ms=options.pause_ms,
         follow=_wait_for_interrupt if options.follow else None,
     )
-    local_server = Server(host=local_address.host, port=local_address.port, secret=config.secret)
+    local_server = Server(
+        host=local_host,
+        port=local_port,
+        secret=config.secret,
+        address_remap=DirectAddresses(directory, config),
+    )
     try:
         keys = import_into_plain_port(
             Server(host=host, port=port, login=login), local_server, plan, click.echo
@@ -170,24 +174,6 @@ def _import_to_plain_port(
 def _wait_for_interrupt() -> None:
     """Block until SIGINT or SIGTERM."""
     signal.sigwait({signal.SIGINT, signal.SIGTERM})
-
-
-_TLS_SETTING_BY_URL_PARAM = {
-    "ssl_ca_certs": "tls-ca-cert-file",
-    "ssl_certfile": "tls-cert-file",
-    "ssl_keyfile": "tls-key-file",
-}
-
-
-def _replica_tls_settings(settings: Mapping[str, Any]) -> dict[str, str]:
-    """Convert a URL's TLS settings to a replica's ``tls-*`` settings. Raises ValueError if one is missing."""
-    if not settings.get("ssl"):
-        return {}
-    if missing := [name for name in _TLS_SETTING_BY_URL_PARAM if name not in settings]:
-        raise ValueError(f"a TLS source requires certificate files: add ?{'=FILE&'.join(missing)}=FILE")
-    return {
-        setting: str(Path(settings[name]).absolute()) for name, setting in _TLS_SETTING_BY_URL_PARAM.items()
-    }
 
 
 async def _run(endpoints: tuple[Endpoint, Endpoint], plan: "ImportPlan") -> None:

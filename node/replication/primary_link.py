@@ -374,10 +374,18 @@ async def connect(
         )
     if stream.is_unix_socket and not replica_info.announced_host:
         replica_info = attrs.evolve(replica_info, announced_host=primary.host)
+    return stream, await start_sync(stream, replica_info, timeout_s=timeout_s, secret=secret)
+
+
+async def start_sync(
+    stream: LinkStream, replica_info: ReplicaInfo, *, timeout_s: float, secret: str = ""
+) -> SyncStart:
+    """Perform the replication handshake. On failure, close `stream` and raise like `connect`."""
     try:
         login = new_login(secret) if secret else None
         handshake = Handshake(replica_info, REPLICA_VERSION, login)
-        await stream.send_all(handshake.begin())
+        with trio.fail_after(timeout_s):
+            await stream.send_all(handshake.begin())
         while handshake.start is None:
             with trio.fail_after(timeout_s):
                 data = await stream.receive_unless_stalled(RECEIVE_BYTES)
@@ -390,7 +398,7 @@ async def connect(
         with suppress(OSError):
             stream.socket.close()
         raise
-    return stream, handshake.start
+    return handshake.start
 
 
 def describe_error(error: BaseException) -> str:

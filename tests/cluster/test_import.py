@@ -135,11 +135,16 @@ def test_import_from_a_tls_server(tmp_path: Path, cluster: LocalCluster, target:
         source.set("key", "value")
         names = ("ssl_certfile", "ssl_keyfile", "ssl_ca_certs")
         files = [f"{name}={path}" for name, path in zip(names, settings.values(), strict=True)]
-        incomplete = run_import(f"rediss://127.0.0.1:{port}?{files[0]}", cluster)
-        assert "add ?ssl_ca_certs=FILE&ssl_keyfile=FILE" in incomplete.stderr
+        untrusted = run_import(f"rediss://127.0.0.1:{port}", cluster)
+        assert "pass the CA certificate" in untrusted.stderr
         done = run_import(f"rediss://127.0.0.1:{port}?{'&'.join(files)}", cluster)
         assert done.returncode == 0, done.stderr
         assert target.get("key") == b"value"
+        source.config_set("tls-auth-clients", "no")
+        source.set("key", "without a client certificate")
+        done = run_import(f"rediss://127.0.0.1:{port}?{files[2]}", cluster, "--replace")
+        assert done.returncode == 0, done.stderr
+        assert target.get("key") == b"without a client certificate"
 
 
 def test_import_with_dir_authenticates_as_the_internal_user(tmp_path: Path) -> None:

@@ -175,6 +175,6 @@ class ConfigRestorer:
         """
         if self._plan.path is None:
             return False
-        known = [endpoint for _data, endpoint in self._plan.targets]
-        others = (each for each in endpoints_by_port(self._plan.path).values() if each not in known)
+        known = [seeds for _data, (seeds, _settings) in self._plan.targets]
+        others = (each for each in endpoints_by_port(self._plan.path).values() if each[0] not in known)
         return any(query_state(each, TIMEOUT_S, "cluster").keys for each in others)

@@ -39,7 +39,9 @@ class SnapshotLink:
         self._received = b""
         self._has_progress = True
         try:
-            self._socket = socket.create_connection(address, timeout=options.connect_timeout_s)
+            self._socket = socket.create_connection(
+                options.dial_address(address), timeout=options.connect_timeout_s
+            )
             self._socket.settimeout(READ_TIMEOUT_S)
             if options.ssl_context is not None:
                 self._socket = options.ssl_context.wrap_socket(self._socket, server_hostname=address.host)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 import attrs
 
+from pycluster.runtime.bind import connect_host
 from pycluster.runtime.member_login import INTERNAL_USER
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.monitoring.connections.exchange import (
@@ -51,8 +52,7 @@ class Target:
     @classmethod
     def from_bind(cls, bind: str, port: int) -> Self:
         """Return the target for a local server that listens on `bind`."""
-        host = {"0.0.0.0": "127.0.0.1", "*": "127.0.0.1", "::": "::1"}.get(bind, bind)
-        return cls(host, port)
+        return cls(connect_host(bind), port)
 
     @classmethod
     def for_local_node(cls, config: ClusterConfig, plan: NodePlan) -> Self:

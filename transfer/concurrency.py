@@ -1,0 +1,31 @@
+"""Runs the requests to several servers concurrently, so that their round trips do not add up."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+import trio
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+async def gather(request: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[R]:
+    """Return the result of `request` for each item, or raise the first error once all calls have ended.
+
+    A failure cancels no other call, so that one failed server does not leave the remaining servers paused.
+    """
+    results: dict[int, R] = {}
+    errors: list[Exception] = []
+
+    async def run(index: int, item: T) -> None:
+        try:
+            results[index] = await request(item)
+        except Exception as exc:
+            errors.append(exc)
+
+    async with trio.open_nursery() as tasks:
+        for index, item in enumerate(items):
+            tasks.start_soon(run, index, item)
+    if errors:
+        raise errors[0]
+    return [results[index] for index in range(len(items))]
