@@ -254,6 +254,7 @@ def test_data_that_fits_only_when_compressed_survives_the_upgrade(
         ("primary first", ()),
         ("primary first", ("--appendonly", "yes", "--consistency", "acknowledged")),
         ("replica first", ()),
+        ("non-voting primary first", ()),
         ("containers", ()),
         ("shutdown", ()),
     ],
@@ -269,9 +270,14 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
     first.up("--nodes", "1", "--replicas", "0", "--replica-read-only", "no", *settings)
     second.join(first, "--nodes", "1")
     wait_for_replicas(first, 1)
+    if procedure == "non-voting primary first":
+        # This host restarts its node before its bus.
+        second.node().execute_command("CLUSTER", "FAILOVER")
+        first, second = second, first
+        first.set_once_writable("session", "renewed")
     with first.node() as primary, second.node() as replica:
         primary.set("session", "renewed")
-        wait_until(replica.dbsize, "the key on the replica")
+        wait_until(lambda: primary.wait(1, 1_000) == 1, "the key on the replica")
         replica.flushdb()
 
     if procedure == "containers":
@@ -285,12 +291,36 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
         wait_until(lambda: first.cli.run("status").returncode == 0, "a healthy cluster")
     else:
         install(installed, CHECKOUT / ".venv")
-        (first if procedure == "primary first" else second).cli.succeed(
+        (second if procedure == "replica first" else first).cli.succeed(
             "restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S
         )
     for host in both:
         with host.node() as node:
             assert (node.dbsize(), node.function_list()) == (1, [])
+
+
+@pytest.mark.parametrize("commands", [["restart --rolling"], ["down", "up --detach"]])
+def test_aof_that_lacks_an_expiry_is_rewritten_before_the_upgrade(
+    before: Path, tmp_path: Path, commands: list[str]
+) -> None:
+    old, new = (VenvCommandLine(tmp_path / "data", (), each / ".venv") for each in (before, CHECKOUT))
+    port = find_free_port_range(1)
+    old.succeed(
+        *f"up --detach --nodes 1 --replicas 0 --port {port} --appendonly yes --appendfsync always".split()
+    )
+    try:
+        node = redis.Redis(port=port)
+        node.set("counter", 41, px=1)
+        wait_until(lambda: not node.dbsize(), "the expiry")
+        node.incr("counter")
+        [aof] = old.path.glob("nodes/*/appendonlydir/*.incr.aof")
+        assert b"UNLINK" in aof.read_bytes()
+        aof.write_bytes(aof.read_bytes().replace(b"UNLINK", b"EXISTS"))
+        for command in commands:
+            new.succeed(*command.split())
+        assert redis.Redis(port=port).get("counter") == b"1"
+    finally:
+        new.run("down")
 
 
 def install(symlink: Path, environment: Path) -> None:

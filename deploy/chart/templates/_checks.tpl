@@ -85,8 +85,8 @@
   {{- if not $.Values.allowUpgradeWithUnreadyPods -}}
     {{- include "pycluster.checkPodsReady" . -}}
   {{- end -}}
-  {{- if and (hasPrefix "0.7." (dig "metadata" "labels" "app.kubernetes.io/version" "" .)) (gt $before 1) (not $.Values.replicasResynced) -}}
-    {{- fail "a replica of release 0.7.0 can lack keys, and the upgrade would promote it: give the replicas a full sync as docs/guides/upgrade-notes.md shows, and then set replicasResynced=true" -}}
+  {{- if and (hasPrefix "0.7." (dig "metadata" "labels" "app.kubernetes.io/version" "" .)) (not $.Values.replicasResynced) -}}
+    {{- fail "the replicas and AOFs of release 0.7.0 can differ from their primary: run the full sync and the rewrite as docs/guides/upgrade-notes.md shows, and then set replicasResynced=true" -}}
   {{- end -}}
   {{- $had := false -}}
   {{- range .spec.template.spec.volumes -}}{{- $had = or $had (eq .name "tls") -}}{{- end -}}

@@ -7,6 +7,7 @@ from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.versions import check_host_versions, check_upgrade, known_versions
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.rolling_restart_lock import replacing_supervisor, rolling_restart_lock
 from pycluster.supervisor.monitoring.backfills import wait_for_backfills
@@ -20,7 +21,7 @@ from pycluster.supervisor.runner.rolling_restart.replacement import (
     replace_supervisor,
     replace_witness,
 )
-from pycluster.supervisor.runner.rolling_restart.resync import resync_replicas_of_old_primary
+from pycluster.supervisor.runner.rolling_restart.resync import resync_old_node
 from pycluster.supervisor.wording import join_truncated
 
 Report = Callable[[str], None]
@@ -45,13 +46,17 @@ def rolling_restart_host(
     get_state = partial(collect_cluster_state, directory, config)
 
     def restart_node(node: NodeReport) -> None:
-        if resync_replicas_of_old_primary(directory, config, config.find_node(node.node_id), report_done):
+        if resync_old_node(directory, config, config.find_node(node.node_id), report_done):
             wait_until_healthy(get_state, report_note)
         # The supervisor would wait too, but cannot show the progress.
         wait_for_backfills(directory, lambda each: each.awaited_by == node.node_id, report_note)
         control.request(
             directory.control_socket, {"t": "Restart", "node": node.node_id, "needs_quorum": True}
         )
+
+    def restart_bus() -> None:
+        control.request(directory.control_socket, {"t": "RestartBus"})
+        report_done("bus restarted")
 
     with rolling_restart_lock(directory) as lock:
         check_upgrade(directory, config)
@@ -66,10 +71,16 @@ def rolling_restart_host(
             with replacing_supervisor(lock):
                 replace_supervisor(directory)
             report_done("supervisor restarted")
-            control.request(directory.control_socket, {"t": "RestartBus"})
-            report_done("bus restarted")
+            # No lease is renewed while the bus is down, so the nodes' restarts first move the primaries
+            # away. A sole voter keeps them instead: it needs no lease, and grants those of the other hosts.
+            is_sole_voter = state.cluster_map.voters == (own_host_id(directory),)
+            if is_sole_voter:
+                restart_bus()
             for each in restart_one_by_one(get_state, restart_node, report_note):
                 report_done(f"{each.name} restarted")
+            if not is_sole_voter:
+                restart_bus()
+                wait_until_healthy(get_state, report_note)
             if config.proxy_ports:
                 # The proxy comes last, because it hides the nodes' switchovers from its clients.
                 control.request(directory.control_socket, {"t": "RestartProxy"})

@@ -4,7 +4,11 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.monitoring.report.redundancy import ClusterState, unready_components
+from pycluster.supervisor.monitoring.report.redundancy import (
+    ClusterState,
+    movable_primaries,
+    unready_components,
+)
 from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.wording import join_truncated
 
@@ -22,6 +26,9 @@ def restart_one_by_one(
 ) -> Iterator[NodeReport]:
     """Restart every node of this host, replicas first, so that each primary has a replica to switch over to.
 
+    A restarted replica can be promoted meanwhile, as by automatic placement. If its shard has an in-sync
+    replica on another host, the node restarts once more, so that the primary leaves this host.
+
     Args:
         get_state: Returns the current state of the cluster.
         restart: Restarts a node and waits until it serves.
@@ -35,10 +42,20 @@ def restart_one_by_one(
     """
     report = wait_until_healthy(get_state, notify).report
     remaining = {node.node_id: node for node in report.nodes}
+    restarted: set[str] = set()
+    replicas: set[str] = set()
     while remaining:
         node = remaining.pop(next_to_restart(remaining, report.nodes))
         restart(node)
-        report = wait_until_healthy(get_state, notify).report
+        state = wait_until_healthy(get_state, notify)
+        report = state.report
+        # A node that remains the primary through its restart cannot switch over.
+        if node.node_id not in restarted and node.node_id not in movable_primaries(state):
+            replicas.add(node.node_id)
+        restarted.add(node.node_id)
+        promoted = replicas & movable_primaries(state)
+        replicas -= promoted
+        remaining |= {each.node_id: each for each in report.nodes if each.node_id in promoted}
         yield node
 
 

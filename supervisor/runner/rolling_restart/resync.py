@@ -1,4 +1,4 @@
-"""Gives replicas a full sync, for `restart --resync` and before an upgrade from release 0.7.0 promotes them.
+"""Replaces copies that may differ from a primary's data: for `restart --resync`, and before an upgrade.
 
 A container stops its old processes before any new code runs. Its operator therefore runs this file with the
 interpreter of release 0.7.0, as `python - DIRECTORY < resync.py`, so it imports only that release's modules.
@@ -11,6 +11,7 @@ from pathlib import Path
 
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.diagnostics.versions import running_versions
+from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -18,7 +19,7 @@ from pycluster.supervisor.monitoring.connections.exchange import Command
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
 
 AFFECTED_RELEASES = tuple(f"0.{minor}." for minor in range(1, 8))
-"""A restarted replica of these releases could expire keys that its primary had renewed."""
+"""A node of these releases expired the keys that it had loaded, unknown to its primary and to its AOF."""
 REPLY_TIMEOUT_S = 30.0
 RECONNECT_TIMEOUT_S = 30.0
 SYNC_TIMEOUT_S = 3_600.0
@@ -52,10 +53,10 @@ def resync_replica(config: ClusterConfig, plan: NodePlan) -> None:
     node.wait_until(is_synced, "its full sync", SYNC_TIMEOUT_S)
 
 
-def resync_replicas_of_old_primary(
+def resync_old_node(
     directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, report: Callable[[str], None]
 ) -> bool:
-    """If a node is a primary of a release before 0.8.0, give each remote replica a full sync, one at a time.
+    """If a node runs a release before 0.8.0, rewrite its AOF and give each remote replica a full sync.
 
     A local replica needs none, because it is upgraded first, and then requests a full sync itself.
 
@@ -63,22 +64,25 @@ def resync_replicas_of_old_primary(
     """
     if not running_versions(directory, config).get(plan.name, "").startswith(AFFECTED_RELEASES):
         return False
-    primary = _Node(config, plan)
-    links = primary.remote_replicas()
+    node = _Node(config, plan)
+    if node.info("aof_enabled") == "1" and node.info("loading") == "0":
+        report(f"rewriting the AOF of {plan.name}")
+        _rewrite_aof(node, report)
+    links = node.remote_replicas() if has_other_hosts(directory) else {}
     for client_id, host in links.items():
         report(f"giving the replica of {plan.name} on {host} a full sync")
-        _force_full_sync(primary, client_id)
-        primary.wait_until(primary.are_replicas_online, f"the full sync of {host}", SYNC_TIMEOUT_S)
+        _force_full_sync(node, client_id)
+        node.wait_until(node.are_replicas_online, f"the full sync of {host}", SYNC_TIMEOUT_S)
     return bool(links)
 
 
 def resync_before_stop(
     directory: ClusterDirectory, config: ClusterConfig, report: Callable[[str], None]
 ) -> None:
-    """Resync the replicas to which this host's old primaries would switch over. Raises `SupervisorError`."""
+    """Run `resync_old_node` for each node of a host that is about to stop. Raises `SupervisorError`."""
     for plan in config.active_nodes:
         try:
-            resync_replicas_of_old_primary(directory, config, plan, report)
+            resync_old_node(directory, config, plan, report)
         except _UnreachableError as exc:
             report(f"warning: {exc}")  # a host with a hung node must still stop
         except SupervisorError as exc:
@@ -88,6 +92,22 @@ def resync_before_stop(
                     f"{exc}. A replica of this release can lack keys; to stop anyway, send SIGTERM to the "
                     "supervisor"
                 ) from exc
+            report(f"warning: {exc}")
+
+
+def _rewrite_aof(node: "_Node", report: Callable[[str], None]) -> None:
+    def is_idle() -> bool:
+        is_scheduled = node.info("aof_rewrite_scheduled") == "1" and not has_failed()
+        return not is_scheduled and node.info("aof_rewrite_in_progress") == "0"
+
+    def has_failed() -> bool:
+        return node.info("aof_last_bgrewrite_status") != "ok"
+
+    node.wait_until(is_idle, "an AOF rewrite", SYNC_TIMEOUT_S)
+    node.send(("BGREWRITEAOF",))
+    node.wait_until(is_idle, "an AOF rewrite", SYNC_TIMEOUT_S)
+    if has_failed():
+        report(f"warning: {node.name} cannot rewrite its AOF, which may lack expiries; see its log")
 
 
 def _force_full_sync(primary: "_Node", client_id: str) -> None:
@@ -137,14 +157,14 @@ class _Node:
         try:
             replies = execute(self._target, commands, timeout_s=REPLY_TIMEOUT_S)
         except OSError as exc:
-            raise _UnreachableError(f"cannot reach {self.name} for a full sync: {exc}") from exc
+            raise _UnreachableError(f"cannot reach {self.name} for a resync: {exc}") from exc
         if error := next((each for each in replies if isinstance(each, Exception)), None):
-            raise SupervisorError(f"{self.name} refused a command that the full sync needs: {error}")
+            raise SupervisorError(f"{self.name} refused a command that the resync needs: {error}")
         return replies[-1]
 
     def info(self, name: str) -> str:
-        """Return a field of the sections `replication` and `stats`, or an empty string."""
-        lines = str(self.send(("INFO", "replication", "stats"))).splitlines()
+        """Return a field of `INFO`, or an empty string."""
+        lines = str(self.send(("INFO", "persistence", "replication", "stats"))).splitlines()
         return next((line.partition(":")[2] for line in lines if line.startswith(f"{name}:")), "")
 
     def remote_replicas(self) -> dict[str, str]:

@@ -4,12 +4,14 @@ use std::io;
 use std::path::Path;
 
 use pycluster_commands::dispatch;
+use pycluster_protocol::for_each_key;
 use pycluster_resp::{ArgStore, Args, Protocol, Reply, StoredArgs};
 use pycluster_server::Core;
 use pycluster_server::clients::{ClientKey, Session};
 use pycluster_server::persistence::aof::{CommandReader, PositionTracker, ReplayError};
 use pycluster_server::replication::UnappliedCommand;
 use pycluster_store::keyspace::ExpiryMode;
+use pycluster_system::log_lines;
 
 /// Parses commands from chunks of a file and executes them.
 ///
@@ -134,13 +136,37 @@ impl CommandRunner {
             return Ok(());
         }
         self.commands += 1;
-        dispatch::replay(core, &mut self.session, &mut self.reply, args).map_err(|error| {
+        let mut result = dispatch::replay(core, &mut self.session, &mut self.reply, args);
+        if result.is_err() && remove_expired_key(core, self.session.db, args) {
+            log_lines::add(&format!(
+                "the append only file lacks the expiry of a key before offset {offset}, as files of releases \
+                 before 0.8.0 can; other keys that were written again after their expiry may be wrong"
+            ));
+            result = dispatch::replay(core, &mut self.session, &mut self.reply, args);
+        }
+        result.map_err(|error| {
             let rejected = core.server.describe_unapplied(args, &error);
             let reason = rejected.to_string();
             self.rejected = Some((offset, rejected));
             reason
         })
     }
+}
+
+/// Removes the only key of a rejected command if that key has expired, and returns whether it did.
+fn remove_expired_key(core: &mut Core, db: usize, args: Args<'_>) -> bool {
+    let Some(entry) = core.server.commands.find_stored(args.get(0)) else { return false };
+    let Ok(entry) = pycluster_commands::registry().resolve_and_check_arity(Some(entry), args) else {
+        return false;
+    };
+    let mut indexes = Vec::new();
+    let result = for_each_key(entry.spec, args, |_, index| indexes.push(index));
+    let (Ok(()), &[index]) = (result, indexes.as_slice()) else { return false };
+    let (key, now_ms) = (core.keyspace.hash_key(args.get(index)), core.server.now.unix_ms());
+    let is_removed = core.keyspace.database(db).find(&key).is_some_and(|entry| entry.is_expired(now_ms))
+        && core.keyspace.database_mut(db).remove(&key);
+    core.keyspace.reindex(db, key.bytes);
+    is_removed
 }
 
 #[cfg(test)]
@@ -263,6 +289,14 @@ mod tests {
         node.core.become_primary();
         replay.feed(&mut node.core, &encode_aof(&["RENAME a b", "PERSIST b"])).unwrap();
         node.expect(&[("GET b", "$1\r\n6\r\n")]);
+    }
+
+    #[test]
+    fn command_that_conflicts_with_an_expired_key_replaces_it() {
+        let (mut node, replay) = replay_chunks(&[&encode_aof(&["SET a 5 PXAT 1000", "RPUSH a job"])]);
+        assert!(replay.is_ok());
+        node.expect(&[("LLEN a", ":1\r\n"), ("TTL a", ":-1\r\n")]);
+        assert!(replay_chunks(&[&encode_aof(&["SET a 5", "RPUSH a job"])]).1.is_err());
     }
 
     proptest! {
