@@ -65,4 +65,6 @@ def test_rolling_restart_upgrades_and_rolls_back_all_hosts_without_client_errors
 def _versions_after_restart(host: Host) -> list[str]:
     """Restart all hosts and return the version that each one reports, in order."""
     output = host.cli.succeed("restart", "--rolling", "--all-hosts", timeout_s=ROLLING_TIMEOUT_S)
+    # A bus restarts only after the node of its host has switched over.
+    assert re.findall(rf"(bus|{PORT}) restarted", output) == [str(PORT), "bus"] * 2
     return re.findall(r"this host runs pycluster (\S+)", output)

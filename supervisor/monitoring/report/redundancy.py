@@ -80,6 +80,16 @@ def unreplicated_primaries(state: ClusterState) -> list[str]:
     return [node.name for node in state.report.nodes if node.node_id in unreplicated]
 
 
+def movable_primaries(state: ClusterState) -> set[str]:
+    """Return the ids of the local primaries that have an in-sync replica on another host."""
+    local_ids = {node.node_id for node in state.report.nodes}
+    return {
+        shard.primary_id
+        for shard in state.cluster_map.shards
+        if shard.primary_id in local_ids and any(each.node_id not in local_ids for each in shard.in_sync_set)
+    }
+
+
 def _is_ready(node: NodeReport) -> bool:
     return node.state == SERVING and (node.role != "replica" or node.link == "up")
 

@@ -2,6 +2,7 @@
 
 import attrs
 import pytest
+from unit.cluster.plans import incarnation_of, node_id, run_id
 from unit.supervisor.monitoring.test_redundancy import STATE, node
 
 from pycluster.supervisor.errors import SupervisorError
@@ -48,3 +49,24 @@ def test_timeout_names_replicas_that_never_sync(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(rolling, "HEALTHY_TIMEOUT_S", 0)
     with pytest.raises(SupervisorError, match="timed out after 0 s waiting for 7001"):
         rolling.wait_until_healthy(lambda: state_of(node(1, "replica", "down")), print)
+
+
+@pytest.mark.parametrize(
+    ("primaries", "expected"),
+    [([1, 1, 0, 1], "7000 7002 7000"), ([1, 1, 0, 0], "7000 7002 7000"), ([0, 0, 0], "7000 7002")],
+    ids=["promoted", "promoted and immovable", "immovable"],
+)
+def test_node_promoted_after_its_restart_restarts_once_more(primaries: list[int], expected: str) -> None:
+    def state_with_primary(index: int) -> ClusterState:
+        shard = attrs.evolve(
+            STATE.cluster_map.shards[0],
+            primary_id=node_id(index),
+            primary_run_id=run_id(index),
+            in_sync_set=(incarnation_of(1 - index),),
+        )
+        state = state_of(node(0, "replica" if index else "primary", "up"), node(2, "primary"))
+        return attrs.evolve(state, cluster_map=attrs.evolve(STATE.cluster_map, shards=(shard,)))
+
+    states = map(state_with_primary, primaries)
+    done = rolling.restart_one_by_one(lambda: next(states), print, print)
+    assert [each.name for each in done] == expected.split()
