@@ -1,7 +1,7 @@
 """The connections of a Redis port keep their state through a failover."""
 
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 
 import pytest
 from differential.wire import CLOSED, Wire, encode
@@ -268,6 +268,27 @@ def test_commands_run_once_and_in_order(cluster: ProxiedCluster, port: int) -> N
     with load.running_workloads({each.__name__: each(port, keys) for each in kinds}) as wait_for_progress:
         for fault in (cluster.restart, cluster.kill):
             fault(cluster.plain_primary())
+            wait_for_progress()
+
+
+def test_pipelined_writes_and_messages_survive_planned_failovers(cluster: ProxiedCluster, port: int) -> None:
+    @contextmanager
+    def announced_writes() -> Iterator[load.Step]:
+        with Wire(port) as publisher, Wire(port) as subscriber:
+            call(subscriber, "SUBSCRIBE c")
+
+            def step(number: int) -> None:
+                counts = range(1, 21)
+                lines = (line for count in counts for line in (f"INCR k{number}", f"PUBLISH c {count}"))
+                replies = b"".join(reply.raw for reply in publisher.exchange(commands(*lines)))
+                assert replies == b"".join(b":%d\r\n:1\r\n" % count for count in counts)
+                assert [int(message.items[2].text) for message in subscriber.frames(len(counts))] == [*counts]
+
+            yield step
+
+    with load.running_workloads({"announced writes": announced_writes()}) as wait_for_progress:
+        for change in (cluster.switch_over, cluster.restart):
+            change(cluster.plain_primary())
             wait_for_progress()
 
 

@@ -12,10 +12,10 @@ use pycluster_resp::{Args, Reply, push_i64};
 
 use super::buffers::BufferUsage;
 use super::completion::Completion;
-use super::operation::{Operation, State, StoredReply};
+use super::operation::{Kind, Operation, State, StoredReply};
 use crate::backend::Lane;
 
-/// No further request is parsed once a batch has this many operations.
+/// No further request is parsed once a batch has this many operations, except in a long pipeline of reads.
 pub(super) const OPERATIONS_MAX: usize = 256;
 /// A buffer that has grown beyond this size is freed when the batch is reset.
 const RETAINED_BYTES_MAX: usize = 64 << 10;
@@ -40,6 +40,8 @@ pub(crate) struct Batch {
     done_until: usize,
     /// No further request is parsed until the batch has been answered.
     pub is_closed: bool,
+    /// Consecutive reads may extend the batch to this many operations (`flow.rs`).
+    pub(super) read_window: usize,
     requests: Vec<u8>,
     /// The large arguments, which are not copied, each with its offset in `requests`.
     large_args: Vec<(usize, Arc<Vec<u8>>)>,
@@ -56,7 +58,10 @@ impl Batch {
 
     #[inline]
     pub(crate) fn accepts_requests(&self) -> bool {
-        !self.is_closed && self.operations.len() < OPERATIONS_MAX && self.requests.len() < SHARED_BYTES_MAX
+        let count = self.operations.len();
+        let has_capacity = count < OPERATIONS_MAX
+            || (count < self.read_window && self.operations[count - 1].kind == Kind::Read);
+        !self.is_closed && has_capacity && self.requests.len() < SHARED_BYTES_MAX
     }
 
     /// Returns the memory of the operations, their requests and their replies.

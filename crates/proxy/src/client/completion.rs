@@ -43,7 +43,9 @@ impl Client {
                 self.complete_group(backend);
                 self.batch.head = end;
             } else if head == self.batch.operations.len() {
+                let read_window = self.next_read_window();
                 self.batch.reset();
+                self.batch.read_window = read_window;
                 self.schedule.reset();
                 return;
             } else if self.batch.is_done_until(head + 1) {
@@ -96,6 +98,7 @@ impl Client {
             Completion::Streamed(mut array) => self.stream_array(operations.start, &mut array),
             Completion::AccessProbe => {
                 let reply = &self.batch.reply(operations.start).to_vec();
+                let output_bytes = self.output.queue.len();
                 match error_text(reply).filter(|error| !error.starts_with(b"NOAUTH")) {
                     Some(error) => self.reject(error),
                     None => {
@@ -107,6 +110,12 @@ impl Client {
                         self.pool.access.set(Some((is_allowed, backend.now_us())));
                         self.set_access(backend, is_allowed);
                     }
+                }
+                // A rejection replaces the reply to a login that accompanied the probe.
+                if self.output.queue.len() > output_bytes
+                    && let Some(login) = self.batch.operations.get_mut(operations.end)
+                {
+                    (login.encoding, login.is_expired) = (Encoding::Discarded, true);
                 }
             }
             Completion::Redis(completion) => redis::complete(self, backend, operations.clone(), completion),

@@ -5,6 +5,7 @@
 //! and the reads are repeated once the client has caught up.
 
 use super::Client;
+use super::batch::OPERATIONS_MAX;
 use super::operation::Kind;
 use crate::backend::Lane;
 
@@ -15,6 +16,8 @@ pub(super) const OUTPUT_PAUSE_BYTES: usize = 256 << 10;
 pub(super) const REPLIES_BYTES_MAX: usize = 3 * OUTPUT_PAUSE_BYTES;
 /// The estimate for a write until the client's first reply. The reply to a write cannot be dropped.
 const FIRST_WRITE_REPLY_BYTES: usize = 32 << 10;
+/// The most operations in a batch that reads have extended.
+const READ_WINDOW_MAX: usize = 2_048;
 
 impl Client {
     #[inline]
@@ -27,6 +30,18 @@ impl Client {
     pub(super) fn record_reply_size(&mut self, bytes: usize) {
         let previous = self.schedule.reply_bytes.unwrap_or(0);
         self.schedule.reply_bytes = Some(bytes.max(previous - previous / 8));
+    }
+
+    /// Returns the read window for the batch after the current, answered one. Each batch costs a round trip, so the
+    /// window opens once a full batch has shown that the replies are small.
+    #[inline]
+    pub(super) fn next_read_window(&self) -> usize {
+        match self.schedule.reply_bytes {
+            Some(bytes @ 1..) if self.batch.operations.len() >= OPERATIONS_MAX => {
+                (OUTPUT_PAUSE_BYTES / bytes).min(READ_WINDOW_MAX)
+            }
+            _ => 0,
+        }
     }
 
     /// Returns whether the client's buffers have the capacity for the reply to an operation.

@@ -426,6 +426,10 @@ impl Client {
                 let command: &[u8] = if is_dedicated { READY_COMMAND } else { b"ONCE" };
                 self.batch.push_command(Operation::new(Route::Any, Kind::Read), &[command]);
                 self.batch.barrier_from(first, Completion::AccessProbe);
+                // A login is forwarded whatever the result, so it shares the round trip. It closes the batch again.
+                if is_dedicated && self.is_before_first_request && starts_with_login(bytes) {
+                    (self.access, self.batch.is_closed) = (Access::Denied, false);
+                }
             }
         }
     }
@@ -446,6 +450,15 @@ impl Client {
             self.set_profile(backend, Profile { certificate_users, ..self.pool.profile.clone() });
         }
     }
+}
+
+/// Returns whether `bytes` begins with a complete AUTH or HELLO within the limits for an unauthenticated client.
+fn starts_with_login(bytes: &[u8]) -> bool {
+    let limits = RequestLimits { unauthenticated: true, ..RequestLimits::default() };
+    let mut parser = Parser::default();
+    let is_login = |name: &[u8]| name.eq_ignore_ascii_case(b"AUTH") || name.eq_ignore_ascii_case(b"HELLO");
+    matches!(parser.advance(bytes, &limits), Ok(Progress::Complete { .. }))
+        && parser.args(bytes).iter_from(0).next().is_some_and(is_login)
 }
 
 /// Returns whether `bytes` is exactly one request, which a client may send before it has logged in.

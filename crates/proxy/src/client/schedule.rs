@@ -49,8 +49,8 @@ pub(crate) struct Schedule {
     pub(super) lane: Lane,
     /// The union of the scope masks of the reads in flight.
     read_mask: u64,
-    /// All operations in flight are PUBLISH commands.
-    is_only_publishing: bool,
+    /// The operations in flight are all PUBLISH commands or, on a dedicated link, have followed one.
+    is_publishing: bool,
     pub(crate) has_failures: bool,
     /// The number of times that the batch has been retried.
     pub(super) retries: u32,
@@ -215,9 +215,12 @@ impl Client {
         }
         match operation.kind {
             Kind::Read => false,
+            // One link preserves the order. A pipeline's first message still waits, so that a primary that has
+            // already failed gets only commands that can be retried.
+            Kind::Publish if lane == Lane::Dedicated => !schedule.is_publishing,
             // A message often announces an earlier write, which may be on another shard.
             Kind::Publish => {
-                !schedule.is_only_publishing || self.batch.operations[index - 1].route != operation.route
+                !schedule.is_publishing || self.batch.operations[index - 1].route != operation.route
             }
             _ if schedule.read_mask & operation.scope.mask() == 0 => false,
             Kind::Write | Kind::Idempotent | Kind::Unrepeatable => {
@@ -253,8 +256,8 @@ impl Client {
         };
         if self.schedule.in_flight == 0 {
             let schedule = &mut self.schedule;
-            (schedule.epoch, schedule.lane, schedule.read_mask, schedule.is_only_publishing) =
-                (backend.routes.epoch, lane, 0, true);
+            (schedule.epoch, schedule.lane, schedule.read_mask, schedule.is_publishing) =
+                (backend.routes.epoch, lane, 0, kind == Kind::Publish);
         }
         let key = match opened {
             Ok(key) => key,
@@ -292,7 +295,7 @@ impl Client {
         self.batch.operations[index].state = State::Sent;
         self.schedule.in_flight += 1;
         self.schedule.read_mask |= if kind == Kind::Read { scope.mask() } else { 0 };
-        self.schedule.is_only_publishing &= kind == Kind::Publish;
+        self.schedule.is_publishing &= kind == Kind::Publish || lane == Lane::Dedicated;
         true
     }
 

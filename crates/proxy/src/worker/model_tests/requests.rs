@@ -74,14 +74,7 @@ impl Generator {
                 let expected = Expected::Values { may_abort: timeout != "0" };
                 self.push(&["BLPOP", &access.key(), timeout], expected, &[(access, true)]);
             }
-            11 | 12 => {
-                let access = self.access(dice, false);
-                self.push(
-                    &["PUBLISH", &access.key(), "m"],
-                    Expected::Receivers(access.tag),
-                    &[(access, true)],
-                );
-            }
+            11 | 12 => self.push_publish(dice),
             13 | 14 => {
                 self.is_subscribed = true;
                 self.push(&["SUBSCRIBE", &channel], Expected::StateChange(":1\r\n"), &[]);
@@ -110,6 +103,19 @@ impl Generator {
                 self.expect(b"*1\r\n$x\r\n", Expected::ProtocolError, &[]);
                 self.has_ended = true;
             }
+            24 => {
+                for _ in 0..dice.below(6) {
+                    self.push_single(dice, false);
+                    self.push_publish(dice);
+                }
+            }
+            // This pipeline opens the read window.
+            25 if dice.one_in(20) => {
+                for index in 0..700 {
+                    let access = self.access(dice, index > 650);
+                    self.push(&["GET", &access.key()], Expected::Value, &[(access, false)]);
+                }
+            }
             _ => self.push_single(dice, true),
         }
     }
@@ -131,6 +137,11 @@ impl Generator {
             let value = "v".repeat(if may_be_large { padding(dice) } else { 1 });
             self.push(&["GETSET", &access.key(), &value], Expected::Value, &[(access, true)]);
         }
+    }
+
+    fn push_publish(&mut self, dice: &mut Dice) {
+        let access = self.access(dice, false);
+        self.push(&["PUBLISH", &access.key(), "m"], Expected::Receivers(access.tag), &[(access, true)]);
     }
 
     fn push_multi_key(&mut self, dice: &mut Dice) {

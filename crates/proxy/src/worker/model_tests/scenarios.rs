@@ -121,3 +121,25 @@ fn message_is_published_once_if_the_reply_to_the_handshake_is_lost() {
     scenario.cluster.set_fault(0, Fault::LosesReplies, 0);
     assert_eq!(scenario.exchange("", FEW_STEPS), ":2\r\n");
 }
+
+#[test]
+fn pipelined_messages_are_not_sent_to_a_primary_that_has_already_failed() {
+    let mut scenario = Scenario::connect(Purpose::Redis, 1);
+    scenario.cluster.set_fault(0, Fault::LosesReplies, u64::MAX);
+    let pipeline =
+        "GETSET {1}:1:2:0 v\r\nPUBLISH {1}:1:3:0 m\r\nGETSET {1}:1:4:0 v\r\nPUBLISH {1}:1:5:0 m\r\n";
+    assert_eq!(scenario.exchange(pipeline, FEW_STEPS), "");
+    scenario.cluster.set_fault(0, Fault::LosesReplies, 0);
+    assert_eq!(scenario.exchange("", FEW_STEPS), "$6\r\n2:0:0:\r\n:3\r\n$6\r\n4:0:2:\r\n:5\r\n");
+}
+
+#[test]
+fn first_login_gets_one_error_while_the_primary_is_unavailable() {
+    let mut scenario = Scenario::connect(Purpose::Redis, 1);
+    scenario.cluster.set_fault(0, Fault::LosesReplies, u64::MAX);
+    scenario.client = scenario.port.connect();
+    scenario.client.set_nonblocking(true).unwrap();
+    let received = scenario.exchange("AUTH password\r\nGET {1}:1:2:0\r\n", TIMEOUT_STEPS);
+    assert!(received.starts_with("-CLUSTERDOWN") && received.lines().count() == 1, "{received}");
+    assert!(scenario.is_closed);
+}
