@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import resource
 import shutil
 import signal
 import subprocess
@@ -16,6 +17,17 @@ from support.waiting import wait_until
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 CONTAINER = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
+
+EARLY_SIGTERM = """
+import signal, subprocess, sys, time
+import pycluster.cli
+
+child = sys.argv[1:] and subprocess.Popen(sys.argv[1:])
+signal.raise_signal(signal.SIGTERM)
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+time.sleep(30)
+sys.exit("the signal was lost")
+"""
 
 FAILING_CHILDREN = """
 import trio
@@ -45,16 +57,33 @@ def children(parent: int) -> dict[int, bytes]:
     return found
 
 
-def test_supervisor_as_pid_1_reaps_orphans(command_line: CommandLine) -> None:
+def require_pid_namespaces() -> None:
     if shutil.which("unshare") is None or subprocess.run([*CONTAINER, "true"], check=False).returncode:
         pytest.skip("PID namespaces are not permitted here")
+
+
+@pytest.mark.parametrize(("child", "status"), [((), 128 + signal.SIGTERM), (("sleep", "60"), 0)])
+def test_early_sigterm_stops_pid_1_but_waits_for_a_handler_if_it_has_children(
+    child: tuple[str, ...], status: int
+) -> None:
+    require_pid_namespaces()
+    done = subprocess.run([*CONTAINER, sys.executable, "-c", EARLY_SIGTERM, *child], check=False)
+    assert done.returncode == status
+
+
+def test_supervisor_as_pid_1_reaps_orphans(command_line: CommandLine) -> None:
+    require_pid_namespaces()
     args = ["up", "--nodes", "1", "--replicas", "0", "--port", str(find_free_port_range(1))]
-    with running([*CONTAINER, *pycluster(), *args, "--dir", str(command_line.path)]) as container:
+    with running(
+        ["prlimit", "--nofile=512:", *CONTAINER, *pycluster(), *args, "--dir", str(command_line.path)]
+    ) as container:
         wait_until(lambda: command_line.run("status").returncode == 0, "the cluster's startup")
         [supervisor] = children(container.pid)
         [fork_server] = children(supervisor)
         orphans = children(fork_server).keys()
-        assert orphans
+        [bus] = (pid for pid, title in children(fork_server).items() if title.startswith(b"pycluster: bus"))
+        soft, hard = resource.prlimit(bus, resource.RLIMIT_NOFILE)
+        assert soft == hard, "the bus raises the soft limit that it inherits"
         os.kill(fork_server, signal.SIGKILL)
         wait_until(
             lambda: orphans <= children(supervisor).keys(), "reparenting of the bus and the node to PID 1"
