@@ -1,5 +1,6 @@
 """Runs the checks of `doctor`: those of all tools, and slower checks of files, users, slots and settings."""
 
+import os
 from collections.abc import Collection, Iterator
 from functools import partial
 from typing import TypeVar
@@ -115,14 +116,19 @@ def _check_running_cluster(host: HostState, cluster: CheckContext) -> Iterator[F
     yield from check_open_slots(cluster)
     yield from _check_settings(host)
     yield from check_cache_overrides(cluster.config, cluster.format_cmd)
-    yield from _check_sockets(host.directory, cluster)
+    yield from _check_sockets(host, cluster)
     yield from check_placement(host)
     yield from check_auto_placement(host)
 
 
-def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[Finding]:
+def _check_sockets(host: HostState, cluster: CheckContext) -> list[Finding]:
     """Report ports whose Unix socket was deleted, for example by a /tmp cleaner."""
-    if not socket_directory(directory.path).is_dir():
+    folder = socket_directory(host.directory.path)
+    # Nothing was deleted if /tmp is read-only, or if the nodes have a private one, as with `PrivateTmp=`.
+    if not folder.is_dir() and (
+        not os.access(folder.parent, os.W_OK)
+        or any(os.access(f"/proc/{each.identity.pid}/root{folder}", os.F_OK) for each in host.nodes.values())
+    ):
         return []
     format_cmd = cluster.format_cmd
     serving = [plan for plan in cluster.config.active_nodes if plan.node_id in cluster.replies]
@@ -138,7 +144,7 @@ def _check_sockets(directory: ClusterDirectory, cluster: CheckContext) -> list[F
             is_note=True,
         )
         for port, remedy in remedies.items()
-        if not (path := socket_path(directory.path, port)).exists()
+        if not (path := socket_path(host.directory.path, port)).exists()
     ]
 
 

@@ -115,6 +115,16 @@ def test_client_falls_back_to_tcp_if_the_socket_is_missing(cluster: LocalCluster
     cluster.restart(0)
 
 
+def test_doctor_reports_a_deleted_socket_directory(cluster: LocalCluster) -> None:
+    cluster.wait_serving()
+    path = socket_path(cluster.directory, cluster.address[1])
+    moved = path.parent.rename(path.parent.with_suffix(".aside"))
+    try:
+        assert f"{path} is missing" in CommandLine(cluster.directory).run("doctor").stdout
+    finally:
+        moved.replace(path.parent)
+
+
 def test_doctor_reports_deleted_sockets_and_their_remedy(cluster: LocalCluster) -> None:
     port, plain_port = cluster.address[1], urlsplit(cluster.plain_url).port
     assert plain_port is not None
