@@ -24,6 +24,7 @@ from pycluster.supervisor.configuration.settings import MAXCLIENTS_DEFAULT
 from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS, certificate_warnings
 from pycluster.supervisor.diagnostics.checks.context import CheckContext
 from pycluster.supervisor.diagnostics.checks.limit_remedies import LimitAdvice
+from pycluster.supervisor.diagnostics.checks.memory_consumers import check_memory_consumers
 from pycluster.supervisor.diagnostics.checks.remedies import (
     CommandFormatter,
     redis_cli_for_node,
@@ -151,6 +152,9 @@ def check_node_memory(cluster: CheckContext, total_bytes: int) -> Iterator[Findi
     }
     advice = LimitAdvice.plan(cluster.config, filter(None, limiting.values()), total_bytes)
     for plan, reply in cluster.local_replies:
+        if consumer := check_memory_consumers(cluster, plan, reply):
+            yield consumer
+            continue
         excess = _describe_resident_excess(reply)
         if problem := problems[plan.node_id]:
             if plan.node_id not in limiting:
