@@ -77,11 +77,24 @@ class RespConnection(Connection):
 
 
 class MemcachedConnection(Connection):
-    """A connection that uses memcached's text protocol, for values without line breaks."""
+    """A connection that uses memcached's text protocol, for values without line breaks.
+
+    A ``login`` is a username and a password, separated by a space.
+    """
+
+    def __init__(self, target: Target, timeout_s: float, login: str = "") -> None:
+        super().__init__(target, timeout_s)
+        self._login = login.encode()
 
     def execute(self, *lines: str) -> list[str]:
         """Send one request and return the lines of its reply; raises as :meth:`RespConnection.execute`."""
         return self._run(_request_memcached_reply("".join(f"{line}\r\n" for line in lines).encode()))
+
+    def _prepare(self, connection: socket.socket) -> None:
+        if self._login:
+            request = b"set login 0 0 %d\r\n%s\r\n" % (len(self._login), self._login)
+            if (reply := run_exchange_blocking(connection, _request_memcached_reply(request))) != ["STORED"]:
+                raise ConnectionError(f"the login failed: {reply[0]}")
 
 
 def _request_memcached_reply(request: bytes) -> Exchange[list[str]]:

@@ -92,7 +92,7 @@ class Topology:
         cluster_map = self.cluster_map
         member = cluster_map.members_by_id[node_id]
         if config := self._configs.get(member.host_id):
-            target = attrs.evolve(Target.from_bind(config.host, member.port), secret=config.secret)
+            target = Target.for_node(config, config.host, member.port)
         else:
             target = Target.for_node(next(iter(self._configs.values())), member.host, member.port)
         plain_port = cluster_map.shards_by_id[member.shard_id].plain_port

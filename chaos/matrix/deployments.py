@@ -19,6 +19,7 @@ from pycluster.chaos.boot import record_holder
 from pycluster.chaos.disks import DiskImage, private_tmpfs
 from pycluster.chaos.faults import describe_unhealthy
 from pycluster.chaos.hosts import PORT, SHARDS, HostCluster
+from pycluster.chaos.matrix.access import APPLICATION_USER, SECURITY_OPTIONS, Access
 from pycluster.chaos.matrix.database import SourceDatabase, postgres_problem
 from pycluster.chaos.matrix.ports import CLUSTER_PORTS, Port
 from pycluster.chaos.namespaces import Lan
@@ -70,6 +71,7 @@ class Profile:
         replicas: The replicas of each shard under automatic placement.
         disk_mb: The size of each host's tmpfs, or 0 to use the temporary directory's own file system.
         file_system: The type of each host's `DiskImage`, which replaces the tmpfs.
+        is_secured: Whether a multi-host cluster gets `SECURITY_OPTIONS`.
         is_full_cache: Whether the shards are filled before each event, and their peak memory is checked.
     """
 
@@ -80,6 +82,7 @@ class Profile:
     replicas: int = 0
     disk_mb: int = 64
     file_system: str = ""
+    is_secured: bool = True
     is_full_cache: bool = False
 
     def compressed(self) -> "Profile":
@@ -194,6 +197,10 @@ class Deployment(ABC):
 
     def __init__(self, directories: Sequence[ClusterDirectory], addresses: Sequence[str], port: int) -> None:
         self._load(directories)
+        path = directories[0].path
+        is_secured = bool(open_cluster(path)[1].settings.get("tls-cert-file"))
+        self.admin = Access("default", path) if is_secured else None
+        self.application = Access(APPLICATION_USER, path) if is_secured else None
         self._addresses = addresses
         self._base_port = port
         self.seeds = [
@@ -254,9 +261,16 @@ class Deployment(ABC):
         """A port number that is free on every host."""
         return self._base_port + _SPARE_OFFSET
 
-    def connect(self, port: Port, *, host: str = "", **settings: Any) -> Cluster[str]:
+    def url(self, address: tuple[str, int], *, as_admin: bool) -> str:
+        """Return the URL of an address, with any credentials."""
+        access = self.admin if as_admin else self.application
+        return access.url(*address) if access else "redis://{}:{}".format(*address)
+
+    def connect(self, port: Port, *, host: str = "", as_admin: bool = True, **settings: Any) -> Cluster[str]:
         """Create a client for a port that uses the Redis protocol, by default at its `address`."""
         default_host, number = self.address(port)
+        if access := self.admin if as_admin else self.application:
+            settings |= access.client_options
         settings |= {"unix_sockets": port is Port.UNIX}
         if port in CLUSTER_PORTS:
             settings["seeds"] = self.seeds
@@ -400,8 +414,8 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
             return nullcontext()
         return private_tmpfs(path, profile.disk_mb)
 
+    options = [*(SECURITY_OPTIONS if profile.is_secured else ()), *_up_options(profile, PORT)]
     if profile.zones:
-        options = _up_options(profile, PORT)
         # A joining host inherits every port but the metrics port.
         host_options = [
             ("--zone", zone, "--metrics-port", str(PORT + _METRICS_OFFSET)) for zone in profile.zones
@@ -416,7 +430,7 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
             yield placed
         return
     if not capabilities.no_hosts:
-        with HostCluster(profile.hosts, _up_options(profile, PORT), spread=False, disk=disk) as cluster:
+        with HostCluster(profile.hosts, options, spread=False, disk=disk) as cluster:
             yield MultiHost(cluster)
         return
     with ExitStack() as stack:

@@ -70,6 +70,10 @@ def _reboot(hosts: slice, *, network_delay_s: float = 0.0, file_system: str = ""
     )
 
 
+def _plaintext(event: Event) -> Event:
+    return attrs.evolve(event, profile=attrs.evolve(event.profile, is_secured=False), closes_ports=False)
+
+
 def _compressed(event: Event) -> Event:
     return attrs.evolve(event, profile=event.profile.compressed(), workloads=frozenset({"compressed"}))
 
@@ -94,7 +98,10 @@ def _backup_from(port: Port) -> Event:
 
 
 _RESTART_PRIMARY = Event(partial(processes.restart_nodes, node_ids=primary_ids), is_planned=True)
-_RESTART_ROLLING = Event(processes.rolling_restart, is_planned=True)
+# A proxy restart closes TLS connections. The `plaintext-*` events check that it keeps all other connections.
+_RESTART_PROXY = Event(processes.restart_proxy, is_planned=True, closes_ports=True)
+_RESTART_ROLLING = Event(processes.rolling_restart, is_planned=True, closes_ports=True)
+_CHANGE_PORTS = Event(processes.change_ports, is_planned=True, closes_ports=True)
 _MIGRATION = Event(data.migrate, is_planned=True, ports=SHARDED_PORTS)
 _LOSE_WRITES = Event(network.lose_writes, needs_hosts=True)
 _FOLLOWING = {
@@ -134,11 +141,11 @@ _UNCOMPRESSED = {
     "suspend-proxy+restart-rolling": _while_suspended("proxy", Event(processes.try_rolling_restart)),
     "restart-primary": _RESTART_PRIMARY,
     "restart-replica": Event(partial(processes.restart_nodes, node_ids=replica_ids), is_planned=True),
-    "restart-proxy": Event(processes.restart_proxy, is_planned=True),
+    "restart-proxy": _RESTART_PROXY,
     **{f"restart-{kind}": _terminate(kind) for kind in ("bus", "fork-server", "relay", "metrics")},
     "restart-rolling": _RESTART_ROLLING,
     "restart-host": Event(processes.restart_host, is_planned=True, closes_ports=True),
-    "change-ports": Event(processes.change_ports, is_planned=True),
+    "change-ports": _CHANGE_PORTS,
     "migration": _MIGRATION,
     "backup": Event(partial(data.backup_and_restore, source=None), is_planned=True),
     **{f"backup-from-{port}": _backup_from(port) for port in Port if port is not Port.UNIX},
@@ -148,8 +155,9 @@ _UNCOMPRESSED = {
     "full-disk": Event(partial(resources.full_disk, hosts=slice(1)), needs_disks=True),
     "full-disks": Event(partial(resources.full_disk, hosts=slice(None)), needs_disks=True, needs_hosts=True),
     "full-memory": Event(resources.full_memory),
-    "maxclients": Event(connections.reach_maxclients),
-    "descriptors": Event(connections.exhaust_descriptors),
+    # These two events also require that their clients stay connected during a proxy restart.
+    "maxclients": _plaintext(Event(connections.reach_maxclients)),
+    "descriptors": _plaintext(Event(connections.exhaust_descriptors)),
     "full-cache": Event(resources.full_cache, profile=CACHE),
     "eventual-restart-rolling": attrs.evolve(_RESTART_ROLLING, profile=EVENTUAL),
     "eventual-migration": attrs.evolve(_MIGRATION, profile=EVENTUAL),
@@ -184,6 +192,7 @@ _WITH_FULL_CACHE = {
     **{name: event for name, event in _UNCOMPRESSED.items() if name not in _WITHOUT_FULL_CACHE},
 }
 """The events whose peak memory is checked."""
+_WITHOUT_TLS = ("restart-proxy", "restart-rolling", "change-ports", "eventual-restart-rolling")
 _WITH_SNAPSHOTS = (
     *("crash-primary", "crash-replica", "crash-primary+replica", "crash-host"),
     *("restart-primary", "restart-replica", "restart-rolling", "restart-host", "migration"),
@@ -205,6 +214,7 @@ EVENTS: Mapping[str, Event] = {
     "reboot-late-network": _reboot(slice(1), network_delay_s=network.LATE_NETWORK_S),
     "reboot-all": _reboot(slice(None)),
     **{f"power-cut-{each}": _reboot(slice(None), file_system=each) for each in ("ext4", "xfs")},
+    **{f"plaintext-{name}": _plaintext(_UNCOMPRESSED[name]) for name in _WITHOUT_TLS},
     "shift-sizes": Event(shift_sizes, profile=SHIFTING),
     **{f"snapshot-{name}": _after_snapshot(_UNCOMPRESSED[name]) for name in _WITH_SNAPSHOTS},
     "snapshot-lag+crash-replica": _after_snapshot(Event(outdated_files.crash_stalled_replica)),

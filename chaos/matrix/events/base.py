@@ -41,7 +41,7 @@ class Event:
     Attributes:
         act: Causes the event, and returns when its cause is removed. The runner waits for the recovery.
         is_planned: Whether the event must deliver the reply of every command that has run.
-        closes_ports: Whether the event, although planned, leaves some ports unserved for a while.
+        closes_ports: Whether the event, although planned, disconnects the clients of some ports.
         reboots: Whether a host gets a new `/tmp`, in which the runner cannot reach its sockets and backups.
         ports: The ports whose data the event affects.
         workloads: The only workloads to run, if the event affects no others or may lose their writes.

@@ -29,11 +29,10 @@ def backup_and_restore(stage: Stage, *, source: Port | None) -> None:
 
     A port that cannot provide snapshots may refuse, which leaves the data in place.
     """
-    origin = () if source is None else ("--from", "redis://{}:{}".format(*stage.deployment.address(source)))
+    url, address = stage.deployment.url, stage.deployment.address
+    origin = () if source is None else ("--from", url(address(source), as_admin=True))
     keyspaces = [*KEYSPACES] if source is None else [keyspace_of(source)]
-    target = (
-        () if Port.NODE in keyspaces else ("--redis-port", str(stage.deployment.address(keyspaces[0])[1]))
-    )
+    target = () if Port.NODE in keyspaces else ("--redis-port", str(address(keyspaces[0])[1]))
     with tempfile.TemporaryDirectory() as folder, stage.load.paused():
         backup = str(Path(folder) / "backup")
         if error := stage.deployment.run_command("backup", backup, *origin):

@@ -42,6 +42,8 @@ class Workload(ABC):
     ports: ClassVar[frozenset[Port]] = RESP_PORTS
     events: ClassVar[frozenset[str] | None] = None
     """The only events to run with, for an expensive workload whose result does not depend on the event."""
+    needs_admin: ClassVar[bool] = False
+    """Whether the workload sends `@dangerous` commands, which the application user cannot run."""
     needs_postgres: ClassVar[bool] = False
     needs_django: ClassVar[bool] = False
     needs_full_cache: ClassVar[bool] = False
@@ -78,7 +80,8 @@ class Workload(ABC):
 
     def connect(self, **settings: Any) -> Cluster[str]:
         """Create a client for the workload's port, which the runner closes."""
-        return self.resources.enter_context(closing(self.deployment.connect(self.port, **settings)))
+        client = self.deployment.connect(self.port, as_admin=self.needs_admin, **settings)
+        return self.resources.enter_context(closing(client))
 
     def unique(self) -> str:
         """Return a string that this instance has not used before."""

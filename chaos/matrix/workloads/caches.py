@@ -76,6 +76,7 @@ class TaggedCaches(Workload):
 class Guards(Workload):
     """A penetration guard, which must not rule out an ID that another client has added."""
 
+    needs_admin = True  # INFO
     pause_s = 0.8
 
     def prepare(self) -> None:

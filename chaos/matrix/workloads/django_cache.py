@@ -57,7 +57,7 @@ class DjangoNearCache(Workload):
         raise NoProgressError("the near cache does not hold every key")
 
     def _start_process(self) -> None:
-        urls = [f"redis://{host}:{port}" for host, port in self.deployment.seeds]
+        urls = [self.deployment.url(each, as_admin=False) for each in self.deployment.seeds]
         options = {
             "near_cache": {"bound": BOUND_S, "hot_reads": 0},
             "unix_sockets": self.port is Port.UNIX,

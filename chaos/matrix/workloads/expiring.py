@@ -7,6 +7,7 @@ from pycluster.chaos.replicas.expiring_writes import ExpiringWrites
 class ExpiringKeys(Workload):
     """Provides data for the runner's comparison of the replicas, which also holds if writes are lost."""
 
+    needs_admin = True  # SORT
     pause_s = 0.3
 
     def prepare(self) -> None:

@@ -25,7 +25,7 @@ os._exit(0)
 _SITE_PROGRAM = """
 from pycluster.client import Cluster, ClusterError
 try:
-    with Cluster(*{address!r}, decode_responses=True) as cluster:
+    with Cluster.from_url({url!r}, decode_responses=True) as cluster:
         pipeline = cluster.pipeline()
         for key in {keys!r}:
             pipeline.get(key)
@@ -48,7 +48,8 @@ class Interpreters(Workload):
         self._client.mset({key: key for key in self._keys})
 
     def verify(self, circumstances: Circumstances) -> None:
-        site = _SITE_PROGRAM.format(address=self.deployment.address(self.port), keys=self._keys)
+        url = self.deployment.url(self.deployment.address(self.port), as_admin=False)
+        site = _SITE_PROGRAM.format(url=url, keys=self._keys)
         argv = [sys.executable, "-c", _HOST_PROGRAM, site]
         completed = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
         lines = completed.stdout.splitlines()

@@ -6,6 +6,7 @@ from pycluster.chaos.connections import MemcachedConnection
 from pycluster.chaos.matrix.invariants import CounterBounds, Register, ViolationError
 from pycluster.chaos.matrix.ports import MEMCACHED_PORTS
 from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
+from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.monitoring.connections.probe import Target
 
 ITEMS = 6
@@ -19,7 +20,13 @@ class Memcached(Workload):
     pause_s = 0.1
 
     def prepare(self) -> None:
-        connection = MemcachedConnection(Target(*self.deployment.address(self.port)), TIMEOUT_S)
+        _directory, config = open_cluster(self.deployment.directories[0].path)
+        target, access = (
+            Target.for_node(config, *self.deployment.address(self.port)),
+            self.deployment.application,
+        )
+        login = f"{access.user} {access.password}" if access else ""
+        connection = MemcachedConnection(target, TIMEOUT_S, login)
         self._connection = self.resources.enter_context(closing(connection))
         self._items = {f"{self.prefix}{number}": Register(f"item {number}") for number in range(ITEMS)}
         self._counter, self._counter_key, self._cas_key = (

@@ -107,7 +107,7 @@ class FollowedRows(Workload):
 
     def start_follower(self) -> None:
         """Run a follower for this workload's tables."""
-        url = "redis://{}:{}".format(*self.deployment.address(keyspace_of(self.port)))
+        url = self.deployment.url(self.deployment.address(keyspace_of(self.port)), as_admin=True)
         args = ["follow", self.deployment.database.dsn, f"--url={url}", f"--name={self.name}", *self._tables]
         with self._log.open("ab") as log:
             self.follower = subprocess.Popen(

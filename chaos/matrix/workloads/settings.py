@@ -23,6 +23,7 @@ class Settings(Workload):
     """A setting, a new user and a deleted user that an application changes once, at its start."""
 
     ports = frozenset(_SETTINGS)
+    needs_admin = True
 
     def prepare(self) -> None:
         with _CHANGE_LOCK:
