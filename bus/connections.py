@@ -17,6 +17,7 @@ from pycluster.bus.requests.node_links import NodeLinks
 from pycluster.bus.requests.node_requests import handle_move_replica, handle_switchover
 from pycluster.bus.requests.placement_handler import send_port_replica
 from pycluster.bus.requests.query_handler import OLDER_VERSION_ERROR, HostQueryHandler
+from pycluster.bus.requests.reachability import handle_reachability
 from pycluster.bus.requests.request_handler import Request, Session
 from pycluster.bus.requests.sessions import SessionManager, reply_sender
 from pycluster.bus.requests.settings_handler import stream_settings
@@ -90,6 +91,7 @@ class Bus:
             host.host_id,
             state_file.path.parent,
             self.runner.history.wait_until_written,
+            lambda request: handle_reachability(request, host.cluster_map, self.runner.published.view),
             has_supervisor=has_supervisor,
         )
         publishing = [

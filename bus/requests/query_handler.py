@@ -19,6 +19,8 @@ from pycluster.cluster.messages.host_requests import (
     HistoryReply,
     HistoryRequest,
     HostRequest,
+    ReachabilityReply,
+    ReachabilityRequest,
     RestartHost,
     RestartStatus,
     RestartStatusRequest,
@@ -46,6 +48,7 @@ class HostQueryHandler:
         host_id: This host's id.
         directory: The local cluster directory.
         wait_for_history: Waits until all committed changes of primary are in the history file.
+        probe_nodes: Checks which nodes this host reaches.
         has_supervisor: Whether a supervisor manages nodes on this host. A witness has none.
     """
 
@@ -54,10 +57,12 @@ class HostQueryHandler:
         host_id: HostId,
         directory: Path,
         wait_for_history: Callable[[], Awaitable[None]],
+        probe_nodes: Callable[[ReachabilityRequest], Awaitable[ReachabilityReply]],
         *,
         has_supervisor: bool = True,
     ) -> None:
         self._wait_for_history = wait_for_history
+        self._probe_nodes = probe_nodes
         self._host_id = host_id
         self._directory = directory
         self._has_supervisor = has_supervisor
@@ -78,6 +83,8 @@ class HostQueryHandler:
                     if self._has_supervisor
                     else FindingsReply()
                 )
+            if isinstance(query, ReachabilityRequest):
+                return await self._probe_nodes(query)
             if isinstance(query, ValidateSettings):
                 self.validated_changes.record(query.change, now_ms=clock.boottime_ms())
             if isinstance(query, SettingsRequest):
@@ -132,7 +139,9 @@ class HostQueryHandler:
 
 def _error_reply(
     query: HostRequest, problem: str, *, is_silent: bool = False
-) -> FindingsReply | HistoryReply | RestartStatus | SettingsReply:
+) -> FindingsReply | HistoryReply | ReachabilityReply | RestartStatus | SettingsReply:
+    if isinstance(query, ReachabilityRequest):
+        return ReachabilityReply()
     if isinstance(query, FindingsRequest):
         return FindingsReply(problem=problem, is_unreachable=is_silent)
     if isinstance(query, SettingsRequest):

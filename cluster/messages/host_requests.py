@@ -7,7 +7,7 @@ from pycluster.cluster.map.cluster_map import HostId
 from pycluster.cluster.messages.findings import FindingsRequest
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.messages.settings import SettingsRequest
-from pycluster.cluster.view import is_counter, is_hex_id
+from pycluster.cluster.view import NodeId, is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names
 
 
@@ -97,4 +97,32 @@ class ExecRequest:
     search_path: str = attrs.field(default="", validator=instance_of(str))
 
 
-HostRequest = FindingsRequest | HistoryRequest | RestartHost | RestartStatusRequest | SettingsRequest
+@message_class
+@attrs.frozen(kw_only=True)
+class ReachabilityRequest:
+    """Requests that a host probe these nodes. Release 0.7.0 does not support it."""
+
+    wire_name = "ReachabilityRequest"
+
+    host_id: HostId = attrs.field(validator=is_hex_id)
+    node_ids: tuple[NodeId, ...]
+
+
+@message_class
+@attrs.frozen(kw_only=True)
+class ReachabilityReply:
+    """The nodes of a `ReachabilityRequest` that the host reaches; none if the host did not reply."""
+
+    wire_name = "ReachabilityReply"
+
+    node_ids: tuple[NodeId, ...] = ()
+
+
+HostRequest = (
+    FindingsRequest
+    | HistoryRequest
+    | ReachabilityRequest
+    | RestartHost
+    | RestartStatusRequest
+    | SettingsRequest
+)

@@ -39,6 +39,7 @@ from pycluster.supervisor.metrics.http_server import Request, Response
 from pycluster.supervisor.metrics.listener import HttpListener
 from pycluster.supervisor.metrics.node_samples import add_node_metrics
 from pycluster.supervisor.metrics.proxy_samples import add_proxy_metrics
+from pycluster.supervisor.metrics.reachability import ReachabilityMonitor
 from pycluster.supervisor.metrics.readiness import Readiness
 from pycluster.supervisor.monitoring.collector import Collector
 from pycluster.supervisor.monitoring.host import HostState
@@ -101,6 +102,7 @@ async def _serve(spec: MetricsSpec) -> None:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(metrics.findings.run, lambda: HostState(directory, metrics.config()))
             if spec.port:
+                tasks.start_soon(metrics.reachability.run, metrics.config)
                 server = HttpListener(metrics.config, metrics.respond)
                 listeners = await listen_at(spec.bind, spec.port)
                 tasks.start_soon(trio.serve_listeners, server.serve, listeners)
@@ -126,6 +128,7 @@ class MetricsHandler:
         self._collector = Collector(directory, METRICS_QUERY, timeout_s=NODE_TIMEOUT_S)
         self._failovers = FailoverCounters(directory)
         self._readiness = Readiness()
+        self.reachability = ReachabilityMonitor(directory)
         self.findings = FindingsCache()
         self.auth = BasicAuth(self.config)
         self._limited_log = LimitedLog(log)
@@ -159,10 +162,11 @@ class MetricsHandler:
     async def _respond_ready(self, *, is_local: bool) -> Response:
         """Serve `/ready`. It needs no authentication, but only local clients get the reason for a failure."""
         host = HostState(self._directory, self.config())
-        problems = await self._readiness.problems(host)
+        problems = [*self.reachability.problems, *await self._readiness.problems(host)]
         text = "ready" if not problems else "; ".join(problems) if is_local else "not ready"
-        findings = await self.findings.problems() if is_local and problems else []
-        if is_local and not problems:
+        is_degraded = bool(problems) or self._readiness.has_lost_shard
+        findings = await self.findings.problems() if is_local and is_degraded else []
+        if is_local and not is_degraded:
             # Probes are frequent, so a ready host checks only for a second cluster.
             findings = await trio.to_thread.run_sync(lambda: [*check_addresses(host, str, is_cut_off=False)])
         text += "".join(f"\nwarning: {escape_line(each.summary)}" for each in findings)

@@ -31,12 +31,16 @@ class Readiness:
         self._lock = trio.Lock()
         self._problems: Sequence[str] = ()
         self._checked_ms = -CACHE_TTL_MS
+        self.has_lost_shard = False
+        """Whether the latest check found `orphaned_replicas`."""
 
     async def problems(self, host: HostState) -> Sequence[str]:
         """Return the reasons why the host is not ready. Raises `SupervisorError` if a file is unreadable."""
         async with self._lock:
             if self._checked_ms + CACHE_TTL_MS <= clock.monotonic_ms():
                 self._problems = await trio.to_thread.run_sync(_check, host)
+                state = await trio.to_thread.run_sync(lambda: host.saved)
+                self.has_lost_shard = bool(state and orphaned_replicas(state.committed_map, state.host_id))
                 self._checked_ms = clock.monotonic_ms()
             return self._problems
 
@@ -46,7 +50,7 @@ def _check(host: HostState) -> list[str]:
         if isolation := lease_problem(host.directory):
             return [isolation]
     # Read the map before the nodes' state, so that the state covers every replica that the map counts.
-    state = load_persistent_state(host.directory)
+    state = host.saved or load_persistent_state(host.directory)
     if problems := list(membership_problems(state.committed_map, state.host_id)):
         return problems
     if (bus := host.bus_status) is None:
@@ -58,7 +62,22 @@ def _check(host: HostState) -> list[str]:
     new_indexes = {each.node_id for each in bus.backfills if not each.backfill.is_rebuild}
     unready = {each.node_id: each.obstacle for each in bus.unready if each.node_id not in new_indexes}
     unserved = [f"the proxy does not serve port {port}" for port in host.unserved_proxy_ports]
-    return [*readiness_problems(nodes, local_ids, unready), *unserved]
+    orphans = orphaned_replicas(state.committed_map, state.host_id)
+    return [
+        *readiness_problems(nodes, [each for each in local_ids if each not in orphans], unready),
+        *unserved,
+    ]
+
+
+def orphaned_replicas(cluster_map: ClusterMap, host_id: HostId) -> set[NodeId]:
+    """Return the replicas on a host whose primary is on another host that is fenced.
+
+    No host can serve or sync their shards, so these replicas would make all hosts unready together.
+    """
+    fenced = {each.host_id for each in cluster_map.hosts if each.is_fenced} - {host_id}
+    members = cluster_map.members_by_id
+    lost = {each.shard_id for each in cluster_map.shards if members[each.primary_id].host_id in fenced}
+    return {each.node_id for each in members.values() if each.host_id == host_id and each.shard_id in lost}
 
 
 def membership_problems(cluster_map: ClusterMap, host_id: HostId) -> Iterator[str]:

@@ -371,4 +371,6 @@ def test_last_primary_does_not_return_from_a_power_cut(cluster: DiagnosedCluster
     for host in others:
         assert REDIS_PORT in [each["plain_port"] for each in host.cli.status()["waits"]]
     wait_until(lambda: f"port {REDIS_PORT}: cannot accept" in fetch(cluster.hosts[1], "/ready"), "the reason")
+    # No host can serve the waiting shard, so it is no reason to avoid this host.
+    wait_until(lambda: fetch(cluster.hosts[1], "/ready").startswith("ready"), "readiness")
     missing.cli.succeed("up", "--detach")

@@ -3,6 +3,7 @@
 import os
 import random
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import attrs
 import pytest
@@ -126,7 +127,7 @@ async def test_replicated_record_is_not_counted_or_reported_twice(tmp_path):
     history = HistoryFile(tmp_path / HISTORY_FILE_NAME)
     history.append(FIRST)
     history.append(replicated := attrs.evolve(SECOND, is_replicated=True))
-    handler = HostQueryHandler(HOST_ID, tmp_path, trio.lowlevel.checkpoint)
+    handler = HostQueryHandler(HOST_ID, tmp_path, trio.lowlevel.checkpoint, AsyncMock())
     for with_replicated, expected in ((False, [FIRST]), (True, [FIRST, replicated])):
         request = HistoryRequest(host_id=HOST_ID, bytes_max=100_000, with_replicated=with_replicated)
         reply = await handler.handle(request, None)

@@ -3,12 +3,13 @@
 import attrs
 import pytest
 from unit.cluster.plans import node_id, planned_cluster_map, planned_view, run_id
+from unit.supervisor.monitoring.test_redundancy import CLUSTER_MAP
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.map.host_changes import RemoveHost
 from pycluster.cluster.map.placement import Placement
 from pycluster.cluster.view import Health, NodeRecord
-from pycluster.supervisor.metrics.readiness import membership_problems, readiness_problems
+from pycluster.supervisor.metrics.readiness import membership_problems, orphaned_replicas, readiness_problems
 
 HOST_IDS = tuple(str(number) * 40 for number in range(4))
 PRIMARY, REPLICA = planned_view(2, 1).nodes
@@ -108,3 +109,11 @@ def test_newest_host_is_unready_until_the_replicas_and_voters_are_restored() -> 
         "automatic placement has yet to add a replica of port 6379",
     ]
     assert not list(membership_problems(cluster_map, HOST_IDS[0]))
+
+
+def test_replica_is_exempt_only_while_the_host_of_its_primary_is_fenced():
+    primary, replica = CLUSTER_MAP.hosts
+    fenced = attrs.evolve(CLUSTER_MAP, hosts=(attrs.evolve(primary, is_fenced=True), replica))
+    assert orphaned_replicas(fenced, replica.host_id) == {node_id(1)}
+    assert not orphaned_replicas(fenced, primary.host_id)
+    assert not orphaned_replicas(CLUSTER_MAP, replica.host_id)

@@ -1,0 +1,45 @@
+"""`/ready` directs a load balancer to the hosts whose ports work, and never rejects all of them."""
+
+from contextlib import closing
+from http.client import HTTPConnection
+
+import pytest
+from hosts.diagnosis import METRICS_PORT
+from hosts.machines import Host, wait_for_placement, wait_for_voters
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.chaos.namespaces import Lan
+
+READY, CUT_OFF = "200 ready", "503 cannot reach the primary"
+
+
+def readiness(host: Host) -> str:
+    address = host.machine.address, METRICS_PORT
+    with host.machine.in_namespace(), closing(HTTPConnection(*address, WAIT_TIMEOUT_S)) as connection:
+        try:
+            connection.request("GET", "/ready")
+        except ConnectionRefusedError:
+            return "starting"
+        reply = connection.getresponse()
+        return f"{reply.status} {reply.read().decode()}"
+
+
+@pytest.mark.timeout(300)
+def test_hosts_that_cannot_reach_each_others_primaries_are_unready(lan: Lan, hosts: tuple[Host, ...]) -> None:
+    def expect(*replies: str) -> None:
+        wait_until(lambda: all(map(str.startswith, map(readiness, hosts), replies)), f"the replies {replies}")
+
+    first, second, third = hosts
+    options = ("--nodes", "1", "--metrics-port", str(METRICS_PORT))
+    first.up(*options, "--placement", "auto", "--replicas", "0", "--cache-port", "6380")
+    for host in (second, third):
+        host.join(first, *options)
+    wait_for_voters(first, 3)
+    wait_for_placement(*hosts)
+    assert sum(bool(shard.slots) for shard in first.cluster_map.shards) == 3
+    expect(READY, READY, READY)
+    with lan.partition([second.machine], [third.machine]):
+        expect(READY, CUT_OFF, CUT_OFF)
+        # The third host's shard has no replica, so no host can serve it now.
+        third.machine.kill_all()
+        expect(READY, READY)
