@@ -3,10 +3,12 @@
 import socket
 import subprocess
 import sys
+from collections.abc import Sequence
 
+from pycluster.runtime.secret_settings import move_secrets_to_env
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
-from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
+from pycluster.supervisor.processes.lifeline import last_error_line
 
 START_TIMEOUT_S = 150
 """Longer than a host's own startup timeout, so that the host can report why it failed."""
@@ -28,13 +30,11 @@ class Supervisor:
             StartError: The host failed to start. The message gives the reason.
         """
         self.close()
-        process, lifeline = self._running = start_with_lifeline(
-            lambda descriptor: [*self._module_args("up"), *options, "--lifeline", descriptor],
-            {},
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.PIPE,
-            command_prefix=self.command_prefix,
-        )
+        lifeline, child_end = socket.socketpair()
+        with child_end:
+            descriptor = child_end.fileno()
+            process = self.start_command("up", *options, "--lifeline", str(descriptor), pass_fds=[descriptor])
+        self._running = process, lifeline
         lifeline.settimeout(START_TIMEOUT_S)
         try:
             # The supervisor writes a line once all nodes serve. EOF means that it has exited.
@@ -53,11 +53,14 @@ class Supervisor:
             lifeline.close()
             process.wait()
 
-    def start_command(self, *args: str) -> "subprocess.Popen[str]":
+    def start_command(self, *args: str, pass_fds: Sequence[int] = ()) -> "subprocess.Popen[str]":
         """Start a pycluster command on the host's directory, unless it has the option ``--from``."""
         command = ["pycluster.supervisor", args[0]] if "--from" in args else self._module_args(args[0])
         return subprocess.Popen(
             [*self.command_prefix, sys.executable, "-m", *command, *args[1:]],
+            # The passwords in the environment belong to another cluster.
+            env=move_secrets_to_env({})[0],
+            pass_fds=pass_fds,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,

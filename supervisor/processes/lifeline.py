@@ -15,7 +15,6 @@ def start_with_lifeline(
     stdout: int,
     stderr: int,
     interpreter: str | None = None,
-    command_prefix: Sequence[str] = (),
 ) -> tuple[subprocess.Popen[str], socket.socket]:
     """Run a Python module in a subprocess that exits when its socket to this process closes.
 
@@ -25,7 +24,6 @@ def start_with_lifeline(
         stdout: As in `subprocess.Popen`.
         stderr: As in `subprocess.Popen`.
         interpreter: The Python executable. None means the running one.
-        command_prefix: A command that runs the interpreter, such as `nsenter`.
 
     Returns:
         The process and the parent's end of the socket.
@@ -35,13 +33,7 @@ def start_with_lifeline(
     parent_end, child_end = socket.socketpair()
     with child_end:
         process = subprocess.Popen(
-            [
-                *command_prefix,
-                interpreter or sys.executable,
-                "-m",
-                *build_args(str(child_end.fileno())),
-                *options,
-            ],
+            [interpreter or sys.executable, "-m", *build_args(str(child_end.fileno())), *options],
             env=environment,
             pass_fds=[child_end.fileno()],
             stdin=subprocess.DEVNULL,
