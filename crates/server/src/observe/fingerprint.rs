@@ -29,7 +29,7 @@ pub(crate) struct Fingerprint {
 
 impl Fingerprint {
     /// Hashes the type and the value of an entry, without recording an access.
-    pub fn of(entry: EntryRef<'_>) -> Self {
+    pub(crate) fn of(entry: EntryRef<'_>) -> Self {
         let mut this = Self { hash: 0, cost_bytes: 0, element_bytes_max: BYTES_MAX };
         this.add_bytes(entry.type_name().as_bytes());
         match entry.value_type() {

@@ -39,7 +39,7 @@ struct SampledKey<'a> {
 
 impl<'a> Sample<'a> {
     /// Takes a random sample. Expired keys are included, because a replica keeps them until their deletion.
-    pub fn take(id: u64, keyspace: &'a Keyspace, rng: &mut Rng) -> Self {
+    pub(crate) fn take(id: u64, keyspace: &'a Keyspace, rng: &mut Rng) -> Self {
         let shares = used_databases(keyspace).count();
         let sample_database = |db| {
             let database = keyspace.database(db);
@@ -62,7 +62,7 @@ impl<'a> Sample<'a> {
         Self { id, databases: used_databases(keyspace).map(sample_database).collect() }
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = [PREFIX, &self.id.to_le_bytes()].concat();
         for DatabaseSample { db, counts, keys } in &self.databases {
             out.extend(
@@ -79,7 +79,7 @@ impl<'a> Sample<'a> {
     }
 
     /// Returns `None` unless `bytes` is a sample of this release.
-    pub fn decode(bytes: &'a [u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let rest = &mut bytes.strip_prefix(PREFIX)?;
         let mut sample = Self { id: take_number(rest)?, databases: Vec::new() };
         while !rest.is_empty() {
@@ -98,7 +98,7 @@ impl<'a> Sample<'a> {
     }
 
     /// Describes the first difference of `keyspace`. Stopping there bounds the work by that of the primary.
-    pub fn find_difference(&self, keyspace: &Keyspace) -> Option<String> {
+    pub(crate) fn find_difference(&self, keyspace: &Keyspace) -> Option<String> {
         let extra = used_databases(keyspace)
             .find(|db| self.databases.binary_search_by_key(db, |each| each.db).is_err())
             .map(|db| DatabaseSample { db, counts: (0, 0), keys: Vec::new() });
