@@ -255,7 +255,8 @@ def test_data_that_fits_only_when_compressed_survives_the_upgrade(
         ("primary first", ("--appendonly", "yes", "--consistency", "acknowledged")),
         ("replica first", ()),
         ("non-voting primary first", ()),
-        ("containers", ()),
+        ("containers", ("--min-replicas-to-write", "1")),
+        ("two replicas", ()),
         ("shutdown", ()),
     ],
 )
@@ -263,12 +264,13 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
     before: Path, hosts: tuple[Host, ...], tmp_path: Path, procedure: str, settings: tuple[str, ...]
 ) -> None:
     (installed := tmp_path / "installed").symlink_to(before / ".venv")
-    first, second = both = [
+    first, second, *_ = members = [
         attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, installed))
-        for host in hosts[:2]
+        for host in hosts[: 3 if procedure == "two replicas" else 2]
     ]
     first.up("--nodes", "1", "--replicas", "0", "--replica-read-only", "no", *settings)
-    second.join(first, "--nodes", "1")
+    for host in members[1:]:
+        host.join(first, "--nodes", "1")
     wait_for_replicas(first, 1)
     if procedure == "non-voting primary first":
         # This host restarts its node before its bus.
@@ -277,7 +279,7 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
         first.set_once_writable("session", "renewed")
     with first.node() as primary, second.node() as replica:
         primary.set("session", "renewed")
-        wait_until(lambda: primary.wait(1, 1_000) == 1, "the key on the replica")
+        wait_until(lambda: primary.wait(len(members), 100) == len(members) - 1, "the key on the replicas")
         replica.flushdb()
 
     if procedure == "containers":
@@ -286,7 +288,7 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
     elif procedure == "shutdown":
         install(installed, CHECKOUT / ".venv")
         for command in (("down",), ("up", "--detach")):
-            for host in both:
+            for host in members:
                 host.cli.succeed(*command)
         wait_until(lambda: first.cli.run("status").returncode == 0, "a healthy cluster")
     else:
@@ -294,7 +296,7 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
         (second if procedure == "replica first" else first).cli.succeed(
             "restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S
         )
-    for host in both:
+    for host in members:
         with host.node() as node:
             assert (node.dbsize(), node.function_list()) == (1, [])
 

@@ -116,13 +116,15 @@ def _force_full_sync(primary: "_Node", client_id: str) -> None:
     backlog_size = reply_to_dict(primary.send(("CONFIG", "GET", _BACKLOG)))[_BACKLOG]
     full_syncs = primary.info("sync_full")
     fill = [("FUNCTION", "LOAD", "REPLACE", _FILLER), ("FUNCTION", "DELETE", _LIBRARY)]
+    # The backlog retains the filler until the remaining replicas have acknowledged it. Each `WAIT` that
+    # blocks requests their offsets, and makes the primary trim the backlog.
+    trim = [("WAIT", "1000", str(2**exponent)) for exponent in range(10)]
     try:
         primary.send(("CONFIG", "SET", _BACKLOG, "1"))
         for _ in range(ATTEMPTS_MAX):
-            primary.send(("CLIENT", "KILL", "ID", client_id))
-            # The AOF retains the first filler until the second one is written.
-            for _ in range(2):
-                primary.send(("CLIENT", "CONSISTENCY", "EVENTUAL"), *fill)
+            # In a transaction, the replica misses the filler, but still counts for `min-replicas-to-write`.
+            overflow = [("MULTI",), *fill, ("CLIENT", "KILL", "ID", client_id), ("EXEC",)]
+            primary.send(("CLIENT", "CONSISTENCY", "EVENTUAL"), *overflow, *trim)
             is_back = _poll(lambda: bool(primary.remote_replicas().keys() - others), RECONNECT_TIMEOUT_S)
             # A replica that returns later cannot resume from the backlog either.
             if not is_back or primary.info("sync_full") != full_syncs:
