@@ -3,6 +3,7 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from typing import Any
 
 import redis
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
@@ -31,7 +32,7 @@ def test_blackout_causes_no_error_lost_message_or_aborted_watch(lan: Lan, hosts:
     wait_for_replicas(first, 1)
     with lan.machines[3].in_namespace(), ExitStack() as stack:
 
-        def client(host: Host, port: int) -> redis.Redis:
+        def client(host: Host, port: int) -> Any:
             return stack.enter_context(
                 redis.Redis(host.machine.address, port, socket_timeout=WAIT_TIMEOUT_S, retry=NO_RETRY)
             )

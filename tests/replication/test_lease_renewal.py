@@ -31,14 +31,14 @@ def page(tmp_path: Path) -> Iterator[LeasePage]:
 @pytest.fixture
 def node(page: LeasePage) -> Iterator[ServedEngine]:
     def prepare(engine: Engine) -> None:
-        owners, endpoints = array("H", [0] * SLOT_COUNT).tobytes(), [(HOST, node.port)]
+        owners, endpoints = array("H", [0] * SLOT_COUNT).tobytes(), [(HOST, served.port)]
         engine.set_topology(slot_owners=owners, endpoints=endpoints, mine=0, replica=False, down_reason=None)
         with page.path.open("rb") as file:
             engine.set_lease_file(file.fileno())
 
-    with ServedEngine("a") as node:
-        node.call(prepare)
-        yield node
+    with ServedEngine("a") as served:
+        served.call(prepare)
+        yield served
 
 
 @pytest.fixture

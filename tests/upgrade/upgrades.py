@@ -287,7 +287,7 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
         subprocess.run(command, input=Path(resync.__file__).read_bytes(), check=True)
     elif procedure == "shutdown":
         install(installed, CHECKOUT / ".venv")
-        for command in (("down",), ("up", "--detach")):
+        for command in (["down"], ["up", "--detach"]):
             for host in members:
                 host.cli.succeed(*command)
         wait_until(lambda: first.cli.run("status").returncode == 0, "a healthy cluster")
