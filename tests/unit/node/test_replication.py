@@ -43,6 +43,7 @@ class FakeReplicaEngine(EngineStandIn):
     attached: trio.Event = attrs.field(factory=trio.Event)
     connection: socket.socket | None = None
     secret: str = ""
+    needs_full_sync: bool = False
 
     @property
     def has_events(self) -> bool:
@@ -50,6 +51,8 @@ class FakeReplicaEngine(EngineStandIn):
 
     def take_events(self) -> list[tuple[str, ...]]:
         taken, self.events = self.events, []
+        if ("synced",) in taken:
+            self.needs_full_sync = False
         return taken
 
     def set_primary(self, host: str, port: int) -> None:
@@ -79,7 +82,10 @@ class FakeReplicaEngine(EngineStandIn):
         self.attached = trio.Event()
 
     def replication(self) -> dict[str, str | int]:
-        return self.state
+        return {**self.state, "needs_full_sync": self.needs_full_sync}
+
+    def require_full_sync(self) -> None:
+        self.needs_full_sync = True
 
     def set_link_error(self, problem: str) -> None:
         self.link_errors.append(problem)

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use pycluster_compression::VALUE_BYTES_MAX;
 use pycluster_memory::SlabAllocator;
 
-use super::ExpiryMode;
 use super::access_log::AccessKind;
 use super::codec::is_eligible;
 use super::database::Database;
@@ -36,7 +35,8 @@ pub struct DatabaseMut<'a> {
     pub(super) access_clock: &'a mut AccessClock,
     /// Lower bound on the next expiry time in any database.
     pub(super) earliest_expiry_ms: &'a mut i64,
-    pub(super) expiry_mode: ExpiryMode,
+    /// True on a replica, except while it applies its primary's commands or replays its AOF.
+    pub(super) hides_expired_keys: bool,
 }
 
 impl Deref for DatabaseMut<'_> {
@@ -191,8 +191,7 @@ impl DatabaseMut<'_> {
     #[inline]
     fn record_ttl_set(&mut self, key: &HashedKey<'_>) {
         self.effects.track_candidate(self.index, key.bytes);
-        // The primary's commands ignore expiry.
-        let is_local = self.effects.accepts_local_writes && self.expiry_mode == ExpiryMode::Hide;
+        let is_local = self.effects.accepts_local_writes && self.hides_expired_keys;
         if is_local && !self.database.local_expiries.contains(key.bytes) {
             self.database.local_expiries.insert(key.bytes.into());
         }

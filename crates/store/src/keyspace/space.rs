@@ -220,7 +220,7 @@ impl Keyspace {
             hasher: &self.hasher,
             access_clock: &mut self.access_clock,
             earliest_expiry_ms: &mut self.earliest_expiry_ms,
-            expiry_mode: self.expiry_mode,
+            hides_expired_keys: self.expiry_mode == ExpiryMode::Hide,
         }
     }
 
