@@ -30,6 +30,8 @@ fn checksums_after(handshake: &str, settings: impl FnOnce(&mut TestServer)) -> (
     while !is_complete(sent.strip_suffix(b"<closed>").unwrap_or(&sent)) {
         host.run_until_idle();
         sent.extend(tool.received_bytes());
+        // Keepalives precede a snapshot that takes longer than a second.
+        sent.drain(..sent.len() - sent.trim_ascii_start().len());
     }
     checksums(sent.strip_suffix(b"<closed>").unwrap_or(&sent))
 }
