@@ -1,6 +1,5 @@
 """Restores keys: splits RDB files into keys and sends each to the current owner of its slot."""
 
-import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
@@ -11,6 +10,7 @@ import attrs
 
 from pycluster.client import Cluster, ResponseError
 from pycluster.client.errors import NoAckError, OutOfMemoryError
+from pycluster.client.patterns.cache.dumped_keys import is_cache_key, is_follower_key
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
@@ -35,8 +35,15 @@ REJECTIONS_MAX = 10
 """The maximum number of rejected keys to record per RDB file."""
 _UNKNOWN_TYPE_ERRORS = ("ERR DUMP payload version or checksum are wrong", "ERR Bad data format")
 """RESTORE's errors for a value type that is too new for the server. Such an error affects only one key."""
-_MATCH_FOLLOWER_KEY = re.compile(rb"cdc:\{\d+\}:[^:]+:").match
-"""Matches the tags and leases of `pycluster follow`. Restoring a deleted tag would revive stale values."""
+MEMORY_TOLERANCE = 1.05
+"""A restore may exceed `maxmemory` by this factor. A server's overhead varies, so the keys of a full server
+would otherwise not fit in a target of the same size.
+"""
+_RESTORE_WITH_TOLERANCE = f"""#!lua flags=allow-oom
+local info = redis.call('INFO', 'memory')
+local function field(name) return tonumber(info:match('\\n' .. name .. ':(%d+)')) end
+local needed = field('used_memory') - field('mem_not_counted_for_evict') + #ARGV[2]
+return needed <= field('maxmemory') * {MEMORY_TOLERANCE} and redis.call('RESTORE', KEYS[1], unpack(ARGV))"""
 
 ExistingKeyPolicy = Literal["kept", "replaced"]
 """How to treat keys that already exist in the target."""
@@ -51,24 +58,28 @@ class RestoreCounts:
         replaced: restored keys that overwrote an existing key. Only counted in a dry run.
         already_present: already existed and were left unchanged.
         expired: skipped because they had expired.
-        follower_keys: skipped because `pycluster follow` maintains them.
+        cache_keys: skipped because restoring them could undo an invalidation.
         unmatched: skipped because they match no pattern.
         rejected: rejected because the target does not support their value.
         unconfirmed: sent, but neither acknowledged nor rejected.
-        checked_bytes: the size in the backup of the keys that a dry run has looked up in the target.
-        absent_bytes: the part of `checked_bytes` whose keys the target lacks.
+        total_bytes: the size in the backup of all keys that were read.
+        selected_bytes: the part of `total_bytes` whose keys are restored or already exist.
+        written_bytes: the part of `selected_bytes` whose keys are written.
+        persistent_bytes: the part of `written_bytes` whose keys have no expiry.
     """
 
     restored: int = 0
     replaced: int = 0
     already_present: int = 0
     expired: int = 0
-    follower_keys: int = 0
+    cache_keys: int = 0
     unmatched: int = 0
     rejected: int = 0
     unconfirmed: int = 0
-    checked_bytes: int = 0
-    absent_bytes: int = 0
+    total_bytes: int = 0
+    selected_bytes: int = 0
+    written_bytes: int = 0
+    persistent_bytes: int = 0
 
     def __add__(self, other: "RestoreCounts") -> "RestoreCounts":
         return RestoreCounts(*(a + b for a, b in zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
@@ -76,7 +87,7 @@ class RestoreCounts:
     @property
     def processed_count(self) -> int:
         """The total number of keys processed."""
-        skipped = self.already_present + self.expired + self.follower_keys + self.unmatched
+        skipped = self.already_present + self.expired + self.cache_keys + self.unmatched
         return self.restored + skipped + self.rejected
 
 
@@ -87,11 +98,13 @@ class RestoreOptions:
     Attributes:
         matches: a predicate that selects keys, or None for all keys.
         existing: how to treat keys that already exist.
+        has_data: the cluster has keys, so cached values and tags are skipped.
         dry_run: count without changing anything.
     """
 
     matches: Callable[[bytes], object] | None = None
     existing: ExistingKeyPolicy = "kept"
+    has_data: bool = False
     dry_run: bool = False
 
 
@@ -106,7 +119,7 @@ class KeyRestorer:
 
     def __init__(self, backup: Backup, options: RestoreOptions, on_progress: Callable[[int], None]) -> None:
         self._backup = backup
-        self._options = options
+        self.options = options
         self._on_progress = on_progress
         self._workers: list[_PartWorker] = []
         self._retry_workers: list[_PartWorker] = []
@@ -142,12 +155,19 @@ class KeyRestorer:
         owner_keys: set[tuple[int, bytes]] = set()
         for are_supplements in (False, True):
             workers = [
-                _PartWorker(self._backup, part, slots, owner_keys, endpoint, self._options, self._cancelled)
+                _PartWorker(self._backup, part, slots, owner_keys, endpoint, self.options, self._cancelled)
                 for part in data.parts
                 if part.is_supplement == are_supplements
             ]
             (self._retry_workers if is_retry else self._workers).extend(workers)
             self._run(workers)
+
+    def count(self, data: DataSet, endpoint: Endpoint, slots: int) -> RestoreCounts:
+        """Return the counts of a dry run that keeps existing keys. Raises the errors of `restore`."""
+        options = attrs.evolve(self.options, existing="kept", dry_run=True)
+        counter = KeyRestorer(self._backup, options, lambda _done: None)
+        counter.restore(data, endpoint, slots=slots)
+        return counter.counts
 
     def _run(self, workers: Sequence["_PartWorker"]) -> None:
         with ThreadPoolExecutor(CONCURRENCY_MAX) as pool:
@@ -195,7 +215,11 @@ class _PartWorker:
                     by_database[database] = clients.enter_context(
                         connect_endpoint("target", self._endpoint, database=database, timeout_s=TIMEOUT_S)
                     )
-                self._send(by_database[database], batch)
+                selected = list(self._select(by_database[database], batch))
+                if self._options.dry_run:
+                    self.counts.restored += len(selected)
+                elif selected:
+                    self._send(by_database[database], selected)
 
     def _batches(self) -> Iterator[list[Record]]:
         """Yield the selected keys in batches. Each batch belongs to a single database."""
@@ -214,11 +238,12 @@ class _PartWorker:
     def _records(self) -> Iterator[Record]:
         matches, now_ms = self._options.matches, clock.unix_ms()
         slots = _slots_to_restore(self._part, self._slots)
-        if slots is not None and not slots:
+        if slots is not None and not slots and not self._options.dry_run:
             return
         open_slots = self._part.migrating_slots
         for record in self._backup.records(self._part):
-            database, key, expiry_ms, _value = record
+            database, key, expiry_ms, value = record
+            self.counts.total_bytes += len(key) + len(value)
             if slots is not None:
                 if (slot := key_slot(key)) not in slots:
                     # The slot is not selected, or the key was migrating and another RDB file covers it.
@@ -229,14 +254,40 @@ class _PartWorker:
                     continue
             if matches is not None and not matches(key):
                 self.counts.unmatched += 1
-                continue
-            if expiry_ms is not None and expiry_ms <= now_ms:
+            elif expiry_ms is not None and expiry_ms <= now_ms:
                 self.counts.expired += 1
-                continue
-            if _MATCH_FOLLOWER_KEY(key):
-                self.counts.follower_keys += 1
-                continue
-            yield record
+            else:
+                yield record
+
+    def _select(self, client: Cluster[bytes], batch: Sequence[Record]) -> Iterator[Record]:
+        """Yield the keys to write. A full server rejects a RESTORE, or evicts, even if its key exists."""
+        options, counts = self._options, self.counts
+        replies: Sequence[object] = [0] * len(batch)
+        if options.dry_run or (options.has_data and options.existing == "kept"):
+            pipeline = client.pipeline(raise_on_error=False)
+            for _database, key, _expiry_ms, _value in batch:
+                pipeline.run(Request((b"EXISTS", key), key, Access.READ))
+            replies = pipeline.execute()
+        for record, reply in zip(batch, replies, strict=True):
+            _database, key, expiry_ms, value = record
+            size_bytes = len(key) + len(value)
+            # A user who may only write can still restore.
+            is_failure = isinstance(reply, Exception) and (options.dry_run or _is_outcome_unknown(reply))
+            if is_failure and (error := self._record_outcome(key, reply)):
+                raise error
+            if reply == 1 and options.existing == "kept":
+                counts.already_present += 1
+                counts.selected_bytes += size_bytes
+            elif is_follower_key(key, value) or (
+                options.has_data and is_cache_key(key, value, has_expiry=expiry_ms is not None)
+            ):
+                counts.cache_keys += 1
+            else:
+                counts.replaced += reply == 1
+                counts.selected_bytes += size_bytes
+                counts.written_bytes += size_bytes
+                counts.persistent_bytes += size_bytes if expiry_ms is None else 0
+                yield record
 
     def _send(self, client: Cluster[bytes], batch: Sequence[Record]) -> None:
         replies = self._execute_batch(client, batch)
@@ -255,26 +306,28 @@ class _PartWorker:
         ]
         if errors:
             raise errors[0]
-        if self._options.dry_run:
-            for (_database, key, _expiry_ms, value), exists in zip(batch, replies, strict=True):
-                self.counts.checked_bytes += len(key) + len(value)
-                self.counts.absent_bytes += 0 if exists else len(key) + len(value)
 
     def _execute_batch(self, client: Cluster[bytes], batch: Sequence[Record]) -> list[object]:
         """Send a batch and return the target's reply for each key."""
         pipeline = client.pipeline(raise_on_error=False)
         flags = (b"ABSTTL", b"REPLACE") if self._options.existing == "replaced" else (b"ABSTTL",)
-        for _database, key, expiry_ms, value in batch:
-            if self._options.dry_run:
-                pipeline.run(Request((b"EXISTS", key), key, Access.READ))
-            else:
-                # Safe to retry: a second RESTORE finds the key written by the first RESTORE, and keeps or
-                # replaces it.
-                args = (b"RESTORE", key, b"%d" % (expiry_ms or 0), lower_rdb_version(value), *flags)
-                pipeline.run(Request(args, key, Access.IDEMPOTENT))
+        calls = [
+            (key, b"%d" % (at_ms or 0), lower_rdb_version(value), *flags) for _, key, at_ms, value in batch
+        ]
+        for args in calls:
+            # Safe to retry: a second RESTORE keeps or replaces the key that the first RESTORE wrote.
+            pipeline.run(Request((b"RESTORE", *args), args[0], Access.IDEMPOTENT))
         # If the entire pipeline fails, its keys remain counted as unconfirmed.
         self.counts.unconfirmed += len(batch)
         replies = list(pipeline.execute())
+        if full := [index for index, reply in enumerate(replies) if isinstance(reply, OutOfMemoryError)]:
+            for index in full:
+                script_call = (b"EVAL", _RESTORE_WITH_TOLERANCE, 1, *calls[index])
+                pipeline.run(Request(script_call, calls[index][0], Access.IDEMPOTENT))
+            for index, reply in zip(full, pipeline.execute(), strict=True):
+                # If the target denies scripts, the memory error remains the cause to report.
+                if reply and (not isinstance(reply, ResponseError) or reply.code in ("BUSYKEY", "NOACK")):
+                    replies[index] = reply
         self.counts.unconfirmed -= sum(not _is_outcome_unknown(reply) for reply in replies)
         return replies
 
@@ -294,11 +347,8 @@ class _PartWorker:
             return TargetError(f"the target rejected key {key!r:.100}: {reply}")
         elif isinstance(reply, Exception):
             return reply
-        elif reply == 1 and self._options.existing == "kept":
-            self.counts.already_present += 1
         else:
             self.counts.restored += 1
-            self.counts.replaced += reply == 1
         return None
 
 

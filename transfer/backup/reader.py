@@ -206,22 +206,6 @@ def open_backup(location: str, stream: BinaryIO) -> Iterator[Backup]:
             yield backup
 
 
-def unexpired_fraction(
-    backup: Backup, data: DataSet, unix_ms: float, matches: Callable[[bytes], object] | None = None
-) -> float:
-    """Return the fraction of `data`, by size, that has not expired at `unix_ms`; raises `BackupError`.
-
-    With `matches`, only the keys that it selects count towards the fraction.
-    """
-    alive_bytes = total_bytes = 0
-    for part in data.parts:
-        for _database, key, expiry_ms, value in backup.records(part):
-            total_bytes += len(key) + len(value)
-            if (expiry_ms is None or expiry_ms > unix_ms) and (matches is None or matches(key)):
-                alive_bytes += len(key) + len(value)
-    return alive_bytes / max(total_bytes, 1)
-
-
 def _open_spool_file(folder: str) -> IO[bytes]:
     """Create an unnamed temporary file in `folder`. Raises BackupError."""
     try:

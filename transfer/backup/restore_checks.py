@@ -1,20 +1,21 @@
 """Checks that the targets of a restore accept writes and have capacity, and advises on a shortage."""
 
+import math
 from collections.abc import Callable, Sequence
 from functools import partial
 
 import attrs
 
-from pycluster.cluster.slots import compress_to_ranges, key_slot, to_bitset
+from pycluster.cluster.slots import compress_to_ranges, to_bitset
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.configuration.memory import NOEVICTION
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.hints import format_command
 from pycluster.transfer.backup.availability import check_writable
 from pycluster.transfer.backup.functions_and_users import describe_user_changes
-from pycluster.transfer.backup.key_restorer import KeyRestorer, RestoreOptions
+from pycluster.transfer.backup.key_restorer import MEMORY_TOLERANCE, KeyRestorer
 from pycluster.transfer.backup.manifest import DataSet
-from pycluster.transfer.backup.reader import Backup, unexpired_fraction
+from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.restore_plan import RestorePlan, RestoreTarget
 from pycluster.transfer.backup.sources import ALL_SLOTS
 from pycluster.transfer.backup.target_state import (
@@ -22,6 +23,7 @@ from pycluster.transfer.backup.target_state import (
     TargetState,
     check_capacity,
     describe_uncompressed_shortage,
+    fetch_target_state,
     fits_entirely,
     lacks_compression,
 )
@@ -33,6 +35,7 @@ class RestoreChecks:
     """The preflight checks of one restore.
 
     Attributes:
+        refilled_ports: The full targets whose evictions are no failure, because the backup fits them.
         accepts_evictions: The user has accepted the eviction of existing keys.
         has_compression_advice: A message has already advised compression.
     """
@@ -42,6 +45,8 @@ class RestoreChecks:
     _report: Callable[[str], None]
     _warn: Callable[[str], None]
     _confirm: Callable[[Impact], None]
+    _restorer: KeyRestorer
+    refilled_ports: set[int] = attrs.field(factory=set)
     accepts_evictions: bool = False
     has_compression_advice: bool = False
 
@@ -49,7 +54,7 @@ class RestoreChecks:
         """Require a confirmation if data that the source compressed does not fit without compression."""
         losses = []
         for target in targets:
-            selected = self._selected_fraction(target.data)
+            selected = partial(self._selected_fraction, target)
             shortage = describe_uncompressed_shortage(target.data, target.state, selected)
             if shortage and not (NOEVICTION in target.state.policies and self._lacks_capacity(target)):
                 loss = f"without {COMPRESSION_SETTING} {shortage}, so {_describe_overflow(target.state)}"
@@ -136,27 +141,33 @@ class RestoreChecks:
             message = problem.removesuffix(f"; {CAPACITY_REMEDY}") + advice
         return self._plan.name_data_set(target.data, message)
 
-    def _selected_fraction(self, data: DataSet) -> Callable[[float], float]:
-        """Return `unexpired_fraction` for the keys that the plan selects."""
-        slots = self._plan.slots_of(data)
-        matches = self._plan.key_matcher() if slots == ALL_SLOTS else lambda key: slots >> key_slot(key) & 1
-        return partial(unexpired_fraction, self._backup, data, matches=matches)
+    def _selected_fraction(self, target: RestoreTarget, _unix_ms: float) -> float:
+        """Return the fraction of the data, by size, that the target will have after the restore."""
+        counts = self._restorer.count(target.data, target.endpoint, self._plan.slots_of(target.data))
+        return counts.selected_bytes / max(counts.total_bytes, 1)
 
     def _check_capacity(self, target: RestoreTarget) -> str:
         """Apply `check_capacity` to the selected keys that the target lacks.
 
         A key that `--replace` overwrites is assumed to keep its size.
         """
-        data, state, absent_share = target.data, attrs.evolve(target.state, keys=0), 1.0
-        if target.state.keys and not fits_entirely(data, state):
-            options = RestoreOptions(matches=self._plan.key_matcher(), dry_run=True)
-            counter = KeyRestorer(self._backup, options, lambda _done: None)
-            counter.restore(data, target.endpoint, slots=self._plan.slots_of(data))
-            if not counter.counts.absent_bytes:
-                return ""
-            absent_share = counter.counts.absent_bytes / counter.counts.checked_bytes
-        selected = self._selected_fraction(data)
-        return check_capacity(data, state, lambda unix_ms: absent_share * selected(unix_ms))
+        data, state = target.data, attrs.evolve(target.state, keys=0)
+        if state.free_bytes is None or fits_entirely(data, state):
+            return ""
+        counts = self._restorer.count(data, target.endpoint, self._plan.slots_of(data))
+
+        def fraction(unix_ms: float) -> float:
+            size_bytes = counts.persistent_bytes if unix_ms == math.inf else counts.written_bytes
+            return size_bytes / max(counts.total_bytes, 1)
+
+        if is_refill := counts.already_present >= fetch_target_state(target.client).keys:
+            # The target has only keys of the backup, so it gets the tolerance of an empty target.
+            spare_bytes = state.data_bytes * (MEMORY_TOLERANCE - 1 if counts.already_present else 1)
+            state = attrs.evolve(state, free_bytes=state.free_bytes + int(spare_bytes))
+        warning = check_capacity(data, state, fraction)
+        if not warning and not self._plan.replace and (is_refill or not counts.restored):
+            self.refilled_ports.add(data.plain_port)
+        return warning
 
     def _lacks_capacity(self, target: RestoreTarget) -> bool:
         """Whether `check_targets` reports the target as too small."""

@@ -5,16 +5,16 @@ from pathlib import Path
 
 import attrs
 
-from pycluster.client import Cluster
+from pycluster.client import Cluster, ClusterError
 from pycluster.cluster.slots import to_bitset
 from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
+from pycluster.transfer.backup.key_restorer import TIMEOUT_S
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.sources import ALL_SLOTS
-from pycluster.transfer.backup.target_state import (
-    TargetState,
-)
-from pycluster.transfer.endpoints import Endpoint
+from pycluster.transfer.backup.target_state import TargetState, query_state
+from pycluster.transfer.endpoints import Endpoint, endpoints_by_port
+from pycluster.transfer.errors import TransferError
 from pycluster.transfer.search.copier import IndexCopier
 from pycluster.transfer.search.definitions import Definitions
 
@@ -74,3 +74,14 @@ class RestoreTarget:
     definitions: Definitions
     """The search indexes of the backup."""
     indexes: IndexCopier
+
+
+def cluster_has_data(plan: RestorePlan, targets: Sequence[RestoreTarget]) -> bool:
+    """Return whether any keyspace of the cluster has keys. An unavailable keyspace may have keys."""
+    if any(each.state.keys for each in targets):
+        return True
+    endpoints = [] if plan.path is None else endpoints_by_port(plan.path).values()
+    try:
+        return any(query_state(each, TIMEOUT_S, "cluster").keys for each in endpoints)
+    except (TransferError, ClusterError):
+        return True

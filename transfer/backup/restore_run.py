@@ -27,7 +27,7 @@ from pycluster.transfer.backup.key_restorer import TIMEOUT_S, KeyRestorer, Resto
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.restore_checks import RestoreChecks
-from pycluster.transfer.backup.restore_plan import RestorePlan, RestoreTarget
+from pycluster.transfer.backup.restore_plan import RestorePlan, RestoreTarget, cluster_has_data
 from pycluster.transfer.backup.saved_settings import Settings
 from pycluster.transfer.backup.sources import ALL_SLOTS, fetch_users
 from pycluster.transfer.backup.target_state import (
@@ -84,7 +84,6 @@ class RestoreRun:
         self._eviction_advice = ""
         self._failures: list[str] = []
         self.warnings: list[str] = []
-        self._checks = RestoreChecks(backup, plan, report, self.warnings.append, confirm)
         self._config = ConfigRestorer(backup, plan, report, self.warnings.append, self._failures.append)
         options = RestoreOptions(
             matches=plan.key_matcher(),
@@ -93,6 +92,7 @@ class RestoreRun:
         )
         keys = sum(data.keys for data, _endpoint in plan.targets)
         self._restorer = KeyRestorer(backup, options, lambda done: on_progress(done, keys))
+        self._checks = RestoreChecks(backup, plan, report, self.warnings.append, confirm, self._restorer)
 
     @property
     def counts(self) -> RestoreCounts:
@@ -112,6 +112,8 @@ class RestoreRun:
             targets = self._targets = [
                 self._inspect_target(clients, data, endpoint) for data, endpoint in plan.targets
             ]
+            has_data = cluster_has_data(plan, targets)
+            self._restorer.options = attrs.evolve(self._restorer.options, has_data=has_data)
             skips_users = bool(plan.patterns or plan.lost)
             existing_users = [] if skips_users else fetch_users(targets[0].client)
             users = [] if skips_users else self._config.users_to_restore(targets, existing_users)
@@ -290,7 +292,8 @@ class RestoreRun:
         if not evicted:
             return
         advice = self._checks.advise_compression(target, has_evicted=True)
-        if target.state.keys and not (self._plan.accepts_evictions or self._checks.accepts_evictions):
+        has_own_keys = target.state.keys and target.data.plain_port not in self._checks.refilled_ports
+        if has_own_keys and not (self._plan.accepts_evictions or self._checks.accepts_evictions):
             # The evicted keys may include existing keys that are not in the backup, so this is a failure.
             self._evicted += evicted
             self._eviction_advice += advice
@@ -312,6 +315,6 @@ def describe_counts(counts: RestoreCounts, *, dry_run: bool) -> str:
         text += f"; {counts.already_present} already existed and are unchanged"
     if counts.expired:
         text += f"; {counts.expired} {'has' if counts.expired == 1 else 'have'} expired"
-    if counts.follower_keys:
-        text += f"; skipped {counts.follower_keys} that `pycluster follow` maintains"
+    if counts.cache_keys:
+        text += f"; skipped {pluralize(counts.cache_keys, 'cache key')} that may have been invalidated"
     return text

@@ -323,8 +323,7 @@ class Snapshotter:
                 ) from exc
             raise
         self._names.add(stem)
-        if saved_bytes:
-            memory_bytes = self._measure_again(origin.client, link.address, memory_bytes)
+        memory_bytes = self._measure_again(origin.client, link.address, memory_bytes)
         # `used_memory_dataset` can omit large values while they are being sent.
         memory_bytes = max(memory_bytes, file.bytes_count - saved_bytes)
         part = Part(
@@ -352,9 +351,7 @@ class Snapshotter:
         )
 
     def _measure_again(self, client: Cluster[bytes], node: Address, first_bytes: int) -> int:
-        """Return the memory of a node's compressed data after its snapshot. `first_bytes` can include the
-        snapshot's queued output, which is not compressed.
-        """
+        """Return the memory of a node's data after its snapshot. `first_bytes` can include queued output."""
         try:
             return min(first_bytes, int(info(client, node, "memory").get("used_memory_dataset", first_bytes)))
         except ClusterError as exc:

@@ -11,7 +11,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import compression_overhead_bytes, keys_by_database
 from pycluster.runtime.polling import retry_on
 from pycluster.supervisor.wording import format_mib
-from pycluster.transfer.backup.key_restorer import TIMEOUT_S
+from pycluster.transfer.backup.key_restorer import MEMORY_TOLERANCE, TIMEOUT_S
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.sources import ALL_SLOTS, info, slot_owners
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint
@@ -21,11 +21,6 @@ from pycluster.transfer.replies import as_target_error, raise_first_error
 
 TABLE_BYTES_PER_KEY = 8
 """The minimum size of a key's entry in the hash table, which `used_memory_dataset` does not include."""
-
-ESTIMATE_TOLERANCE = 1.05
-"""The estimate must exceed the free memory by this factor, so that the backup of a full server still fits in
-a target of the same size.
-"""
 
 DICTIONARY_TOLERANCE = 7 / 8
 """With the target's own dictionary, compressed data may shrink to this fraction of its size."""
@@ -231,7 +226,7 @@ def _describe_memory_shortage(data: DataSet, state: TargetState, fraction: float
     # Each value is replicated in its RDB encoding, inside a RESTORE command.
     sent_bytes = sum(part.size_bytes for part in data.parts) * missing // data.keys
     backlog_bytes = min(state.backlog_bytes, sent_bytes + missing * COMMAND_BYTES_PER_KEY)
-    if data_bytes + backlog_bytes <= state.free_bytes * ESTIMATE_TOLERANCE:
+    if data_bytes + backlog_bytes <= state.free_bytes * MEMORY_TOLERANCE:
         return ""
     backlog = f" and up to {format_mib(backlog_bytes)} of replication backlog" if backlog_bytes else ""
     return (

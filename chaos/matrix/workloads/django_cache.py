@@ -33,6 +33,7 @@ class DjangoNearCache(Workload):
         self._writer, self._copies = self.connect(), 0
         self._counters = {key: BoundedStaleness(BOUND_S) for key in COUNTERS}
         self._own = Register("the process's own value")
+        self._is_own_cached = True
         self._start_process()
 
     def step(self) -> None:
@@ -40,9 +41,15 @@ class DjangoNearCache(Workload):
             counter.committed(self._writer.incr(f"{self.prefix}:1:{key}"), time.monotonic())
         with self._own.writing(value := self.unique()):
             self._call("set", "own", value, None)
+        self._is_own_cached = True
         self._read_until_local()
 
+    def handle_restore(self) -> None:
+        self._is_own_cached = False  # a restore skips cached values if any port has keys
+
     def verify(self, circumstances: Circumstances) -> None:
+        if not self._is_own_cached:
+            self.step()
         self._read_until_local()
 
     def _read_until_local(self) -> None:

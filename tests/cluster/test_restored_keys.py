@@ -1,0 +1,166 @@
+"""A restore undoes no invalidation, and the backup of a full port fits that port."""
+
+import random
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from client_servers.django_backend import url
+from support.command_line import COMMAND_TIMEOUT_S
+from support.forked_commands import run_command
+
+from pycluster.client import Cluster
+from pycluster.client.patterns import Cache, SemanticCache, SpreadKeys
+from pycluster.client.patterns.django import ClusterCache
+from pycluster.supervisor.testing.local_cluster import LocalCluster
+
+TTL_S = 3_600
+TOKEN = "0123456789abcdef"
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=1, replicas=0, plain_port=0) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def client(cluster: LocalCluster) -> Iterator[Any]:
+    with Cluster.from_url(cluster.url) as client:
+        yield client
+        client.flushall()
+
+
+@pytest.fixture
+def plain(cluster: LocalCluster) -> Iterator[Any]:
+    with redis.Redis.from_url(cluster.plain_url) as client:
+        yield client
+        client.config_set("maxmemory", 0, "maxmemory-policy", "noeviction")
+        client.flushall()
+
+
+def run(cluster: LocalCluster, *args: object, status: int = 0) -> str:
+    done = run_command([*map(str, args), "--dir", str(cluster.directory)], timeout_s=COMMAND_TIMEOUT_S)
+    assert done.returncode == status, done.stdout + done.stderr
+    return done.stdout
+
+
+def restore(cluster: LocalCluster, *args: object) -> str:
+    """Restore, check that the dry run predicted the key counts, and return their summary."""
+    outputs = run(cluster, "restore", *args, "--dry-run"), run(cluster, "restore", *args)
+    predicted, actual = (next(line for line in text.splitlines() if line[:1].isdigit()) for text in outputs)
+    assert predicted.split()[0] == actual.split()[0]
+    assert predicted.partition(";")[2] == actual.partition(";")[2]
+    return actual
+
+
+@pytest.mark.parametrize("mode", ["--missing", "--replace", "--replace --match *", "--lost-slots 0-16383"])
+def test_invalidated_values_stay_invalid(
+    cluster: LocalCluster, client: Any, tmp_path: Path, mode: str
+) -> None:
+    cache, spread = Cache(client, prefix="shop", compress_above=None), SpreadKeys(client)
+    django = ClusterCache(url(cluster.address), {"TIMEOUT": None})
+    semantic = SemanticCache(client, "answers", lambda _prompt: [1.0, 0.0], ttl=TTL_S)
+    row = "old"
+
+    @cache.cached(ttl=TTL_S)
+    def page(size: int) -> str:
+        return row * size
+
+    sizes = (1, 100, 10_000, 500_000)
+    for size in sizes:
+        page(size)
+    cache.set("before", row, TTL_S, tags=["users"])
+    django.set("versioned", row)
+    semantic.set("question", row, namespace="tenant")
+    spread.set("hot", row, TTL_S)
+    run(cluster, "backup", tmp_path / "backup")
+    cache.set("after", row, TTL_S, tags=["users"])
+
+    row = "new"
+    for size in sizes:
+        page.invalidate(size)
+    cache.invalidate("users")
+    django.incr_version("versioned")
+    semantic.clear("tenant")
+    spread.delete("hot")
+
+    assert "may have been invalidated" in restore(cluster, tmp_path / "backup", *mode.split())
+    assert {page(size)[:3] for size in sizes} == {"new"}
+    assert [cache.get("before"), cache.get("after"), django.get("versioned"), spread.get("hot")] == [None] * 4
+    assert semantic.get("question", namespace="tenant") is None
+
+
+def test_cached_values_are_restored_only_if_no_port_has_keys(
+    cluster: LocalCluster, client: Any, plain: Any, tmp_path: Path
+) -> None:
+    cache = Cache(client)
+    cache.set("page", "text", TTL_S, tags=["pages"])
+    client.set("cdc:{1}:shop:public.orders", TOKEN, ex=TTL_S)
+    run(cluster, "backup", tmp_path / "backup")
+    client.flushall()
+    plain.set("order", "paid")
+    assert "skipped 3 cache keys" in restore(cluster, tmp_path / "backup", "--only", "slots")
+    plain.flushall()
+    assert "skipped 1 cache key " in restore(cluster, tmp_path / "backup")
+    assert cache.get("page") == "text"
+
+
+def test_application_keys_with_similar_names_are_restored(
+    cluster: LocalCluster, plain: Any, tmp_path: Path
+) -> None:
+    plain.set("tag:persistent", TOKEN)
+    plain.sadd("tag:python", "post:1")
+    plain.hset(f"semantic:notes:{TOKEN * 2}", "text", "note")
+    plain.expire(f"semantic:notes:{TOKEN * 2}", TTL_S)
+    for key, value in {
+        "shop:tag:name": "sixteen letters!",
+        "tag:count": 7,
+        "page:etag:home": TOKEN,
+        "cdc:{1}:orders:offset": "0/16B3748",
+        "{0123456789ab}:cart": "book",
+        "image": b"\xfc\x01" + b"pixel" * 20,
+    }.items():
+        plain.set(key, value, ex=TTL_S)
+    run(cluster, "backup", tmp_path / "backup")
+    plain.flushall()
+    plain.set("order", "paid")
+    assert restore(cluster, tmp_path / "backup", "--missing") == "9 keys restored"
+
+
+def fill(plain: Any, policy: str) -> None:
+    plain.config_set("maxmemory", "16mb", "maxmemory-policy", policy)
+    rng = random.Random(1)
+    with suppress(redis.exceptions.OutOfMemoryError):
+        for number in range(4_500):
+            plain.set(f"job:{number}", rng.randbytes(4_000))
+
+
+def test_backup_of_a_full_port_fits_that_port(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
+    fill(plain, "noeviction")
+    keys, backup = plain.dbsize(), tmp_path / "backup"
+    run(cluster, "backup", backup)
+    assert restore(cluster, backup, "--missing").startswith("0 keys restored")
+    plain.flushall()
+    assert restore(cluster, backup) == restore(cluster, backup, "--replace") == f"{keys} keys restored"
+    plain.delete(*(f"job:{number}" for number in range(20)))
+    assert restore(cluster, backup, "--missing").startswith("20 keys restored")
+    assert plain.dbsize() == keys
+    plain.flushall()
+    plain.config_set("maxmemory", "12mb")
+    run(cluster, "restore", backup, "--replace", "--yes", status=1)
+    assert plain.dbsize() < 0.8 * keys
+
+
+def test_restore_of_a_full_cache_can_be_repeated(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
+    fill(plain, "allkeys-lru")
+    keys, backup = plain.dbsize(), tmp_path / "backup"
+    run(cluster, "backup", backup)
+    run(cluster, "restore", backup, "--missing")
+    plain.flushall()
+    for _ in range(2):
+        run(cluster, "restore", backup, "--missing")
+        assert plain.dbsize() > 0.95 * keys
