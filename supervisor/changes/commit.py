@@ -28,7 +28,7 @@ from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.directory import config_file
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import ConflictError, InvalidChangeError, RefusedChangeError, SupervisorError
+from pycluster.supervisor.errors import ConflictError, RefusedChangeError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.connections.placement_requests import local_client
@@ -42,13 +42,13 @@ OTHER_HOSTS_TIMEOUT_S = 60.0
 
 def commit(directory: ClusterDirectory, plan: Plan) -> None:
     """Have the supervisor commit and apply `plan`, and wait for all hosts. Raises `SupervisorError`."""
-    is_supported = check_can_commit(directory, plan)
+    check_can_commit(directory, plan)
     directory.make_directory()
     plan.options.hosts.direct_bus(directory.path)
     # Repeated options are sent too, to retry whatever has failed.
     has_options = plan.options.has_settings or plan.backups or plan.follower
     is_needed = has_options or not plan.is_empty or plan.record != plan.seen.last_start
-    if not (is_supported and is_needed and _apply(directory, plan)):
+    if not (is_needed and _apply(directory, plan)):
         # Another `up` may have just started the cluster.
         wait_until_up(directory)
         if plan.placement is None:
@@ -60,20 +60,12 @@ def commit(directory: ClusterDirectory, plan: Plan) -> None:
         print_notes(describe_placement_change(plan))
 
 
-def check_can_commit(directory: ClusterDirectory, plan: Plan) -> bool:
-    """Return whether the supervisor accepts plans. Raises `SupervisorError` if it cannot apply this one."""
-    overrides = drop_node_overrides(directory, plan.before, plan.options.settings_for, dry_run=True)
+def check_can_commit(directory: ClusterDirectory, plan: Plan) -> None:
+    """Raise `SupervisorError` if a node's overrides are unreadable, or the plan needs a missing quorum."""
+    drop_node_overrides(directory, plan.before, plan.options.settings_for, dry_run=True)
     if plan.placement or (plan.seen.has_other_hosts and plan.config.nodes != plan.before.nodes):
         # The placement and new nodes follow the swaps, and must not be the first to find the quorum missing.
         local_client(directory).query()
-    if control.request(directory.control_socket, {"t": "Ping"}).get("applies_plans"):
-        return True
-    if overrides or plan.reloaded_files or not plan.is_empty:
-        restart = format_command("restart --rolling", directory.path)
-        raise InvalidChangeError(
-            "the running supervisor is an older version", f"upgrade it with `{restart}` first"
-        )
-    return False
 
 
 def _apply(directory: ClusterDirectory, plan: Plan) -> bool:

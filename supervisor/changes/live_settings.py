@@ -218,22 +218,10 @@ def _reconcile(
             if name != USERS and not name.startswith(USER_SETTING_PREFIX)
         }
         users = [name for name in names if name not in changes]
-        try:
-            errors = {**progress.errors, **_send(Target.for_local_node(config, plan), changes, users, config)}
-        except (ConnectionError, PermissionError) as exc:
-            if str(exc).startswith(_BUSY_ERROR):
-                raise
-            # A node of release 0.6.0 refuses connections at `maxclients`, but can apply most changes itself.
-            changes.pop("aclfile", None)
-            if not settings.get("aclfile"):
-                changes |= {name: config.common[name].value for name in users if name in config.common}
-            request(apply=changes)
-            if progress.pending.keys() - progress.errors.keys():
-                raise
-        else:
-            pending = {name: each for name, each in progress.pending.items() if name in errors}
-            progress = attrs.evolve(progress, pending=pending, errors=errors)
-            request(applied=[name for name in names if name not in errors])
+        errors = {**progress.errors, **_send(Target.for_local_node(config, plan), changes, users, config)}
+        pending = {name: each for name, each in progress.pending.items() if name in errors}
+        progress = attrs.evolve(progress, pending=pending, errors=errors)
+        request(applied=[name for name in names if name not in errors])
     except OSError as exc:
         return attrs.evolve(progress, silence=str(exc).removeprefix(_BUSY_ERROR).strip() or repr(exc))
     return progress

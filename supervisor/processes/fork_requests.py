@@ -61,8 +61,7 @@ def node_request(
 
 def bus_request(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, Any]:
     """Build the request to start the host's bus."""
-    # Release 0.6.0 restarts a bus without `streams_view`.
-    fields = {**adoption.bus_startup_settings(config), "streams_view": True}
+    fields = adoption.bus_startup_settings(config)
     spec = {
         "cluster_id": config.cluster_id,
         "directory": str(directory.path),

@@ -119,10 +119,9 @@ class ProxyManager(HelperManager):
     def _fork_request(self, config: ClusterConfig) -> dict[str, Any] | None:
         if not config.proxy_ports:
             return None
-        fields = {"supports_handoff": True}  # or release 0.6.0 would drain it in a rollback
         spec = {"directory": str(self._directory.path), "log_format": config.log_format}
         return fork_request(
-            "proxy", self._directory.proxy_log, self._record_file, fields, spec, name="pycluster-proxy"
+            "proxy", self._directory.proxy_log, self._record_file, {}, spec, name="pycluster-proxy"
         )
 
     async def _replace(

@@ -47,11 +47,6 @@ async def handle_request(services: Services, request: dict[str, Any]) -> dict[st
             return attrs.asdict(result)
         case "ApplyPlan":
             return {"outcome": attrs.asdict(await services.plans.handle(request))}
-        case "Configure" | "ScheduleBackups" | "ChangeFollower" | "ChangeDescription":
-            raise InputError(
-                "the running supervisor is a newer version than this command; run `pycluster restart "
-                "--rolling`, and repeat the command"
-            )
         case "TrySettings":
             return {"losses": await trio.to_thread.run_sync(_check_entries, services, request)}
         case "AwaitSettings" if request.get("wants_report"):

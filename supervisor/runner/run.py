@@ -220,14 +220,9 @@ class SupervisorRun:
     async def _handle_request(self, request: dict[str, Any]) -> dict[str, Any]:
         match request.get("t"):
             case "Ping":
-                return {
-                    "t": "Done",
-                    "token": self._token,
-                    "is_coming_up": not self._host.is_serving,
-                    "runs_followers": True,
-                    "recreates_shards": True,
-                    "applies_plans": True,
-                }
+                # The `up` of release 0.7.0 requires `applies_plans`.
+                state = {"token": self._token, "is_coming_up": not self._host.is_serving}
+                return {"t": "Done", **state, "applies_plans": True}
             case "Status":
                 return {"t": "Report", "report": (await self._host.report()).to_plain()}
             case "Findings":

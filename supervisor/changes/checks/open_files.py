@@ -22,8 +22,7 @@ def forwarder_capacities(directory: ClusterDirectory, config: ClusterConfig) -> 
     """Return the capacities of this host's proxy and relay, if it runs them. Blocks."""
     capacities = []
     stats = query_proxy_stats(directory) if config.proxy_ports else {}
-    # A proxy of release 0.6.0 omits the field.
-    if clients := next((each.get("clients_max") for each in stats.values()), None):
+    if clients := next((each["clients_max"] for each in stats.values()), None):
         capacities.append(ClientCapacity("the proxy", clients, len(stats)))
     if config.bus_port and config.shared_ports:
         # Imported lazily: most commands do not need the engine.

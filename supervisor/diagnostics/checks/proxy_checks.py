@@ -23,7 +23,7 @@ A job queue is reported at its first refusal, after which its worker may exit.
 def check_proxy_ports(
     cluster: CheckContext, stats_by_port: Mapping[int, Mapping[str, Any]], cores_count: int
 ) -> Iterator[Finding]:
-    """Report the problems of the ports that the proxy serves. Release 0.6.0 omits some stats."""
+    """Report the problems of the ports that the proxy serves."""
     format_cmd = cluster.format_cmd
     targets = {each.number: each.plain_port for each in cluster.config.proxy_ports}
     counts = {port: stats.get("connected_clients", 0) for port, stats in stats_by_port.items()}
