@@ -135,7 +135,8 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
         names = join_truncated([each.name for each in missing])
         print_notes([f"cluster.json was out of date; added the nodes that joined since: {names}"])
     config = without_weak_secrets(directory, before, config, takes_guests=plan.options.hosts.takes_guests)
-    if (plan.record.users, plan.record.pending) != (plan.seen.last_start.users, plan.seen.last_start.pending):
+    previous = plan.seen.last_start
+    if not plan.is_empty or (plan.record.users, plan.record.pending) != (previous.users, previous.pending):
         # The record precedes the config, so that a crash cannot leave a change on this host only.
         store_last_start(directory, plan.record)
     dropped = drop_node_overrides(directory, before, plan.options.settings_for)

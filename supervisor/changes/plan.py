@@ -69,6 +69,12 @@ class Plan:
         return self.config.with_cluster_wide_change(self.change.given, self.change.taken_back)
 
     @property
+    def duties(self) -> tuple[Schedule, FollowerSettings | None]:
+        """This host's backup schedule and follower after the commit."""
+        schedule = self.backups.settings if self.backups else self.seen.schedule
+        return schedule, self.follower.settings if self.follower else self.seen.follower
+
+    @property
     def closed_shards(self) -> list[int]:
         """The ports whose data the commit deletes."""
         return closed_shards(facts_among(self.change.given))

@@ -28,7 +28,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import as_entries, committed_facts, differences, has_description
 from pycluster.supervisor.configuration.last_start import LastStart
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
-from pycluster.supervisor.configuration.port_facts import describe_ports, port_of, with_port_facts
+from pycluster.supervisor.configuration.port_facts import describe_ports, with_port_facts
 from pycluster.supervisor.configuration.swaps import swaps_for
 from pycluster.supervisor.configuration.user_history import UserHistory, declarations
 from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER
@@ -94,7 +94,8 @@ def _plan_existing_host(
         )
         named = [*declarations(options.settings, before.settings)]
         plan = attrs.evolve(plan, record=users.record, named_users=named, notes=users.notes)
-        options = review.filter_ports(attrs.evolve(options, settings=users.settings), before)
+        options = review.filter_settings(attrs.evolve(options, settings=users.settings), before)
+        options = review.filter_ports(options, before)
     options, notes = _with_implied_options(options, before, seen)
     config = options.applied_to(before, seen)
     return attrs.evolve(plan, options=options, config=config, notes=[*plan.notes, *notes])
@@ -148,9 +149,7 @@ def _duty_facts(plan: Plan) -> dict[str, str]:
     seen, changes = plan.seen, [each for each in (plan.backups, plan.follower) if each]
     if not changes or seen.cluster_map is None:
         return {}
-    schedule = plan.backups.settings if plan.backups else seen.schedule
-    follower = plan.follower.settings if plan.follower else seen.follower
-    own = describe_ports(plan.config) | describe_duties(seen.host_id, schedule, follower)
+    own = describe_ports(plan.config) | describe_duties(seen.host_id, *plan.duties)
     stated = {name: value for each in changes for name, value in each.facts.items()}
     return facts_to_commit(own, seen.facts, seen.cluster_map, seen.host_id) | stated
 
@@ -161,18 +160,9 @@ def _with_pending_swaps(plan: Plan, given: UpOptions, review: StartReview) -> Pl
     follower = review.filter_duty(
         FOLLOWER, plan.follower, lambda each, facts: each and follower_with(each, facts)
     )
-    record, current = plan.record, describe_ports(plan.before)
-    if record.stated is not None and given != UpOptions():
-        # Forget a closed port once the command omits it, so that a later command can open it again.
-        known = {*review.stated, *current}
-        previous = {
-            name: value for name, value in record.stated.items() if name in known or not port_of(name)
-        }
-        record = attrs.evolve(record, stated=previous)
+    plan = attrs.evolve(plan, stated={**plan.stated, **review.stated}, backups=backups, follower=follower)
+    record, current = review.record(plan, given), describe_ports(plan.before)
     if has_description(plan.config):
         facts = review.changed | differences(current, describe_ports(plan.config))
         record = record.with_pending(swaps_for(plan.before, as_entries(facts)))
-    record = record.settled(plan.config, has_hosts=plan.seen.has_other_hosts)
-    return attrs.evolve(
-        plan, record=record, stated={**plan.stated, **review.stated}, backups=backups, follower=follower
-    )
+    return attrs.evolve(plan, record=record.settled(plan.config, has_hosts=plan.seen.has_other_hosts))

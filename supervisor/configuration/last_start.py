@@ -23,6 +23,8 @@ class LastStart:
         stated: The facts that the start commands stated. None until the host has compared its facts with the
             cluster's for the first time.
         seen: The cluster's facts at that start.
+        own_stated: Like `stated`, for the values in this host's files: its settings, ports and duties.
+        own_seen: Those values after that start. Empty if an earlier release started the host.
         pending: The cluster-wide entries that await their commit.
     """
 
@@ -30,6 +32,8 @@ class LastStart:
     users: UserHistory = attrs.field(factory=UserHistory)
     stated: Facts | None = None
     seen: Facts = attrs.field(factory=dict)
+    own_stated: Facts = attrs.field(factory=dict)
+    own_seen: Facts = attrs.field(factory=dict)
     pending: Swaps = attrs.field(factory=dict, repr=False)
 
     @property
@@ -62,11 +66,11 @@ class LastStart:
     def new_facts(self, stated: Facts, current: Facts, cluster: Facts) -> dict[str, str]:
         """Return the `stated` facts that have changed in the start command, but not in the `cluster`."""
         previous, seen = (current, cluster) if self.stated is None else (self.stated, self.seen)
-        return {
-            name: value
-            for name, value in stated.items()
-            if previous.get(name) != value and seen.get(name) == cluster.get(name)
-        }
+        return _changed_only_in_command(stated, previous, seen, cluster)
+
+    def new_own_values(self, stated: Facts, own: Facts) -> dict[str, str]:
+        """Like `new_facts`, for the values in this host's files."""
+        return _changed_only_in_command(stated, self.own_stated, self.own_seen or own, own)
 
     def completed(self, stated: Facts, own: Facts, cluster: Facts) -> Self:
         """Record the facts that a start has `stated`, given the host's and the cluster's after its commit."""
@@ -90,6 +94,14 @@ class LastStart:
             elif entry in lost:
                 users = users.with_refused(name)
         return attrs.evolve(self.without_pending(done), users=users)
+
+
+def _changed_only_in_command(stated: Facts, previous: Facts, seen: Facts, current: Facts) -> dict[str, str]:
+    return {
+        name: value
+        for name, value in stated.items()
+        if previous.get(name) != value and seen.get(name) == current.get(name)
+    }
 
 
 def is_cluster_wide(config: ClusterConfig, name: str, *, has_hosts: bool) -> bool:

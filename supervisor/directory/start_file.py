@@ -1,9 +1,4 @@
-"""Reads and writes `start.json`, and migrates `last-start.json` and `user-history.json` of earlier releases.
-
-`start.json` is valid as either of these files, and the migration replaces them with links to it. After a
-rollback, release 0.6.0 therefore still knows the revoked passwords. When it writes, it replaces a link with a
-file, which the next upgrade migrates again.
-"""
+"""Reads and writes `start.json`, and migrates `last-start.json` and `user-history.json` of older releases."""
 
 import json
 from typing import Any
@@ -56,21 +51,19 @@ def load_last_start(directory: ClusterDirectory, config: ClusterConfig) -> LastS
 def store_last_start(directory: ClusterDirectory, record: LastStart) -> None:
     """Write the record atomically. The caller must hold the directory's lock. Raises `SupervisorError`."""
     fields = {"options": record.options, "stated": record.stated, "seen": record.seen}
-    # The two released files have different formats for `pending`.
-    plain = {**fields, **attrs.asdict(record.users), "uncommitted": record.pending, "pending": {}}
+    own = {"own_stated": record.own_stated, "own_seen": record.own_seen}
+    plain = {**fields, **own, **attrs.asdict(record.users), "uncommitted": record.pending}
     with translate_file_errors(f"cannot write {directory.start_file}"):
         replace_file(directory.start_file, (json.dumps(plain, indent=2) + "\n").encode(), mode=0o600)
         for path in (directory.path / _FACTS_FILE_NAME, directory.path / _USERS_FILE_NAME):
-            if path.exists() and not path.is_symlink():
-                path.unlink()
-                path.symlink_to(directory.start_file.name)
+            path.unlink(missing_ok=True)
 
 
 def _parse(fields: Any) -> LastStart:
     pending = {name: Swap(*each) for name, each in fields["uncommitted"].items()}
-    return _with_facts(
-        LastStart(options=tuple(fields["options"]), users=_parse_users(fields), pending=pending), fields
-    )
+    record = LastStart(options=tuple(fields["options"]), users=_parse_users(fields), pending=pending)
+    stated, seen = ({**fields.get(name, {})} for name in ("own_stated", "own_seen"))
+    return attrs.evolve(_with_facts(record, fields), own_stated=stated, own_seen=seen)
 
 
 def _parse_users(fields: Any) -> UserHistory:

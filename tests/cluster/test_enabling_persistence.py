@@ -105,14 +105,16 @@ def test_adopted_nodes_save_their_data_when_up_enables_saving(
     [plan] = command_line.config.nodes
     obstacle = command_line.directory.node_directory(plan) / "dump.rdb"
     obstacle.unlink(missing_ok=True)
+    command_line.kill_supervisor()
+    command_line.succeed("up", "--detach", "--save", "")
     (obstacle / "full").mkdir(parents=True)
     command_line.kill_supervisor()
     failed = command_line.run("up", "--detach", "--save", "3600 1")
     assert (failed.returncode, "could not save its data" in failed.stdout) == (1, True)
     shutil.rmtree(obstacle)
-    command_line.succeed("up", "--save", "")
-    command_line.kill_supervisor()
-    command_line.succeed("up", "--detach", "--save", "3600 1")
+    for points in ("", "3600 1"):
+        command_line.kill_supervisor()
+        command_line.succeed("up", "--detach", "--save", points)
     _kill_all_processes(command_line)
     command_line.succeed("up", "--detach")
     assert _node(full_port).dbsize() == KEYS
@@ -149,17 +151,23 @@ def _obsolete_names(command_line: CommandLine) -> set[str]:
 def test_files_become_obsolete_only_without_any_persistence(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
+    def change_and_record(*options: str) -> None:
+        """Change the running node, and then the start command, so that the next start may differ."""
+        command_line.succeed("up", *options)
+        command_line.kill_supervisor()
+        command_line.succeed("up", "--detach", *options)
+
     port = up(nodes=1)
     _node(port).save()
     snapshots, aof = ("--appendonly", "no", "--save", "3600 1"), ("--save", "", "--appendonly", "yes")
     for number, (running, starting) in enumerate(((aof, snapshots), (snapshots, aof))):
         command_line.succeed("up", *starting)
-        command_line.succeed("up", *running)
+        change_and_record(*running)
         _node(port).set("key", number)
         command_line.succeed("down")
-        command_line.succeed("up", "--detach", *starting)
+        assert "ignoring" not in command_line.run("up", "--detach", *starting).stderr
         assert (_node(port).get("key"), _obsolete_names(command_line)) == (str(number), set())
-    command_line.succeed("up", "--appendonly", "no")
+    change_and_record("--appendonly", "no")
     command_line.succeed("down")
     assert _obsolete_names(command_line) == {"dump.rdb", "appendonlydir"}
     command_line.succeed("up", "--detach", "--appendonly", "yes", "--save", "3600 1")

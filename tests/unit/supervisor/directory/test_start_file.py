@@ -1,4 +1,4 @@
-"""`start.json` replaces the two files of release 0.6.0, and survives a rollback."""
+"""`start.json` replaces the two files of release 0.6.0."""
 
 import json
 from pathlib import Path
@@ -22,7 +22,7 @@ USERS_FILE = {
 FACTS_FILE = {"stated": {"a": "1"}, "seen": {"a": "2"}, "pending": {"b": [None, "3"], "lost": ["1", "2"]}}
 
 
-def test_released_files_are_migrated_and_remain_readable_after_a_rollback(tmp_path: Path) -> None:
+def test_released_files_are_migrated(tmp_path: Path) -> None:
     directory, config = ClusterDirectory(tmp_path), UpOptions().new_config()
     files: dict[Path, Any] = {
         tmp_path / "user-history.json": USERS_FILE,
@@ -30,13 +30,11 @@ def test_released_files_are_migrated_and_remain_readable_after_a_rollback(tmp_pa
     }
     for path, fields in files.items():
         path.write_text(json.dumps(fields))
-    record = attrs.evolve(load_last_start(directory, config), options=("hz",))
+    record = attrs.evolve(load_last_start(directory, config), options=("hz",), own_seen={"hz": "5"})
     assert record.pending == {"user bob": Swap(3, "on"), "port -1 b": Swap(0, "3")}
     store_last_start(directory, record)
     assert load_last_start(directory, config) == record
-    for path, fields in files.items():
-        assert path.resolve() == directory.start_file
-        assert json.loads(path.read_text()).items() >= {**fields, "pending": {}}.items()
+    assert not any(path.exists() for path in files)
 
     revoked = {"bob": ["off", "on"]}
     replace_file(
