@@ -124,8 +124,13 @@ def _write_backup(
 
     `clients` is keyed by plain port. Port 0 stands for the sharded keyspace.
     """
+    from pycluster.supervisor.directory.own_certificate import authority_id
     from pycluster.transfer.backup.manifest import Manifest
-    from pycluster.transfer.backup.saved_settings import portable_settings, with_keyspace_settings
+    from pycluster.transfer.backup.saved_settings import (
+        portable_settings,
+        saved_ports,
+        with_keyspace_settings,
+    )
     from pycluster.transfer.backup.snapshotter import Snapshotter
     from pycluster.transfer.backup.sources import fetch_settings, fetch_users
 
@@ -151,6 +156,8 @@ def _write_backup(
             source=source,
             settings=settings,
             cache=config.cache if config else "",
+            ports=saved_ports(config) if config else {},
+            authority=authority_id(config) if config else "",
             data=tuple(data_sets),
             users=first.query(fetch_users),
         )

@@ -77,7 +77,7 @@ if TYPE_CHECKING:
     help="Overwrite keys, functions, search indexes, index aliases and users that the target already has.",
 )
 @click.option("--missing", is_flag=True, help="Restore only what is missing from the target.")
-@click.option("--settings", is_flag=True, help="Also apply the backup's settings to the cluster.")
+@click.option("--settings", is_flag=True, help="Also apply the backup's settings and open its ports.")
 @click.option("--dry-run", "is_dry", is_flag=True, help="Show what would change, without changing anything.")
 @yes_option
 def restore(
@@ -141,7 +141,7 @@ def restore(
             data = select_data_sets(backup.manifest.data, only)
             data = select_lost_data(data, lost) if lost else data
             if url is None:
-                targets = resolve_targets(path, data, plain_port)
+                targets = resolve_targets(path, data, plain_port, opens_ports=settings)
                 # A backup of shards has an unambiguous target, but that of a standalone server does not.
                 parts = [part for each, _ in targets if not each.plain_port for part in each.parts]
                 if any(part.slots is None for part in parts) and (warning := shards_target_warning(path)):

@@ -1,6 +1,5 @@
 """The output of `up` other than its changes: the dry run, and the warnings about the result."""
 
-import re
 from pathlib import Path
 
 import click
@@ -8,12 +7,7 @@ import click
 from pycluster.cli.options.settings_command import USED_CONFIG_FILE_KEY
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.changes.change_messages import (
-    describe_backups,
-    describe_dropped_overrides,
-    describe_new_host,
-    describe_placement_change,
-    describe_plan,
-    describe_reloads,
+    describe_dry_plan,
     describe_running_limits,
 )
 from pycluster.supervisor.changes.checks.databases import cache_database_warnings
@@ -23,7 +17,6 @@ from pycluster.supervisor.changes.checks.exposure import (
     password_warnings,
 )
 from pycluster.supervisor.changes.checks.machine import budget_notes, memory_warnings
-from pycluster.supervisor.changes.live_settings import drop_node_overrides, needs_restart
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.changes.options.auto_nodes import auto_nodes_notes, unused_cores_notes
 from pycluster.supervisor.changes.options.placement_options import (
@@ -43,19 +36,6 @@ from pycluster.supervisor.directory.bus_state import check_state, load_cluster_m
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
-from pycluster.supervisor.wording import join_truncated, pluralize
-
-# Rewrites the messages about applied changes for a dry run.
-_CONDITIONAL_FORMS = {
-    r" (is now|was(?= updated| deleted)|are(?= disabled)) ": " would be ",
-    r"\(was ": "(currently ",
-    r"^now serving ": "would serve ",
-    r"^backing up ": "would back up ",
-    r"^(close|delete|remove|discard)e?d ": r"would \1 ",
-    r" and deleted ": " and delete ",
-    r" (?:has|have) (change|reload)e?d\b": r" would \1",
-    r"^nodes now ": "nodes would ",
-}
 
 
 def describe_dry_run(directory: ClusterDirectory, options: UpOptions, *, rebuild_state: bool) -> list[str]:
@@ -65,44 +45,23 @@ def describe_dry_run(directory: ClusterDirectory, options: UpOptions, *, rebuild
     directory.check_socket_paths()
     plan = plan_options(directory, options, is_running=has_supervisor(directory))
     plan, impact = check_plan(directory, plan)
-    config, lines = plan.config, describe_plan(plan)
+    config = plan.config
     if plan.seen.is_running:
         check_can_commit(directory, plan)
-        action, lines = "reconfigure the running cluster", lines or describe_reloads(plan)
+        action = "reconfigure the running cluster"
     elif plan.seen.config is not None:
         if not (rebuild_state or adoption.running_bus(directory)):
             check_state(directory, config)
         action = f"start the cluster in {directory.path}"
     else:
         action = f"join {options.hosts.join}" if plan.seen.joiner else f"create a cluster in {directory.path}"
-        lines = describe_new_host(config)
-    existing = {each.node_id for each in plan.before.nodes} if plan.seen.config else set()
-    if added := [each.name for each in config.nodes if each.node_id not in existing]:
-        lines.append(f"would add {pluralize(len(added), 'node')}: {join_truncated(added)}")
-    alive = adoption.running_nodes(directory, config)
-    running = (each for each in config.active_nodes if each.node_id in alive)
-    if count := sum(needs_restart(plan.before, plan.result, each) for each in running):
-        lines.append(f"would restart {pluralize(count, 'node')}; direct clients would have to reconnect")
-    overrides = drop_node_overrides(directory, plan.before, plan.options.settings_for, dry_run=True)
-    lines += describe_dropped_overrides(overrides)
-    lines += [*describe_backups(plan), *_describe_follower(plan), *describe_placement_change(plan)]
-    for pattern, replacement in _CONDITIONAL_FORMS.items():
-        lines = [re.sub(pattern, replacement, line) for line in lines]
+    lines = describe_dry_plan(directory, plan)
     notes = [*memory_warnings(plan.result), *budget_notes(plan.result)]
     if not (plan.seen.config or plan.seen.joiner):
         notes = config_warnings(directory.path, config, options, plan.seen)
     result = "with this result:" if lines else "without changing its options"
     summary = [f"`up` would {action}, {result}", *(f"  {line}" for line in lines)]
     return [*summary, *impact.lines, *notes, "dry run: nothing has changed"]
-
-
-def _describe_follower(plan: Plan) -> list[str]:
-    if plan.follower is None:
-        return []
-    lines = [f"{name}: {value}" for name, value in plan.follower.facts.items() if value]
-    if (database := plan.follower.subject) is not None:
-        lines.append(f"this host would follow {database}" if database else "this host would run no follower")
-    return lines
 
 
 def config_warnings(path: Path, config: ClusterConfig, options: UpOptions, seen: Observation) -> list[str]:

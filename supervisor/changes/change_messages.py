@@ -1,5 +1,6 @@
 """The messages in which `up` reports applied changes and ignored options."""
 
+import re
 from collections.abc import Mapping
 
 import attrs
@@ -9,6 +10,7 @@ from pycluster.runtime.setting_scopes import SECRET_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.changes.checks.eviction_policies import describe_policies
 from pycluster.supervisor.changes.checks.ports import console_url
+from pycluster.supervisor.changes.live_settings import drop_node_overrides, needs_restart
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import port_entries
@@ -38,7 +40,49 @@ from pycluster.supervisor.monitoring.report.connection_help import Credentials
 from pycluster.supervisor.monitoring.report.limits import describe_limit, describe_size
 from pycluster.supervisor.monitoring.report.report import SERVING, ProcessReport
 from pycluster.supervisor.monitoring.report_builder import build_report
-from pycluster.supervisor.wording import join_truncated
+from pycluster.supervisor.wording import join_truncated, pluralize
+
+# Rewrites the messages about applied changes for a dry run.
+_CONDITIONAL_FORMS = {
+    r" (is now|was(?= updated| deleted)|are(?= disabled)) ": " would be ",
+    r"\(was ": "(currently ",
+    r"^now serving ": "would serve ",
+    r"^backing up ": "would back up ",
+    r"^(close|delete|remove|discard)e?d ": r"would \1 ",
+    r" and deleted ": " and delete ",
+    r" (?:has|have) (change|reload)e?d\b": r" would \1",
+    r"^nodes now ": "nodes would ",
+}
+
+
+def describe_dry_plan(directory: ClusterDirectory, plan: Plan) -> list[str]:
+    """Return a line for each change that `plan` would make."""
+    config = plan.config
+    lines = describe_plan(plan) if plan.seen.config else describe_new_host(config)
+    if plan.seen.is_running and not lines:
+        lines = describe_reloads(plan)
+    existing = {each.node_id for each in plan.before.nodes} if plan.seen.config else set()
+    if added := [each.name for each in config.nodes if each.node_id not in existing]:
+        lines.append(f"would add {pluralize(len(added), 'node')}: {join_truncated(added)}")
+    alive = adoption.running_nodes(directory, config)
+    running = (each for each in config.active_nodes if each.node_id in alive)
+    if count := sum(needs_restart(plan.before, plan.result, each) for each in running):
+        lines.append(f"would restart {pluralize(count, 'node')}; direct clients would have to reconnect")
+    overrides = drop_node_overrides(directory, plan.before, plan.options.settings_for, dry_run=True)
+    lines += describe_dropped_overrides(overrides)
+    lines += [*describe_backups(plan), *_describe_follower(plan), *describe_placement_change(plan)]
+    for pattern, replacement in _CONDITIONAL_FORMS.items():
+        lines = [re.sub(pattern, replacement, line) for line in lines]
+    return lines
+
+
+def _describe_follower(plan: Plan) -> list[str]:
+    if plan.follower is None:
+        return []
+    lines = [f"{name}: {value}" for name, value in plan.follower.facts.items() if value]
+    if (database := plan.follower.subject) is not None:
+        lines.append(f"this host would follow {database}" if database else "this host would run no follower")
+    return lines
 
 
 def describe_plan(plan: Plan) -> list[str]:
@@ -50,6 +94,8 @@ def describe_plan(plan: Plan) -> list[str]:
     for name, value in change.given.items():
         if name.startswith(USER_SETTING_PREFIX):
             lines.append(f"{name} was {'updated' if value else 'deleted'} on all hosts")
+        elif entries := port_entries([name]):
+            lines.append(f"{entries[0].scope}: {entries[0].setting} is now {value or 'none'}")
         else:
             lines.append(f"{name} is now {value or 'none'} on all hosts")
     before, after = (

@@ -1,5 +1,7 @@
 """Generates a host's certificate before its processes start. The bus renews it afterwards."""
 
+from pathlib import Path
+
 from pycluster.runtime import clock
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -22,3 +24,13 @@ def ensure_certificate(directory: ClusterDirectory, config: ClusterConfig) -> No
     )
     with translate_file_errors(f"cannot write to {directory.certificate_dir}"):
         certificate.refresh(clock.unix_ms())
+
+
+def authority_id(config: ClusterConfig) -> str:
+    """Return the key identifier of the generated CA, "external" for other certificates, or "" without TLS."""
+    if not config.makes_certificates:
+        return "external" if config.settings.get("tls-cert-file") else ""
+    from cryptography import x509
+
+    certificate = x509.load_pem_x509_certificate(Path(config.settings["tls-ca-cert-file"]).read_bytes())
+    return x509.SubjectKeyIdentifier.from_public_key(certificate.public_key()).digest.hex()

@@ -467,7 +467,7 @@ def test_restore_settings_applies_cache_size_and_per_port_settings(command_line:
     assert f"the cluster keeps its own cache and maxmemory of port {port}" in output
     before = command_line.config
     dry = command_line.succeed("restore", folder, "--settings", "--dry-run")
-    assert f"maxmemory of port {port} would be 20mb, currently 30mb\n" in dry
+    assert f"port {port}: maxmemory would be 20mb (currently 30mb)\n" in dry
     assert command_line.config == before
     command_line.succeed("restore", folder, "--settings")
     config = json.loads((command_line.path / "cluster.json").read_text())
@@ -484,8 +484,8 @@ def test_restore_settings_applies_cache_size_and_per_port_settings(command_line:
         command_line.succeed("backup", f"{folder}3")
         assert "CONFIG SET" not in command_line.run("restore", f"{folder}3", "--settings").stderr
         client.config_set("hz", 10)
-    warnings = command_line.run("restore", f"{folder}3", "--settings").stderr
-    assert f"port {port} is not restored; repeat it with `CONFIG SET hz 23`" in warnings
+        command_line.succeed("restore", f"{folder}3", "--settings")
+        assert client.config_get("hz") == {"hz": "23"}
 
     command_line.succeed("config", "set", "eviction-protect", "job:*")
     command_line.succeed("backup", f"{folder}4", "--from", f"127.0.0.1:{port}")
@@ -513,17 +513,52 @@ def test_restore_settings_never_silently_evicts_keys(
         for number in range(25):
             client.set(f"job:{number}", bytes(1_000_000))
         before = command_line.config
-        for options in (["--missing"], ["--replace", "--match", "none"], ["--missing", "--dry-run"]):
+        for options in (["--missing"], ["--replace", "--match", "none"]):
             refused = command_line.run("restore", folder, "--settings", *options)
             assert refused.returncode != 0
-            assert (
-                f"port {port} has data, and the backup's settings would start evicting keys under allkeys-lru"
-                in refused.stderr
-            )
+            assert f"existing keys of port {port} become evictable under allkeys-lru" in refused.stderr
+        assert "or --yes" in command_line.succeed("restore", folder, "--settings", "--missing", "--dry-run")
         assert (client.dbsize(), command_line.config) == (25, before)
         command_line.succeed("up", "--plain-port", f"{port},maxmemory-policy=allkeys-lru")
         evicting = command_line.run("restore", folder, "--settings", "--missing")
-        assert (evicting.returncode, "evicted keys during the restore" in evicting.stderr) == (1, True)
+        assert (evicting.returncode, "will be evicted" in evicting.stderr, client.dbsize()) == (2, True, 25)
+        command_line.succeed("restore", folder, "--settings", "--missing", "--yes")
+        assert client.dbsize() < 25
+
+
+def test_restore_settings_rebuilds_ports_and_a_port_restore_stays_in_scope(
+    command_line: CommandLine, tmp_path: Path
+) -> None:
+    source, folder = CommandLine(tmp_path / "source"), str(tmp_path / "backup")
+    jobs, cache = free_port(), free_port()
+    start = ("up", "--detach", "--nodes", "1", "--replicas", "0", "--tls", "--port", str(free_port()))
+    try:
+        ports = ("--redis-port", f"{jobs},maxmemory=20mb", "--cache-port", f"{cache},timeout=9")
+        source.succeed(*start, *ports, "--appendonly", "no", "--user", "app on >old ~* +@all")
+        for port in (jobs, cache):
+            with redis.Redis(port=port, db=3) as client:
+                client.set("key", port)
+                client.config_set("hz", 23)
+        source.succeed("backup", folder)
+    finally:
+        source.run("down")
+    command_line.succeed(*start)
+    before = command_line.config
+    assert "2 keys would be restored" in command_line.succeed("restore", folder, "--settings", "--dry-run")
+    assert command_line.config.ports == before.ports
+    assert "TLS clients need a new CA certificate" in command_line.succeed("restore", folder, "--settings")
+    assert command_line.config.ports == source.config.ports
+    for port in (jobs, cache):
+        with redis.Redis(port=port, db=3) as client:
+            assert (client.get("key"), client.config_get("hz")) == (b"%d" % port, {"hz": "23"})
+
+    command_line.succeed("up", "--appendonly", "yes", "--user", "app on >new ~* +@all")
+    output = command_line.succeed("restore", folder, "--only", str(jobs), "--replace", "--settings")
+    assert "other ports: appendonly" in output
+    assert "skipped existing users, which all ports share: app" in output
+    with redis.Redis(port=jobs, username="app", password="new") as client:
+        assert client.config_get("appendonly") == {"appendonly": "yes"}
+    assert "lower durability" in command_line.succeed("restore", folder, "--settings", "--dry-run")
 
 
 def test_restore_settings_rejects_insufficient_maxmemory_before_writing(command_line: CommandLine) -> None:

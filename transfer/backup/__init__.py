@@ -12,5 +12,5 @@ replication history. The files are written to a temporary sibling directory, whi
 A restore first verifies the checksums of all files (``reader``). ``key_restorer`` splits the files into keys
 with the engine's ``RdbSplitter`` and sends each key to the current owner of its slot. Functions and search
 indexes are restored before the keys. Users and settings are restored after the keys
-(``config_restorer``). ``restore_run`` orders these steps, after the preflight checks (``restore_checks``).
+(``user_restorer``, ``settings_restorer``). ``restore_run`` orders these steps, after ``restore_checks``.
 """

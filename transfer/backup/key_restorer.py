@@ -120,6 +120,8 @@ class KeyRestorer:
     def __init__(self, backup: Backup, options: RestoreOptions, on_progress: Callable[[int], None]) -> None:
         self._backup = backup
         self.options = options
+        self.new_databases: dict[int, range] = {}
+        """The databases that `--settings` will add, by plain port. A dry run treats them as empty."""
         self._on_progress = on_progress
         self._workers: list[_PartWorker] = []
         self._retry_workers: list[_PartWorker] = []
@@ -160,18 +162,19 @@ class KeyRestorer:
                 if part.is_supplement == are_supplements
             ]
             (self._retry_workers if is_retry else self._workers).extend(workers)
-            self._run(workers)
+            self._run(workers, self.new_databases.get(data.plain_port, range(0)))
 
     def count(self, data: DataSet, endpoint: Endpoint, slots: int) -> RestoreCounts:
         """Return the counts of a dry run that keeps existing keys. Raises the errors of `restore`."""
         options = attrs.evolve(self.options, existing="kept", dry_run=True)
         counter = KeyRestorer(self._backup, options, lambda _done: None)
+        counter.new_databases = self.new_databases
         counter.restore(data, endpoint, slots=slots)
         return counter.counts
 
-    def _run(self, workers: Sequence["_PartWorker"]) -> None:
+    def _run(self, workers: Sequence["_PartWorker"], new_databases: range) -> None:
         with ThreadPoolExecutor(CONCURRENCY_MAX) as pool:
-            futures = [pool.submit(worker.run) for worker in workers]
+            futures = [pool.submit(worker.run, new_databases) for worker in workers]
             try:
                 running = set(futures)
                 while running:
@@ -203,7 +206,7 @@ class _PartWorker:
     _clients: ExitStack = attrs.field(factory=ExitStack, init=False)
     _reencoder: LegacyReencoder | None = attrs.field(default=None, init=False)
 
-    def run(self) -> None:
+    def run(self, new_databases: range) -> None:
         with ExitStack() as clients:
             self._clients = clients
             # A snapshot taken under writes may switch between its databases many times.
@@ -211,6 +214,9 @@ class _PartWorker:
             for batch in self._batches():
                 if self._cancelled.is_set():
                     return
+                if self._options.dry_run and batch[0][0] in new_databases:
+                    self.counts.restored += len([*self._select(None, batch)])
+                    continue
                 if (database := batch[0][0]) not in by_database:
                     by_database[database] = clients.enter_context(
                         connect_endpoint("target", self._endpoint, database=database, timeout_s=TIMEOUT_S)
@@ -259,11 +265,11 @@ class _PartWorker:
             else:
                 yield record
 
-    def _select(self, client: Cluster[bytes], batch: Sequence[Record]) -> Iterator[Record]:
+    def _select(self, client: Cluster[bytes] | None, batch: Sequence[Record]) -> Iterator[Record]:
         """Yield the keys to write. A full server rejects a RESTORE, or evicts, even if its key exists."""
         options, counts = self._options, self.counts
         replies: Sequence[object] = [0] * len(batch)
-        if options.dry_run or (options.has_data and options.existing == "kept"):
+        if client is not None and (options.dry_run or (options.has_data and options.existing == "kept")):
             pipeline = client.pipeline(raise_on_error=False)
             for _database, key, _expiry_ms, _value in batch:
                 pipeline.run(Request((b"EXISTS", key), key, Access.READ))

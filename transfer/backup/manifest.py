@@ -114,6 +114,8 @@ class Manifest:
         users: one line per user, in ACL LIST format.
         settings: the cluster's settings by name, without passwords and paths.
         cache: the value of ``up --cache`` (the memory shared by a host's nodes), or "" if unset.
+        ports: the facts that define the client ports and the number of databases; see `port_facts`.
+        authority: the source's `authority_id`.
     """
 
     release: str
@@ -123,6 +125,8 @@ class Manifest:
     users: tuple[str, ...] = ()
     settings: Mapping[str, str] = attrs.field(factory=dict)
     cache: str = ""
+    ports: Mapping[str, str] = attrs.field(factory=dict)
+    authority: str = ""
 
     def to_bytes(self) -> bytes:
         """Serialize to JSON. Raises `BackupError` if the result is too large to be read back."""

@@ -185,7 +185,8 @@ class RestoreChecks:
             fixes = [f"switch it on at the target (for a cluster, `pycluster {command}` with its --dir)"]
         else:
             fixes = [f"run `{format_command(command, path)}`"]
-            if is_compression_on(self._backup.manifest.settings) and not self._plan.settings:
+            can_apply = not (self._plan.settings or self._plan.is_port_restore)
+            if can_apply and is_compression_on(self._backup.manifest.settings):
                 fixes.append("pass --settings (which also applies the backup's other settings)")
         return ", or ".join([*fixes, CAPACITY_REMEDY])
 

@@ -45,6 +45,11 @@ class RestorePlan:
     accepts_evictions: bool = False
     dry_run: bool = False
 
+    @property
+    def is_port_restore(self) -> bool:
+        """Whether only ports are restored, so that shared settings and existing users must not change."""
+        return all(data.plain_port for data, _endpoint in self.targets)
+
     def slots_of(self, data: DataSet) -> int:
         """Return the bitmap of the slots to restore from a data set."""
         return to_bitset(self.lost.slots) if self.lost.slots and not data.plain_port else ALL_SLOTS

@@ -12,11 +12,6 @@ from pycluster.runtime.user_lines import user_name
 from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import join_truncated, join_with_and, pluralize
-from pycluster.transfer.backup.cluster_changes import (
-    apply_settings,
-    check_settings_change,
-)
-from pycluster.transfer.backup.config_restorer import ConfigRestorer
 from pycluster.transfer.backup.functions_and_users import (
     functions_missing_on_some_primaries,
     functions_to_restore,
@@ -28,15 +23,19 @@ from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.restore_checks import RestoreChecks
 from pycluster.transfer.backup.restore_plan import RestorePlan, RestoreTarget, cluster_has_data
-from pycluster.transfer.backup.saved_settings import Settings
+from pycluster.transfer.backup.settings_restorer import SettingsChange, plan_settings
 from pycluster.transfer.backup.sources import ALL_SLOTS, fetch_users
 from pycluster.transfer.backup.target_state import (
     RETRY_INTERVAL_S,
+    PrimaryDataset,
+    TargetState,
     check_databases,
     fetch_target_state,
     query_state,
     wait_for_state,
 )
+from pycluster.transfer.backup.targets import resolve_targets
+from pycluster.transfer.backup.user_restorer import UserRestorer
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint
 from pycluster.transfer.errors import NotPersistedError, TargetError, TargetFullError, TransferError
 from pycluster.transfer.freshness import verify_primaries
@@ -84,7 +83,8 @@ class RestoreRun:
         self._eviction_advice = ""
         self._failures: list[str] = []
         self.warnings: list[str] = []
-        self._config = ConfigRestorer(backup, plan, report, self.warnings.append, self._failures.append)
+        self._confirm = confirm
+        self._users = UserRestorer(backup, plan, report, self.warnings.append, self._failures.append)
         options = RestoreOptions(
             matches=plan.key_matcher(),
             existing="replaced" if plan.replace else "kept",
@@ -104,34 +104,37 @@ class RestoreRun:
 
         Raises:
             InputError: the target has data and neither `replace` nor `missing` is set, the settings are
-                invalid or would expose existing keys to eviction, or a confirmation is missing.
+                invalid, or a confirmation is missing.
             TransferError, ClusterError: the restore failed, possibly partway. ``counts`` has the progress.
         """
         plan = self._plan
+        change = plan_settings(self._backup.manifest, plan, self._report)
         with ExitStack() as clients:
             targets = self._targets = [
-                self._inspect_target(clients, data, endpoint) for data, endpoint in plan.targets
+                self._inspect_target(clients, data, endpoint, change) for data, endpoint in plan.targets
             ]
             has_data = cluster_has_data(plan, targets)
             self._restorer.options = attrs.evolve(self._restorer.options, has_data=has_data)
             skips_users = bool(plan.patterns or plan.lost)
             existing_users = [] if skips_users else fetch_users(targets[0].client)
-            users = [] if skips_users else self._config.users_to_restore(targets, existing_users)
-            settings = self._config.settings_to_apply()
-            if plan.path is not None and (settings.names or users):
-                check_settings_change(plan.path, settings)
-            watched = self._config.check_no_new_eviction(settings)
-            early, settings, self._targets = self._config.plan_early_settings(settings, targets)
+            users = (
+                []
+                if skips_users
+                else self._users.users_to_restore(targets[0].client, existing_users, is_new=not has_data)
+            )
+            if change and plan.dry_run:
+                self._report("\n".join(change.describe()))
+            elif change:
+                self._confirm(change.impact)
             self._checks.confirm_uncompressed_restore(self._targets)
             self._checks.check_targets(self._targets)
             self._checks.confirm_users(users, existing_users)
-            restored = self._restore_all(self._targets, early)
+            if change and not plan.dry_run:
+                change.commit()
+                self._targets = [self._reconnect(clients, each, change) for each in self._targets]
+            restored = self._restore_all(self._targets)
             if not plan.dry_run:
-                before = self._config.fetch_target_states(watched)
-                self._config.apply_users_and_settings(targets[0].client, users, settings)
-                for port, state in self._config.fetch_target_states(watched).items():
-                    self._evicted += max(state.evicted_since(before[port]), 0)
-        self._config.report_kept_settings(has_compression_advice=self._checks.has_compression_advice)
+                self._users.apply(self._targets[0].client, users)
         self._report(describe_counts(self.counts, dry_run=plan.dry_run))
         if plan.patterns and self.counts.processed_count == self.counts.unmatched:
             self._report(
@@ -186,14 +189,12 @@ class RestoreRun:
             return False
         return True
 
-    def _restore_all(self, targets: Sequence[RestoreTarget], early: Settings) -> list[RestoreTarget]:
-        """Apply the `early` settings, then restore and return the data sets that fit.
+    def _restore_all(self, targets: Sequence[RestoreTarget]) -> list[RestoreTarget]:
+        """Restore and return the data sets that fit.
 
         The capacity check is an estimate, so a target can still fill up. Raises `TargetFullError` if all do.
         """
         plan, restored, failures = self._plan, [], []
-        if plan.path is not None and not plan.dry_run:
-            apply_settings(plan.path, early)
         for target in targets:
             try:
                 if plan.dry_run:
@@ -256,15 +257,29 @@ class RestoreRun:
                     self._plan.name_data_set(target.data, f"{exc}; then rerun with --missing")
                 )
 
-    def _inspect_target(self, clients: ExitStack, data: DataSet, endpoint: Endpoint) -> RestoreTarget:
-        """Connect to the target, read its state, and check that `data` may be restored there."""
+    def _reconnect(self, clients: ExitStack, target: RestoreTarget, change: SettingsChange) -> RestoreTarget:
+        """Connect again after `change`, which may have opened the target's port or restarted its nodes."""
+        [(_data, endpoint)] = resolve_targets(change.directory.path, [target.data], None)
+        state = wait_for_state(endpoint)
+        client = clients.enter_context(connect_endpoint("target", endpoint, timeout_s=TIMEOUT_S))
+        return attrs.evolve(target, endpoint=endpoint, client=client, state=state)
+
+    def _inspect_target(
+        self, clients: ExitStack, data: DataSet, endpoint: Endpoint, change: SettingsChange | None
+    ) -> RestoreTarget:
+        """Connect to the target, predict its state after `change`, and check that it accepts `data`."""
         plan = self._plan
         client = clients.enter_context(connect_endpoint("target", endpoint, timeout_s=TIMEOUT_S))
         state = fetch_target_state(client, plan.slots_of(data))
         if plan.dry_run:
             # A primary without a lease rejects writes, but a dry run only reads, so check explicitly.
             verify_primaries(client.options, client.primaries)
-        check_databases(data, endpoint)
+        new_databases = change.new_databases(data.plain_port) if change else range(0)
+        self._restorer.new_databases[data.plain_port] = new_databases
+        check_databases(data, endpoint, new_databases)
+        if is_new_port := 0 in new_databases:
+            state = TargetState(keys=0, free_bytes=None, datasets={"": PrimaryDataset(ALL_SLOTS)})
+        state = change.predict_state(state, data.plain_port) if change else state
         if state.keys and not (plan.replace or plan.missing):
             where = f" on port {data.plain_port}" if data.plain_port and plan.path is not None else ""
             if not data.plain_port and len(plan.targets) > 1:
@@ -284,6 +299,7 @@ class RestoreRun:
             names = [*data.functions]
         elif not plan.patterns:
             names = functions_to_restore(client, data.functions, replace=plan.replace)
+            names = [*data.functions] if is_new_port else names
             definitions = self._backup.search_definitions(data)
         indexes = IndexCopier(plan.replace, self.warnings.append)
         return RestoreTarget(data, endpoint, client, state, names, definitions, indexes)

@@ -1,6 +1,5 @@
 """Selects the settings that a backup stores, and those that a restore must apply to the target. No I/O."""
 
-import shlex
 from collections.abc import Mapping, Sequence
 
 import attrs
@@ -12,47 +11,27 @@ from pycluster.runtime.setting_scopes import (
     PER_PORT_SETTINGS,
     SECRET_SETTINGS,
 )
+from pycluster.supervisor.changes.checks.databases import (
+    CLUSTER_DATABASES,
+    cluster_databases_count,
+    databases_count,
+)
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
-from pycluster.supervisor.configuration.facts import received_facts
+from pycluster.supervisor.configuration.facts import DATABASES_COUNT, received_facts
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
-from pycluster.supervisor.configuration.port_entries import PortEntry
-from pycluster.supervisor.configuration.port_facts import with_port_facts
+from pycluster.supervisor.configuration.port_entries import PortEntry, port_entries
+from pycluster.supervisor.configuration.port_facts import (
+    describe_ports,
+    port_from_facts,
+    port_of,
+    with_port_facts,
+)
+from pycluster.supervisor.configuration.ports import Port, PortKind
 from pycluster.supervisor.configuration.settings import STOP_WRITES_SETTING
 from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.transfer.backup.manifest import DataSet, Manifest
-
-
-@attrs.frozen(kw_only=True)
-class Settings:
-    """Settings to apply with ``up``: the settings for all nodes, the ``--cache`` size, and each plain port's
-    settings.
-
-    ``restored_ports`` receive the backup's data, so the backup's eviction policy applies to them too.
-    ``pinned`` are settings that already have the right value. Unless they are passed explicitly, `up` would
-    change them as a side effect.
-    """
-
-    shared: Mapping[str, str] = attrs.field(factory=dict)
-    cache: str | None = None
-    by_port: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict)
-    restored_ports: tuple[int, ...] = ()
-    pinned: Mapping[str, str] = attrs.field(factory=dict)
-
-    @property
-    def names(self) -> list[str]:
-        """The names of all settings to apply, for display."""
-        port_settings = [
-            f"{name} of port {port}" for port, settings in self.by_port.items() for name in settings
-        ]
-        return [*self.shared, *(["cache"] if self.cache else []), *port_settings]
-
-    def options(self) -> UpOptions:
-        """Return the ``up`` options that apply these settings."""
-        return UpOptions(
-            settings={**self.pinned, **self.shared}, cache=self.cache, port_settings=self.by_port
-        )
+from pycluster.transfer.backup.sources import without_defaults
 
 
 def portable_settings(config: ClusterConfig) -> dict[str, str]:
@@ -76,10 +55,12 @@ def port_settings_of(config: ClusterConfig, port: int) -> dict[str, str]:
     receives its data would otherwise inherit the cluster's policy.
     """
     defaults = {POLICY_SETTING: NOEVICTION} if port in config.port_numbers("redis") else {}
-    # A client's limit is not taken from the `--cache` budget, unlike a port's option.
-    names = {*PER_PORT_SETTINGS} - ({"maxmemory"} if config.cache else set())
-    by_clients = {name: value for name, value in _client_settings(config, port).items() if name in names}
-    return defaults | config.port_settings.get(port, {}) | by_clients
+    return defaults | config.port_settings.get(port, {})
+
+
+def saved_ports(config: ClusterConfig) -> dict[str, str]:
+    """Return the facts of the cluster's ports and databases, including ports that this host lacks."""
+    return describe_ports(with_port_facts(config, received_facts(config)))
 
 
 def with_keyspace_settings(data: DataSet, config: ClusterConfig) -> DataSet:
@@ -95,81 +76,75 @@ def with_keyspace_settings(data: DataSet, config: ClusterConfig) -> DataSet:
     )
 
 
-def describe_client_settings(after: ClusterConfig, data: DataSet, *, applies_settings: bool) -> list[str]:
-    """Return a warning for each value from `CONFIG SET` in which the restored target differs from `data`."""
-    current = shard_settings(after, data.plain_port)
-    scope = PortEntry(data.plain_port, "").scope
-    missing = [
-        f"a client's change to {scope} is not restored; repeat it with `CONFIG SET {shlex.join(setting)}`"
-        for setting in _diff_settings(data.client_settings, current.values).items()
-    ]
-    return missing + [
-        f"a client's `CONFIG SET {shlex.join([name, value])}` still applies to {scope}, and takes precedence "
-        "over the backup's settings; change it with CONFIG SET"
-        for name, value in _client_settings(after, data.plain_port).items()
-        if applies_settings and name not in data.client_settings
-    ]
-
-
 def _client_settings(config: ClusterConfig, port: int) -> dict[str, str]:
     return _portable_values(shard_settings(config, port), {Source.CLIENT})
 
 
-def differing_settings(config: ClusterConfig, manifest: Manifest, data: Sequence[DataSet]) -> Settings:
-    """Return the backup's settings that are missing or different in the cluster. ``data`` is what will be
-    restored.
-    """
-    if "://" in manifest.source and data and data[0].plain_port:
-        # The memory settings of a `--from` source belong to the port that receives its keys.
-        own = {name: value for name, value in manifest.settings.items() if name in PER_PORT_SETTINGS}
-        data = [attrs.evolve(data[0], settings=own)]
-        manifest = attrs.evolve(manifest, settings=_diff_settings(manifest.settings, own))
-    by_port = {
-        each.plain_port: _diff_settings(each.settings, port_settings_of(config, each.plain_port))
-        for each in data
-        if each.plain_port
-    }
-    shared = _diff_settings(manifest.settings, config.settings)
-    if not is_compression_on(shared):
-        # A restore never switches compression off, because the target's own keys might no longer fit.
-        shared.pop(COMPRESSION_SETTING, None)
+def missing_ports(config: ClusterConfig, manifest: Manifest, data: Sequence[DataSet]) -> list[Port]:
+    """Return the ports of `data` that the cluster lacks. A restore of slots adds the ports that share it."""
+    ports = {}
+    for each in data:
+        if each.plain_port not in (0, *config.plain_ports):
+            # Up to release 0.7.0, a backup has no `ports`, but stores the policy of each Redis port.
+            kind: PortKind = "redis" if POLICY_SETTING in each.settings else "plain"
+            assumed = Port(each.plain_port, "memcached" if each.is_memcached else kind)
+            ports[each.plain_port] = port_from_facts(manifest.ports, each.plain_port) or assumed
+    if 0 in (restored := {each.plain_port for each in data}):
+        for number in sorted({*map(port_of, manifest.ports)} - config.ports.keys()):
+            if (port := port_from_facts(manifest.ports, number)) and port.plain_port in restored:
+                ports[number] = port
+    return [*ports.values()]
+
+
+def restore_options(
+    config: ClusterConfig, manifest: Manifest, data: Sequence[DataSet], ports: Sequence[Port] = ()
+) -> tuple[UpOptions, list[str]]:
+    """Return the options that open `ports` and restore the settings of `data`, and the skipped settings."""
+    shared, is_port_restore = dict(manifest.settings), all(each.plain_port for each in data)
+    if "://" in manifest.source:
+        # Older releases stored the defaults of a `--from` source too.
+        shared = without_defaults(shared)
+        if is_port_restore:
+            own = {name: shared.pop(name) for name in PER_PORT_SETTINGS if name in shared}
+            data = [attrs.evolve(data[0], settings=own)]
     # A backup has both `maxmemory` and a `--cache` size if `config set maxmemory` overrode `--cache`.
-    restores_cache = manifest.cache not in ("", config.cache) and "maxmemory" not in manifest.settings
-    side_effects = {STOP_WRITES_SETTING: "save" in shared, POLICY_SETTING: restores_cache}
-    return Settings(
-        shared=shared,
-        cache=manifest.cache if restores_cache else None,
-        by_port={port: settings for port, settings in by_port.items() if settings},
-        restored_ports=tuple(by_port),
-        pinned={
-            name: value
-            for name, value in manifest.settings.items()
-            if side_effects.get(name) and name not in shared
-        },
-    )
+    cache = None if manifest.cache in ("", config.cache) or "maxmemory" in shared else manifest.cache
+    settings, skipped = _diff_settings(shared, config.settings), []
+    for each in data:
+        count = 1 + max((number for part in each.parts for number in part.databases), default=0)
+        count = max(count, 1 if each.plain_port else int(manifest.ports.get(DATABASES_COUNT, 1)))
+        if count > databases_of(config.settings | settings, each.plain_port):
+            settings["databases" if each.plain_port else CLUSTER_DATABASES] = str(count)
+    if is_port_restore:
+        skipped = option_labels(UpOptions(settings=settings, cache=cache))
+        shared, settings, cache = {}, {}, None
+    # Unless they are repeated, `up` changes these settings as a side effect.
+    repeated = {STOP_WRITES_SETTING: "save" in settings, POLICY_SETTING: bool(cache)}
+    settings |= {name: value for name, value in shared.items() if repeated.get(name)}
+    opened, by_port, by_clients = config.with_ports([*config.ports.values(), *ports]), {}, {}
+    for each in data:
+        port, current = each.plain_port, _client_settings(config, each.plain_port)
+        if own := _diff_settings(each.settings, port_settings_of(opened, port)):
+            by_port[port] = own
+        for name, value in {**shared, **each.settings, **each.client_settings}.items():
+            is_stale = current.get(name) != value or name in settings | own
+            if is_stale and (name in current or name in each.client_settings):
+                by_clients[PortEntry(port, name).name] = each.client_settings.get(name)
+    return UpOptions(
+        settings=settings, cache=cache, ports=tuple(ports), port_settings=by_port, client_settings=by_clients
+    ), skipped
 
 
-def describe_changes(config: ClusterConfig, settings: Settings) -> list[str]:
-    """Describe each setting that would change, including side effects, one line each."""
-    before = _settings_by_display_name(config)
-    after = _settings_by_display_name(settings.options().with_settings(config))
-    # Cluster-wide settings override this host's settings, and would be changed too.
-    after |= settings.shared
-    return [
-        f"{name} would be {after.get(name) or 'none'}"
-        + (f", currently {before[name] or 'none'}" if name in before else "")
-        for name in after | before
-        if before.get(name) != after.get(name)
-    ]
+def databases_of(settings: Mapping[str, str], port: int) -> int:
+    """Return the number of databases of a plain port, or of the shards for port 0."""
+    return databases_count(settings) if port else cluster_databases_count(settings)
 
 
-def _settings_by_display_name(config: ClusterConfig) -> dict[str, str]:
-    ports = config.port_settings.items()
-    port_settings = {
-        f"{name} of port {port}": value for port, settings in ports for name, value in settings.items()
-    }
-    public = {name: value for name, value in config.settings.items() if name not in SECRET_SETTINGS}
-    return {**public, "cache": config.cache, **port_settings}
+def option_labels(options: UpOptions) -> list[str]:
+    """Return the names of the settings in `options`, for messages."""
+    entries = [PortEntry(port, name) for port, names in options.port_settings.items() for name in names]
+    scoped = {f"{each.setting} of {each.scope}" for each in entries + port_entries(options.client_settings)}
+    return [*options.settings, *(["cache"] if options.cache else []), *sorted(scoped)]
 
 
 def _diff_settings(wanted: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str]:

@@ -24,6 +24,7 @@ from pycluster.transfer.freshness import FreshnessVerifier, Position, online_rep
 from pycluster.transfer.replies import decode, is_unknown_command, reply_to_dict
 from pycluster.transfer.slot_ownership import Peer, SlotOwnership
 
+_SERVER_SETTINGS = (*BACKED_UP_SETTINGS, COMPRESSION_SETTING, PROTECT_SETTING)
 REPLICA_WAIT_MS = 1_000
 """How long to wait for a replica to catch up to its primary's position."""
 POLL_INTERVAL_S = 0.01
@@ -216,14 +217,18 @@ def fetch_users(client: Cluster[bytes]) -> tuple[str, ...]:
 def fetch_settings(client: Cluster[bytes]) -> dict[str, str]:
     """Return the eviction policy, and the exposed settings that are not defaults. Raises ClusterError."""
     settings: dict[str, str] = {}
-    for name in (*BACKED_UP_SETTINGS, COMPRESSION_SETTING, PROTECT_SETTING):
+    for name in _SERVER_SETTINGS:
         try:
             reply = client.execute("CONFIG", "GET", name, node=client.primaries[0])
         except ResponseError:
             # Managed services may disable CONFIG GET.
             continue
         settings |= {decode(key): decode(value) for key, value in reply_to_dict(reply).items()}
-    # Even the default policy is stored, because it protects the keys from the target's eviction.
-    defaults = {name: setting_default(name) for name in settings if name != POLICY_SETTING}
+    return without_defaults(settings)
+
+
+def without_defaults(settings: Mapping[str, str]) -> dict[str, str]:
+    """Drop a server's defaults, except the policy, which protects the keys from the target's eviction."""
+    defaults = {name: setting_default(name) for name in _SERVER_SETTINGS if name != POLICY_SETTING}
     defaults["save"] = SAVE_POINTS_DEFAULT
     return {name: value for name, value in settings.items() if value != defaults.get(name)}

@@ -140,10 +140,12 @@ def _backlog_headroom_bytes(fields: Mapping[str, str]) -> int:
     return max(int(fields.get("repl_backlog_size", 0)) - int(fields.get("mem_replication_backlog", 0)), 0)
 
 
-def check_databases(data: DataSet, endpoint: Endpoint) -> None:
-    """Raise TransferError if the data uses a database that a primary of the target does not have."""
+def check_databases(data: DataSet, endpoint: Endpoint, planned: range) -> None:
+    """Raise TransferError if the data uses a database that the target lacks and that is not `planned`."""
     highest = max((database for part in data.parts for database in part.databases), default=0)
-    if highest:
+    if planned and highest >= planned.stop:
+        raise TransferError(f"the backup uses database {highest}: first run `up --databases {highest + 1}`")
+    if highest and not planned:
         with (
             connect_endpoint("target", endpoint, database=highest) as client,
             as_target_error("cannot use the target"),

@@ -5,13 +5,13 @@ With `--cache`, plain ports do not inherit the general eviction policy. Without 
 would evict queued jobs under a policy meant for the cache, unless the port has its own `noeviction` override.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 
 from pycluster.cluster.map.cluster_map import MemberRecord
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import CACHE_POLICY, as_entries
-from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
-from pycluster.supervisor.directory.node_settings import eviction_policy
+from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING, PROTECT_SETTING
+from pycluster.supervisor.directory.node_settings import eviction_policy, shard_settings
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.monitoring.connections.probe import execute, reply_to_dict
 from pycluster.supervisor.monitoring.sample import locate_node
@@ -48,16 +48,27 @@ def replica_ports_needing_noeviction(after: ClusterConfig, policies: Mapping[int
     return [port for port in evicting if policies[port] == NOEVICTION]
 
 
-def check_no_new_eviction(
-    before: ClusterConfig, after: ClusterConfig, *, exempt: Collection[int] = ()
-) -> None:
-    """Raise `InputError` if a `noeviction` plain port that is not in `exempt` would start to evict."""
+def check_no_new_eviction(before: ClusterConfig, after: ClusterConfig) -> None:
+    """Raise `InputError` if a `noeviction` plain port would start to evict."""
     for port in _ports_inheriting_policy(before, after):
-        if port not in exempt and eviction_policy(before, port) == NOEVICTION != eviction_policy(after, port):
+        if eviction_policy(before, port) == NOEVICTION != eviction_policy(after, port):
             raise InputError(
                 f"port {port} would start evicting keys under {eviction_policy(after, port)}; set its "
                 f"policy explicitly first with `up --plain-port {port},{POLICY_SETTING}=POLICY`"
             )
+
+
+def widens_eviction(before: ClusterConfig, after: ClusterConfig, port: int, running_policy: str) -> bool:
+    """Return whether more keys of a port become evictable. `running_policy` is a primary's live policy."""
+    old, new = eviction_policy(before, port), eviction_policy(after, port)
+    was_protected, protected = (
+        {*shard_settings(each, port).values.get(PROTECT_SETTING, "").split()} for each in (before, after)
+    )
+    if new == NOEVICTION or "*" in protected:
+        return False
+    narrower = (NOEVICTION,) if new.startswith("volatile") else (NOEVICTION, "volatile")
+    is_wider = new != old and (old.startswith(narrower) or running_policy.startswith(narrower))
+    return is_wider or not was_protected <= protected
 
 
 def describe_policies(before: ClusterConfig, after: ClusterConfig) -> list[str]:

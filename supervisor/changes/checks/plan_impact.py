@@ -9,6 +9,10 @@ from pycluster.supervisor.changes.checks.data_loss import (
     predict_new_replicas,
 )
 from pycluster.supervisor.changes.checks.databases import cluster_databases_count
+from pycluster.supervisor.changes.checks.guarantees import (
+    describe_tls_disconnects,
+    describe_weaker_guarantees,
+)
 from pycluster.supervisor.changes.cluster_wide_change import validate_cluster_settings
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
@@ -42,8 +46,10 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
         except UnresponsiveHostsError as refusal:
             plan = _with_local_settings(plan, refusal)
         plan, losses = _check_facts(directory, plan, cluster_map)
+        losses += describe_tls_disconnects(plan.before, plan.result)
         if plan.seen.has_other_hosts:
             losses += predict_deletions(plan.before, plan.closed_shards, cluster_map)
+    losses += describe_weaker_guarantees(plan.before, plan.result)
     all_hosts = cluster_map if plan.change.given.keys() & EVICTION_SETTINGS else None
     impact = predict_impact(directory, plan.before, plan.result, all_hosts=all_hosts, warns_of_oom=True)
     impact = attrs.evolve(impact, losses=[*impact.losses, *losses])

@@ -34,6 +34,7 @@ def cluster_wide_swaps(options: UpOptions, config: ClusterConfig, seen: Observat
     has_hosts = seen.has_other_hosts and not config.settings.get("aclfile")
     values = {
         **dict.fromkeys(each.name for each in _obsolete_port_entries(seen, config, options)),
+        **options.client_settings,
         **merge_partial_settings(config.settings, settings),
         **_changed_users(config, options.settings, has_hosts=has_hosts),
     }

@@ -47,6 +47,7 @@ class UpOptions:
         ports: The client ports to open, change and close.
         proxy_workers: The proxy's threads per port; 0 for the default.
         port_settings: Setting overrides for the nodes of each plain port.
+        client_settings: Values of `CONFIG SET` to restore, by `PortEntry.name`. None discards a value.
         cache: The memory budget that the nodes share.
         has_auto_nodes: Whether `--nodes` is `auto`, which affects only a new host. `nodes` is then None.
         has_slots: Whether a new cluster starts with all slots assigned.
@@ -66,6 +67,7 @@ class UpOptions:
     ports: tuple[Port, ...] = ()
     proxy_workers: int | None = None
     port_settings: Mapping[int, Mapping[str, str]] = attrs.field(factory=dict, converter=settings_by_port)
+    client_settings: Mapping[str, str | None] = attrs.field(factory=dict)
     cache: str | None = None
     settings: dict[str, str] = attrs.field(factory=dict)
     hosts: HostOptions = attrs.field(factory=HostOptions)

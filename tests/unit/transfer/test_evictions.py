@@ -2,9 +2,9 @@
 
 import pytest
 
+from pycluster.supervisor.changes.checks.eviction_policies import widens_eviction
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.ports import Port
-from pycluster.transfer.backup.evictions import eviction_exposure_error
 
 POLICY, PROTECT = "maxmemory-policy", "eviction-protect"
 LRU = {POLICY: "allkeys-lru"}
@@ -32,4 +32,4 @@ def test_settings_that_widen_eviction_are_detected(
     before, after = (
         UpOptions(ports=(Port(6379, "plain"),), settings=each).new_config() for each in (old, new)
     )
-    assert bool(eviction_exposure_error(before, after, port, running)) == is_exposed
+    assert widens_eviction(before, after, port, running) == is_exposed

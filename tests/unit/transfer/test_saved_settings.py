@@ -1,18 +1,15 @@
 """Saving a cluster's settings in a backup and restoring them to another cluster."""
 
-import pytest
-
+from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import as_entries
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.configuration.settings import STOP_WRITES_SETTING
-from pycluster.transfer.backup.early_settings import split_early_settings
 from pycluster.transfer.backup.manifest import DataSet, Manifest
 from pycluster.transfer.backup.saved_settings import (
-    Settings,
-    describe_changes,
-    describe_client_settings,
-    differing_settings,
+    missing_ports,
     portable_settings,
+    restore_options,
     with_keyspace_settings,
 )
 
@@ -25,14 +22,14 @@ def cluster(given: dict[str, str], cluster_wide: dict[str, str] | None = None) -
     return config.with_cluster_wide_change(cluster_wide or {})
 
 
-def settings_to_restore(source: ClusterConfig, target: ClusterConfig, *data: DataSet) -> Settings:
-    settings = portable_settings(source)
+def settings_to_restore(source: ClusterConfig, target: ClusterConfig) -> UpOptions:
+    settings, data = portable_settings(source), (DataSet(parts=()),)
     manifest = Manifest(release="", unix_ms=0, source="", data=data, settings=settings, cache=source.cache)
-    return differing_settings(target, manifest, data)
+    return restore_options(target, manifest, data)[0]
 
 
 def restored(source: ClusterConfig, target: ClusterConfig) -> ClusterConfig:
-    return settings_to_restore(source, target).options().with_settings(target)
+    return settings_to_restore(source, target).with_settings(target)
 
 
 def test_config_set_overrides_of_defaults_are_saved() -> None:
@@ -60,25 +57,38 @@ def test_settings_of_a_port_that_this_host_has_not_opened_are_saved() -> None:
     assert (redis.is_memcached, memcached.is_memcached) == (False, True)
 
 
-def test_client_value_replaces_the_port_option_in_a_backup() -> None:
-    facts = {"port 6379": "redis", "port 6379 setting maxmemory-policy": "allkeys-lru"}
-    config = cluster({}, {**as_entries(facts), "port 6379 maxmemory-policy": "noeviction"})
-    data = with_keyspace_settings(DataSet(plain_port=6379, parts=()), config)
-    assert data.settings == {"maxmemory-policy": "noeviction"}
+def test_client_value_is_discarded_only_if_the_backup_has_that_setting() -> None:
+    target = cluster({"timeout": "5"}, {"port 0 timeout": "7", "port 0 hz": "23"})
+    options = settings_to_restore(cluster({"timeout": "5"}), target)
+    assert options == UpOptions(client_settings={"port 0 timeout": None})
 
 
-def test_client_value_that_overrides_the_restored_settings_is_reported() -> None:
-    target, data = cluster({}, {"port 0 timeout": "7"}), DataSet(parts=())
-    [warning] = describe_client_settings(target, data, applies_settings=True)
-    assert "`CONFIG SET timeout 7` still applies to the sharded nodes" in warning
-    assert describe_client_settings(target, data, applies_settings=False) == []
+def test_defaults_in_an_older_backup_of_a_server_are_ignored() -> None:
+    stored = {"appendonly": "no", "maxmemory": "0", "save": "3600 1 300 100 60 10000"}
+    manifest = Manifest(release="", unix_ms=0, source="redis://host:6379", data=(), settings=stored)
+    target = cluster({"appendonly": "yes", "maxmemory": "40mb", "save": "1 1"})
+    assert restore_options(target, manifest, [DataSet(parts=())]) == (UpOptions(), [])
+
+
+def test_ports_of_an_older_backup_are_derived_from_its_data_sets() -> None:
+    data = (
+        DataSet(plain_port=1, parts=()),
+        DataSet(plain_port=2, parts=(), settings={"maxmemory-policy": "noeviction"}),
+        DataSet(plain_port=3, parts=(), is_memcached=True),
+    )
+    manifest = Manifest(release="", unix_ms=0, source="", data=data)
+    assert missing_ports(cluster({}), manifest, data) == [
+        Port(1, "plain"),
+        Port(2, "redis"),
+        Port(3, "memcached"),
+    ]
 
 
 def test_memory_limit_of_a_server_applies_only_to_the_port_that_receives_its_keys() -> None:
     stored = {"maxmemory": "40mb", "appendonly": "yes"}
     manifest = Manifest(release="", unix_ms=0, source="redis://host:6379", data=(), settings=stored)
-    settings = differing_settings(cluster({}), manifest, [DataSet(plain_port=6379, parts=())])
-    assert (settings.shared, settings.by_port) == ({"appendonly": "yes"}, {6379: {"maxmemory": "40mb"}})
+    options, skipped = restore_options(cluster({}), manifest, [DataSet(plain_port=6379, parts=())])
+    assert (options, skipped) == (UpOptions(port_settings={6379: {"maxmemory": "40mb"}}), ["appendonly"])
 
 
 def test_restore_leaves_already_matching_settings_unchanged() -> None:
@@ -91,36 +101,4 @@ def test_restore_leaves_already_matching_settings_unchanged() -> None:
 
 def test_explicit_maxmemory_is_restored_instead_of_the_cache_size() -> None:
     settings = settings_to_restore(cluster({}, {"maxmemory": "80mb"}).with_cache_budget("64mb"), cluster({}))
-    assert (settings.shared, settings.cache) == ({"maxmemory": "80mb"}, None)
-
-
-@pytest.mark.parametrize(
-    ("limits", "expected"),
-    [
-        (Settings(shared={"maxmemory": "80mb"}), ["maxmemory", "maxmemory-policy", "value-compression"]),
-        (Settings(shared={"maxmemory": "0"}), ["maxmemory", "maxmemory-policy", "value-compression"]),
-        (Settings(cache="80mb"), ["maxmemory-policy", "value-compression", "cache"]),
-        (Settings(shared={"maxmemory": "20mb"}), ["value-compression"]),
-        (Settings(cache="20mb"), ["value-compression"]),
-    ],
-)
-def test_only_settings_that_add_capacity_precede_the_keys(limits: Settings, expected: list[str]) -> None:
-    target = cluster({"maxmemory": "40mb"})
-    others = {"maxmemory-policy": "allkeys-lfu", "value-compression": "yes", "timeout": "5"}
-    settings = Settings(shared={**limits.shared, **others}, cache=limits.cache)
-    early, late = split_early_settings(settings, target, lambda some: some.options().with_settings(target))
-    assert early.names == expected
-    assert sorted(early.names + late.names) == sorted(settings.names)
-
-
-def test_dry_run_lists_each_change_with_old_and_new_value() -> None:
-    target = cluster({}, {"timeout": "5"}).with_cache_budget("64mb")
-    port = DataSet(plain_port=6379, parts=(), settings={"maxmemory": "20mb"})
-    settings = settings_to_restore(cluster({"timeout": "77", "maxmemory": "80mb"}, {}), target, port)
-    assert sorted(describe_changes(target, settings)) == [
-        "cache would be none, currently 64mb",
-        "maxmemory of port 6379 would be 20mb",
-        "maxmemory would be 80mb",
-        "timeout would be 77, currently 5",
-    ]
-    assert describe_changes(target, settings_to_restore(target, target)) == []
+    assert (settings.settings, settings.cache) == ({"maxmemory": "80mb"}, None)

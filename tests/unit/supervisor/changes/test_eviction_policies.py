@@ -21,8 +21,6 @@ from pycluster.supervisor.directory.bus_state import to_planned_nodes
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import InputError
-from pycluster.transfer.backup import cluster_changes
-from pycluster.transfer.backup.saved_settings import Settings
 
 QUEUE_PORT = 6379
 LRU = {POLICY_SETTING: "allkeys-lru"}
@@ -121,9 +119,3 @@ def test_config_unset_is_rejected_if_plain_port_would_start_evicting(tmp_path: P
     config = make_config(None, LRU).with_cluster_wide_change({POLICY_SETTING: "noeviction"})
     with pytest.raises(InputError, match="port 6379 would start evicting keys under allkeys-lru"):
         check_change(ClusterDirectory(tmp_path), config, {}, [POLICY_SETTING])
-
-
-def test_restored_policy_is_rejected_if_another_port_would_start_evicting(tmp_path: Path) -> None:
-    ClusterDirectory(tmp_path).write_config(make_config(None, {}))
-    with pytest.raises(InputError, match="port 6379 would start evicting"):
-        cluster_changes.check_settings_change(tmp_path, Settings(shared=LRU))

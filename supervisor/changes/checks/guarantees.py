@@ -1,0 +1,45 @@
+"""Warns of changes that lower durability or consistency, or that disconnect TLS clients. No I/O."""
+
+from collections.abc import Iterator, Mapping
+
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.port_entries import PortEntry
+from pycluster.supervisor.directory.node_settings import shard_settings
+from pycluster.supervisor.wording import join_with_and
+
+_FSYNC_RANKS = {"no": 0, "everysec": 1, "always": 2}
+
+
+def describe_weaker_guarantees(before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    """Return a warning for each way in which `after` can lose writes that `before` keeps."""
+    scopes: dict[str, list[str]] = {}
+    for port in sorted({0, *before.plain_ports} & {0, *after.plain_ports} - after.closing_ports):
+        for risk in _durability_risks(*(shard_settings(each, port).values for each in (before, after))):
+            scopes.setdefault(risk, []).append(PortEntry(port, "").scope)
+    warnings = [f"lower durability for {join_with_and(names)}: {risk}" for risk, names in scopes.items()]
+    if after.ack_replicas < before.ack_replicas:
+        counts = f"{after.ack_replicas} of the replicas instead of {before.ack_replicas}"
+        warnings.append(f"lower consistency: writes will wait for {counts}, so a failover can lose more")
+    return warnings
+
+
+def _durability_risks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
+    had_aof, has_aof = (each.get("appendonly", "").lower() == "yes" for each in (old, new))
+    old_fsync, fsync = (each.get("appendfsync", "everysec").lower() for each in (old, new))
+    if (had_aof or old.get("save")) and not (has_aof or new.get("save")):
+        yield "without snapshots or an AOF, `down` or a reboot loses all keys"
+    elif had_aof and not has_aof:
+        yield "without the AOF, a crash loses the writes since the last snapshot"
+    elif had_aof and _FSYNC_RANKS[fsync] < _FSYNC_RANKS[old_fsync]:
+        yield f"a power failure loses more writes with appendfsync {fsync} than with {old_fsync}"
+
+
+def describe_tls_disconnects(before: ClusterConfig, after: ClusterConfig) -> list[str]:
+    """Return a warning for each port whose proxy threads are replaced, which closes TLS connections."""
+    changes_workers = before.proxy_workers != after.proxy_workers
+    return [
+        f"the TLS clients of port {port.number} will be disconnected, and must reconnect"
+        for port in before.proxy_ports
+        if before.settings.get("tls-cert-file")
+        and (changes_workers or after.ports.get(port.number, port) != port)
+    ]

@@ -1,0 +1,39 @@
+"""The planner's warnings of lower durability, lower consistency and disconnected TLS clients."""
+
+import attrs
+import pytest
+
+from pycluster.supervisor.changes.checks.guarantees import (
+    describe_tls_disconnects,
+    describe_weaker_guarantees,
+)
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.configuration.ports import Port
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ({}, {"save": ""}, "the sharded nodes and port 6379: without snapshots or an AOF"),
+        ({"appendonly": "yes"}, {"appendonly": "no"}, "without the AOF"),
+        ({"appendonly": "yes"}, {"appendfsync": "no"}, "appendfsync no"),
+        ({"consistency": "acknowledged"}, {"consistency": "eventual"}, "lower consistency"),
+    ],
+)
+def test_only_the_weakening_direction_warns(old: dict[str, str], new: dict[str, str], expected: str) -> None:
+    strong = UpOptions(ports=(Port(6379, "redis"),), settings=old).new_config()
+    weak = strong.with_settings(new)
+    [warning] = describe_weaker_guarantees(strong, weak)
+    assert expected in warning
+    assert describe_weaker_guarantees(weak, strong) == []
+
+
+@pytest.mark.parametrize("certificate", ["", "server.crt"])
+def test_replaced_proxy_threads_warn_only_with_tls(certificate: str) -> None:
+    before = UpOptions(ports=(Port(6380, "cache"),), settings={"tls-cert-file": certificate}).new_config()
+    for after in (
+        attrs.evolve(before, proxy_workers=3),
+        before.with_ports([Port(6380, "cache", timeout_ms=1)]),
+    ):
+        assert bool(describe_tls_disconnects(before, after)) == bool(certificate)
+    assert describe_tls_disconnects(before, before.with_settings({"hz": "20"})) == []

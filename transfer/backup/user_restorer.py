@@ -1,0 +1,109 @@
+"""Selects, checks and applies the users of a backup."""
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import attrs
+
+from pycluster.client import Cluster
+from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.runtime.parsing.text import split_on_spaces
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
+from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
+from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.wording import join_truncated, join_with_and
+from pycluster.transfer.backup.functions_and_users import (
+    acl_rule_error,
+    set_users,
+    users_to_restore,
+    without_unknown_rules,
+)
+from pycluster.transfer.backup.reader import Backup
+from pycluster.transfer.backup.restore_plan import RestorePlan
+
+
+@attrs.define
+class UserRestorer:
+    """Restores users. `fail` receives the reason for each user that cannot be restored."""
+
+    _backup: Backup
+    _plan: RestorePlan
+    _report: Callable[[str], None]
+    _warn: Callable[[str], None]
+    _fail: Callable[[str], None]
+
+    def users_to_restore(self, client: Cluster[bytes], existing: Sequence[str], *, is_new: bool) -> list[str]:
+        """Return the ACL lines to apply, given the target's `existing` lines."""
+        lines = users_to_restore(
+            self._backup.manifest.users, existing, replace=self._plan.replace, is_new=is_new
+        )
+        if self._plan.is_port_restore:
+            created = users_to_restore(self._backup.manifest.users, existing, replace=False, is_new=False)
+            if skipped := [user_name(line) for line in lines if line not in created]:
+                self._report(f"skipped existing users, which all ports share: {join_with_and(skipped)}")
+            lines = created
+        if lines and (path := self._plan.path) is not None:
+            with control.require_supervisor(path, "its users and settings cannot be changed"):
+                control.request(open_cluster(path)[0].control_socket, {"t": "Ping"})
+        return [adapted for line in lines if (adapted := self._adapt_user(client, line))]
+
+    def apply(self, client: Cluster[bytes], users: Sequence[str]) -> None:
+        """Apply the users. This runs last, because it may invalidate the current credentials."""
+        path = self._plan.path
+        if users and path is not None and not has_acl_file(path):
+            for line in set_cluster_users(path, users):
+                self._report(line)
+        elif users and not set_users(client, users):
+            self._report(
+                "the restored users will be lost when the servers restart: they have no ACL file "
+                "or configuration file"
+            )
+
+    def _adapt_user(self, client: Cluster[bytes], line: str) -> str:
+        """Return a user's line as the target accepts it, or record a failure and return an empty string."""
+        line, removed = without_unknown_rules(client, line)
+        name, *rules = split_on_spaces(line)
+        path, problem = self._plan.path, ""
+        if path is None or has_acl_file(path):
+            problem = acl_rule_error(client, name, rules)
+        else:
+            try:
+                normalize_user_line(line)
+            except InputError as exc:
+                problem = str(exc).removeprefix(f"{name}: ")
+        if problem:
+            self._fail(f"user {name} cannot be restored: {problem}")
+            return ""
+        if removed:
+            self._warn(f"user {name}: skipped rules for unknown commands: {join_truncated(removed)}")
+        return line
+
+
+def has_acl_file(path: Path) -> bool:
+    """Return whether the nodes use an ACL file, in which case users must be set on each node individually."""
+    _directory, config = open_cluster(path)
+    return bool(config.settings.get("aclfile"))
+
+
+def normalize_user_line(line: str) -> str:
+    """Return a user's line as `acl set` would store it; raises `InputError` for an invalid rule."""
+    name, *rules = split_on_spaces(line)
+    return apply_user_rules({}, name, ["reset", *rules])
+
+
+def set_cluster_users(path: Path, users: Sequence[str]) -> list[str]:
+    """Set these users on all hosts, as `acl set` does. Return messages about hosts that will be updated
+    later.
+
+    Raises SupervisorError.
+    """
+    directory, _config = open_cluster(path)
+    given = {
+        USER_SETTING_PREFIX + user_name(line): normalize_user_line(line).partition(" ")[2] for line in users
+    }
+    return change_cluster_settings(
+        directory, lambda common: ChangeSettings(since=common.version, given=given)
+    )
