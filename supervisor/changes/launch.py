@@ -36,6 +36,7 @@ from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.start_file import store_last_start
 from pycluster.supervisor.directory.volatile_state import discard_volatile_state
+from pycluster.supervisor.duties.backup_series import backup_series, other_series_warnings, record_directory
 from pycluster.supervisor.duties.follower_settings import store_settings
 from pycluster.supervisor.errors import (
     HOST_CONFIG_NAME,
@@ -96,6 +97,14 @@ def launch(
     except SupervisorError:
         lock.release()
         raise
+    try:
+        # Before 0.8.0, a directory had no record, so a stopped single host may be a copy.
+        is_original = plan.seen.config is None or is_replacement or plan.seen.has_other_hosts
+        record_directory(directory.path, is_original=is_original)
+        series = backup_series(directory.path, claim.config.cluster_id)
+        print_notes(other_series_warnings(plan.duties[0].folder, series))
+    except OSError as exc:
+        print_notes([f"warning: earlier scheduled backups may not be rotated: {exc}"])
     print_notes(describe_placement_change(plan))
     return claim
 

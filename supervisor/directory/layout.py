@@ -8,7 +8,7 @@ processes can find it. `volatile_state` must reset every file that stores a proc
 
 - `bus.state`, `lease`, `history.jsonl`, `restarts.jsonl`, `seed`, `probation` and `final-positions/`: see
   `shared_state`.
-- `backups.json`: the backup schedule and the failed backups.
+- `backups.json`, `directory.id`: the backup schedule with its failures, and the input of `backup_series`.
 - `restart.json`: the progress of a restart that another host has requested.
 - `nodes/PORT/node.conf`: the settings saved by CONFIG REWRITE.
 - `nodes/PORT/moved.json`: the shards that the node has left.
@@ -69,6 +69,7 @@ _PRIVATE_FILES = (
     "bus.state",
     "cluster.json",
     "cluster.view",
+    "directory.id",
     "follower.json",
     "follower.log",
     "history.jsonl",

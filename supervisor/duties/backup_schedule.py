@@ -10,6 +10,7 @@ import attrs
 from pycluster.runtime import clock
 from pycluster.runtime.files import replace_file
 from pycluster.runtime.parsing.units import SECOND_US, parse_duration_us
+from pycluster.supervisor.duties.backup_series import backup_series
 from pycluster.supervisor.errors import InputError
 
 SCHEDULE_FILE_NAME = "backups.json"
@@ -42,8 +43,8 @@ class Schedule:
     """The backup schedule of one cluster.
 
     Attributes:
-        folder: Parent folder of the backups. Each backup is named after the cluster id and the time of the
-            backup. Empty disables backups.
+        folder: Parent folder of the backups. Each backup is named after its `backup_series` and its time.
+            Empty disables backups.
         every_s: Interval between backups.
         keep: Number of backups to keep.
         failures: The most recent failures, oldest first.
@@ -123,15 +124,15 @@ def _parse_interval_s(text: str) -> int:
     return seconds
 
 
-def backup_name(cluster_id: str, unix_ms: int) -> str:
+def backup_name(series: str, unix_ms: int) -> str:
     """Return the folder name for a backup taken at `unix_ms`."""
-    return f"{cluster_id[:8]}-{datetime.fromtimestamp(unix_ms / 1_000, UTC).strftime(_TIME_FORMAT)}"
+    return f"{series}-{datetime.fromtimestamp(unix_ms / 1_000, UTC).strftime(_TIME_FORMAT)}"
 
 
-def list_backups(folder: Path, cluster_id: str) -> dict[Path, int]:
-    """Map each complete backup of a cluster in `folder` to its Unix time in milliseconds, oldest first."""
+def list_backups(folder: Path, series: str) -> dict[Path, int]:
+    """Map each complete backup of a series in `folder` to its Unix time in milliseconds, oldest first."""
     found: dict[Path, int] = {}
-    for path in sorted(folder.glob(f"{cluster_id[:8]}-*Z")):
+    for path in sorted(folder.glob(f"{series}-*Z")):
         try:
             time = datetime.strptime(path.name.partition("-")[2], _TIME_FORMAT).replace(tzinfo=UTC)
         except ValueError:
@@ -151,6 +152,7 @@ def last_backup_error(directory: Path, cluster_id: str) -> str:
         return str(exc)
     if not schedule.folder or not schedule.failures:
         return ""
-    newest_ms = max(list_backups(Path(schedule.folder), cluster_id).values(), default=0)
+    series = backup_series(directory, cluster_id)
+    newest_ms = max(list_backups(Path(schedule.folder), series).values(), default=0)
     failures = schedule.failures_since(newest_ms)
     return str(failures[-1]) if failures else ""

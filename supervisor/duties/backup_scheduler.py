@@ -17,6 +17,7 @@ from pycluster.supervisor.duties.backup_folders import (
     is_owned_directory,
 )
 from pycluster.supervisor.duties.backup_schedule import PARTIAL_SUFFIX, Schedule, backup_name, list_backups
+from pycluster.supervisor.duties.backup_series import backup_series
 from pycluster.supervisor.errors import InputError
 
 log = logging.getLogger(__name__)
@@ -77,9 +78,9 @@ class BackupScheduler:
         schedule = Schedule.load(self._directory)
         if not schedule.folder:
             return CHECK_INTERVAL_S_MAX
-        folder, cluster_id = Path(schedule.folder), self._cluster_id()
+        folder, series = Path(schedule.folder), backup_series(self._directory, self._cluster_id())
         retry_now, self._retry_now = self._retry_now, False
-        newest_ms = max(_own_backups(folder, cluster_id).values(), default=0)
+        newest_ms = max(_own_backups(folder, series).values(), default=0)
         due_ms = newest_ms + schedule.every_s * 1_000
         failures = schedule.failures_since(newest_ms)
         if failures and not retry_now:
@@ -88,10 +89,10 @@ class BackupScheduler:
             due_ms = max(due_ms, failures[-1].unix_ms + retry_s * 1_000)
         if (delay_s := (due_ms - clock.unix_ms()) / 1_000) > 0:
             return delay_s
-        if not await trio.to_thread.run_sync(_remove_partial_backups, folder, cluster_id):
+        if not await trio.to_thread.run_sync(_remove_partial_backups, folder, series):
             # A backup is in progress: it was started by a supervisor that has since died, or by another host.
             return CHECK_INTERVAL_S_MAX
-        destination = folder / backup_name(cluster_id, clock.unix_ms())
+        destination = folder / backup_name(series, clock.unix_ms())
         if problem := await self._take_backup(destination):
             log.error("backup failed: %s", problem)
             Schedule.load(self._directory).with_failure(problem).store(self._directory)
@@ -99,7 +100,7 @@ class BackupScheduler:
             log.info("backup %s is complete", destination)
             # Reload the retention count: a host that has just rejoined may have received a higher one.
             keep = Schedule.load(self._directory).keep
-            await trio.to_thread.run_sync(_remove_old_backups, folder, cluster_id, keep)
+            await trio.to_thread.run_sync(_remove_old_backups, folder, series, keep)
         return 0
 
     async def _run_backup_command(self, destination: Path) -> str:
@@ -122,11 +123,11 @@ class BackupScheduler:
         )
 
 
-def _remove_partial_backups(folder: Path, cluster_id: str) -> bool:
+def _remove_partial_backups(folder: Path, series: str) -> bool:
     """Remove partially written or partially deleted backups. Return False if a process has locked such a
     backup.
     """
-    for path in folder.glob(f"{cluster_id[:8]}-*{PARTIAL_SUFFIX}"):
+    for path in folder.glob(f"{series}-*{PARTIAL_SUFFIX}"):
         try:
             _remove(path)
         except BlockingIOError:
@@ -134,9 +135,9 @@ def _remove_partial_backups(folder: Path, cluster_id: str) -> bool:
     return True
 
 
-def _remove_old_backups(folder: Path, cluster_id: str, keep: int) -> None:
+def _remove_old_backups(folder: Path, series: str, keep: int) -> None:
     """Remove all but the newest `keep` backups. Raises `OSError`."""
-    for path in list(_own_backups(folder, cluster_id))[:-keep]:
+    for path in list(_own_backups(folder, series))[:-keep]:
         # Rename first, so that a folder with a backup's name is always complete.
         _remove(path, rename_to=path.with_name(path.name + PARTIAL_SUFFIX))
 
@@ -152,12 +153,10 @@ def _remove(path: Path, *, rename_to: Path | None = None) -> None:
         log.warning("skipped while pruning backups: %s", exc)
 
 
-def _own_backups(folder: Path, cluster_id: str) -> dict[Path, int]:
+def _own_backups(folder: Path, series: str) -> dict[Path, int]:
     """Like `list_backups`, but omits entries of other users. Such entries must not postpone or displace a
     backup.
     """
     return {
-        path: unix_ms
-        for path, unix_ms in list_backups(folder, cluster_id).items()
-        if is_owned_directory(path)
+        path: unix_ms for path, unix_ms in list_backups(folder, series).items() if is_owned_directory(path)
     }

@@ -1,6 +1,7 @@
 """Scheduled backups: timing, retention and failure reporting."""
 
 import os
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -14,9 +15,11 @@ from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.duties.backup_schedule import Schedule, backup_name, last_backup_error, list_backups
 from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
+from pycluster.supervisor.duties.backup_series import backup_series, other_series_warnings, record_directory
 from pycluster.supervisor.errors import InputError
 
 CLUSTER = "0123456789" * 4
+SERIES = CLUSTER[:8]
 NOW_MS = 1_800_000_000_000
 
 
@@ -30,6 +33,7 @@ class BackupHarness:
     def __init__(self, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.directory, self.folder = path / "cluster", path / "backups"
         self.directory.mkdir()
+        record_directory(self.directory, is_original=True)
         self.problem = ""
         self.attempts_s: list[int] = []
         monkeypatch.setattr(clock, "unix_ms", lambda: NOW_MS + round(1_000 * trio.current_time()))
@@ -71,7 +75,24 @@ async def test_backups_start_immediately_and_only_the_newest_are_retained(
 ) -> None:
     await harness.run(3.5 * 3_600)
     assert [at_s // 60 for at_s in harness.attempts_s] == [0, 60, 120, 180]
-    assert harness.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in harness.attempts_s[-2:]]
+    assert harness.names == [backup_name(SERIES, NOW_MS + 1_000 * at_s) for at_s in harness.attempts_s[-2:]]
+
+
+async def test_copied_directory_and_its_original_rotate_only_their_own_backups(
+    harness: BackupHarness, autojump_clock: MockClock
+) -> None:
+    await harness.run(3_700)
+    original, of_original = harness.directory, {*harness.names}
+    harness.directory = shutil.copytree(original, original.with_name("copy"))
+    record_directory(harness.directory, is_original=True)
+    await harness.run(7_300)
+    of_copy = {*harness.names} - of_original
+    assert (len(of_copy), len(harness.names)) == (2, 4)
+    [warning] = other_series_warnings(str(harness.folder), backup_series(harness.directory, CLUSTER))
+    assert f"{harness.folder}/{SERIES}-* are not rotated" in warning
+    harness.directory = original
+    await harness.run(3_700)
+    assert {*harness.names} & (of_copy | of_original) == of_copy
 
 
 async def test_missed_backup_runs_once_after_a_supervisor_restart(
@@ -117,16 +138,16 @@ async def test_retention_ignores_other_clusters_and_unrelated_files(
     harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     harness.folder.mkdir()
-    others = [backup_name("f" * 40, 1), "notes", f"{CLUSTER[:8]}-before the update Z"]
+    others = [backup_name("f" * 8, 1), "notes", f"{CLUSTER[:8]}-before the update Z"]
     for name in (
         *others,
-        backup_name(CLUSTER, 1),
-        backup_name(CLUSTER, 2_000),
-        backup_name(CLUSTER, 3_000) + ".partial",
+        backup_name(SERIES, 1),
+        backup_name(SERIES, 2_000),
+        backup_name(SERIES, 3_000) + ".partial",
     ):
         (harness.folder / name).mkdir()
     await harness.run(60)
-    assert set(harness.names) == {*others, backup_name(CLUSTER, 2_000), backup_name(CLUSTER, NOW_MS)}
+    assert set(harness.names) == {*others, backup_name(SERIES, 2_000), backup_name(SERIES, NOW_MS)}
 
 
 @pytest.mark.parametrize("is_symlink", [False, True])
@@ -137,9 +158,9 @@ async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
         pytest.skip("only root can chown a folder to another user")
     harness.folder.mkdir()
     names = [
-        backup_name(CLUSTER, 1),
-        backup_name(CLUSTER, 2_000) + ".partial",
-        backup_name(CLUSTER, NOW_MS - 1_000),
+        backup_name(SERIES, 1),
+        backup_name(SERIES, 2_000) + ".partial",
+        backup_name(SERIES, NOW_MS - 1_000),
     ]
     for name in names:
         foreign = (harness.directory if is_symlink else harness.folder) / name
@@ -150,7 +171,7 @@ async def test_foreign_folders_are_not_removed_and_do_not_count_as_backups(
         else:
             os.chown(foreign, 12345, 12345)
     await harness.run(60)
-    assert harness.names == [*names, backup_name(CLUSTER, NOW_MS)]
+    assert harness.names == [*names, backup_name(SERIES, NOW_MS)]
     assert all((harness.folder / name / "dump.rdb").exists() for name in names)
 
 
@@ -158,10 +179,10 @@ async def test_future_dated_backup_does_not_delay_next_backup(
     harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     for number in (1, 2):
-        (harness.folder / backup_name(CLUSTER, NOW_MS + number * 10**10)).mkdir(parents=True)
+        (harness.folder / backup_name(SERIES, NOW_MS + number * 10**10)).mkdir(parents=True)
     await harness.run(1.5 * 3_600)
     assert [at_s // 60 for at_s in harness.attempts_s] == [0, 60]
-    assert harness.names == [backup_name(CLUSTER, NOW_MS + 1_000 * at_s) for at_s in harness.attempts_s]
+    assert harness.names == [backup_name(SERIES, NOW_MS + 1_000 * at_s) for at_s in harness.attempts_s]
 
 
 async def test_schedule_change_applies_immediately(harness: BackupHarness, autojump_clock: MockClock) -> None:
