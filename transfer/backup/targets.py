@@ -9,6 +9,7 @@ from pycluster.supervisor.changes.checks.ports import bind_errno
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.wording import join_with_and
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.endpoints import Endpoint, endpoints_by_port
@@ -55,7 +56,7 @@ def resolve_targets(
         if each.plain_port and not (each.is_empty and bind_errno(config.bind, each.plain_port)):
             endpoints.setdefault(each.plain_port, endpoints[min(endpoints)])
     if unmapped := [each for each in data if each.plain_port not in endpoints and not each.is_empty]:
-        raise InputError(missing_target_message(unmapped))
+        raise InputError(missing_target_message(unmapped, format_command("up", path)))
     if not (targets := [(each, endpoints[each.plain_port]) for each in data if each.plain_port in endpoints]):
         raise InputError(
             f"there is nothing to restore: {join_with_and([each.name for each in data])} had no keys"
@@ -63,19 +64,22 @@ def resolve_targets(
     return targets
 
 
-def missing_target_message(data: Sequence[DataSet]) -> str:
-    """Build the error for data sets that have no target in the cluster."""
+def missing_target_message(data: Sequence[DataSet], up: str) -> str:
+    """Build the error for data sets that have no target in the cluster. ``up`` is the command to suggest."""
     if not all(each.plain_port for each in data):
         return "the backup has keys in slots, but this host has no node that serves slots"
+    options = " ".join(
+        f"--{'memcached' if each.is_memcached else 'redis'}-port {each.plain_port}" for each in data
+    )
     names = [each.name for each in data]
     if len(data) == 1:
         ports, them, only, one = "port", "it", names[0], "it"
     else:
         ports, them, only, one = "ports", "them", "PORT", "one"
     return (
-        f"the backup has data for {ports} {join_with_and(names)}, which this cluster does not have: use "
-        f"--settings to add {them}, use --only {only} --redis-port PORT to restore {one} to "
-        "another port, or use --only slots to restore the rest"
+        f"the backup has data for {ports} {join_with_and(names)}, which this cluster does not have: run "
+        f"`{up} {options}` to add {them}, use --only {only} --redis-port PORT to restore {one} to "
+        "another port, or use --only slots to restore the rest. --settings opens missing ports too"
     )
 
 

@@ -11,15 +11,17 @@ CACHE = DataSet(plain_port=11211, parts=(Part(file="port-11211.rdb", keys=1),), 
 
 
 def test_missing_ports_are_listed_with_command_to_add_them() -> None:
-    assert missing_target_message([JOBS, CACHE]) == (
-        "the backup has data for ports 6379 and 11211, which this cluster does not have: use "
-        "--settings to add them, use --only PORT "
-        "--redis-port PORT to restore one to another port, or use --only slots to restore the rest"
+    assert missing_target_message([JOBS, CACHE], "pycluster up") == (
+        "the backup has data for ports 6379 and 11211, which this cluster does not have: run "
+        "`pycluster up --redis-port 6379 --memcached-port 11211` to add them, use --only PORT "
+        "--redis-port PORT to restore one to another port, or use --only slots to restore the rest. "
+        "--settings opens missing ports too"
     )
-    assert missing_target_message([CACHE]) == (
-        "the backup has data for port 11211, which this cluster does not have: use "
-        "--settings to add it, use --only 11211 --redis-port PORT to restore it to "
-        "another port, or use --only slots to restore the rest"
+    assert missing_target_message([CACHE], "pycluster up") == (
+        "the backup has data for port 11211, which this cluster does not have: run `pycluster up "
+        "--memcached-port 11211` to add it, use --only 11211 --redis-port PORT to restore it to "
+        "another port, or use --only slots to restore the rest. "
+        "--settings opens missing ports too"
     )
 
 
