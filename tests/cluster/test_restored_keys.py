@@ -77,6 +77,8 @@ def test_invalidated_values_stay_invalid(
     django.set("versioned", row)
     semantic.set("question", row, namespace="tenant")
     spread.set("hot", row, TTL_S)
+    for key in client.scan_iter("*:wake:*"):  # these could expire between the dry run and the real run
+        client.delete(key)
     run(cluster, "backup", tmp_path / "backup")
     cache.set("after", row, TTL_S, tags=["users"])
 
