@@ -4,7 +4,7 @@ import shutil
 
 import redis
 from hosts.machines import PORT, wait_for_placement
-from hosts.runbook import AUTO_PLACEMENT, CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled, value_of
+from hosts.runbook import AUTO_PLACEMENT, CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
 from support.shell_blocks import guide_commands
 from support.waiting import wait_until
 
@@ -44,15 +44,14 @@ def test_settings_users_and_indexes_are_restored_into_a_new_cluster(runbook: Run
         client.hset("order:1", "state", "paid")
     runbook.run(old_hosts[0], f"pycluster backup {first.folder}/monday")
     runbook.power_cut()
-    first.up(*f"{PORTS_AND_CACHE} {AUTO_PLACEMENT} --requirepass-file {first.folder}/password".split())
+    first.up(*f"--cache 64mb {AUTO_PLACEMENT} --requirepass-file {first.folder}/password".split())
     second.join(first)
     wait_for_placement(first, second)
     preview, restore = guide_commands("restore.md#restore-settings-and-users")
     output = runbook.run(first, preview)
     for expected in ("hz", "even if they were deleted after the backup: app", "would be restored: orders"):
         assert expected in output
-    with runbook.client(first, REDIS_PORT) as client:
-        assert client.dbsize() == 0
+    assert not first.cli.config.ports
     runbook.run(first, restore)
     runbook.finish(first, second)
     for host in (first, second):
