@@ -144,10 +144,9 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
         names = join_truncated([each.name for each in missing])
         print_notes([f"cluster.json was out of date; added the nodes that joined since: {names}"])
     config = without_weak_secrets(directory, before, config, takes_guests=plan.options.hosts.takes_guests)
-    previous = plan.seen.last_start
-    if not plan.is_empty or (plan.record.users, plan.record.pending) != (previous.users, previous.pending):
+    if plan.record != plan.seen.last_start:
         # The record precedes the config, so that a crash cannot leave a change on this host only.
-        store_last_start(directory, plan.record)
+        _store_record(directory, plan)
     dropped = drop_node_overrides(directory, before, plan.options.settings_for)
     # Adopted nodes have not read the ACL file's current contents.
     stale = {*dropped} | ({"aclfile"} & {*plan.reloaded_files})
@@ -163,6 +162,17 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
     if adoption.running_nodes(directory, config):
         detail = "; running nodes were adopted"
     return attrs.evolve(claim, origin=f"loaded from {directory.path}{detail}")
+
+
+def _store_record(directory: ClusterDirectory, plan: Plan) -> None:
+    record, previous = plan.record, plan.seen.last_start
+    try:
+        store_last_start(directory, record)
+    except SupervisorError as exc:
+        if not plan.is_empty or (record.users, record.pending) != (previous.users, previous.pending):
+            raise
+        # A start that changes nothing must work on a full disk. The supervisor retries the write.
+        print_notes([f"warning: {exc}"])
 
 
 def _update_adopted_processes(

@@ -53,15 +53,17 @@ class StartReview:
     def filter_settings(self, options: UpOptions, before: ClusterConfig) -> UpOptions:
         """Return `options` without the settings that would undo a change of the running host."""
         stated, after = _stated_settings(options), options.with_settings(before, self._seen.default_user)
-        # A cluster-wide entry overrides the host's value in any case.
-        candidates = stated.keys() - self._new_own_values(stated).keys() - before.common.keys()
-        differing = (name for name in candidates if before.given.get(name) != after.given.get(name))
-        outdated = {name for name in differing if not cluster_wide_restriction(name)}
-        for pair in filter(outdated.intersection, _SETTING_PAIRS):
-            outdated |= pair & stated.keys()
+        # A cluster-wide entry overrides the host's value in any case, which has its own message.
+        local = stated.keys() - before.common.keys()
+        overridden = {name for name in stated.keys() - local if before.common[name].value != stated[name]}
+        differing = {name for name in local if before.given.get(name) != after.given.get(name)}
+        candidates = differing - self._new_own_values(stated).keys()
+        outdated = {name for name in candidates if not cluster_wide_restriction(name)}
+        for pair in filter((outdated | overridden).intersection, _SETTING_PAIRS):
+            outdated |= pair & local
         self._warn(
             f"--{name}" if name in options.settings else f"the {name} that --cache implies"
-            for name in sorted(outdated)
+            for name in sorted(outdated & differing)
         )
         settings = {name: value for name, value in options.settings.items() if name not in outdated}
         if options.cache and POLICY_SETTING in outdated and before.given.get(POLICY_SETTING) == NOEVICTION:
@@ -83,8 +85,8 @@ class StartReview:
         changed, outdated = self._compare(applicable, describe_ports(before))
         # Closing a port may be the only way to start, if another program has taken its number.
         closed = (f"port {each.number}" for each in options.ports if each.is_closed)
-        own_stated = self._seen.last_start.own_stated
-        forced = {name for name in closed if own_stated and own_stated.get(name) != ""}
+        previous = {**(self._seen.last_start.stated or {}), **self._seen.last_start.own_stated}
+        forced = {name for name in closed if previous.get(name) != ""}
         limits, current = _port_limits(options.port_settings), _port_limits(before.port_settings)
         local = limits.keys() - stated.keys() - self._new_own_values(limits).keys()
         outdated += [name for name in local if current.get(name, "") != limits[name]]
