@@ -153,7 +153,7 @@ metrics:
 backup:
   enabled: false
   schedule: "0 3 * * *"
-  # The number of backups to retain.
+  # The number of backups to retain. Rotation skips the backups of other releases on the same volume.
   keep: 7
   size: 8Gi
   storageClass: ""

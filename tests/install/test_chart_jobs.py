@@ -66,6 +66,18 @@ def test_backup_claim_has_a_consumer_before_helm_waits(backups: Path) -> None:
     assert run(found, backups) == (0, [])
 
 
+@pytest.mark.parametrize(("claim", "kept"), [("", ["02Z"]), ("shared", ["01Z", "02Z"])])
+def test_rotation_skips_the_backups_of_other_releases(backups: Path, claim: str, kept: list[str]) -> None:
+    objects = render(*VALUES, "--set", f"backup.keep=1,backup.existingClaim={claim}")
+    found = objects["CronJob", "pycluster-backup"]["spec"]["jobTemplate"]
+    for name, release in (("01Z", ""), ("02Z", "other/release"), ("03Z", environment(found)["RELEASE"])):
+        (backups / name).mkdir()
+        if release:
+            (backups / name / ".release").write_text(release)
+    assert run(found, backups)[0] == 0
+    assert sorted(each.name for each in backups.glob("*Z"))[:-1] == kept
+
+
 def test_backup_is_restored_once_per_attempt(backups: Path) -> None:
     assert restore(backups) == (0, ["server", "cluster"])
     assert restore(backups, "--set", "image.tag=v2", uid="second") == (0, [])

@@ -32,7 +32,9 @@ spec:
       backoffLimit: 3
       template:
         {{- $script := .Files.Get "files/backup.sh" }}
-        {{- include "pycluster.backupPod" (dict "root" . "script" $script "claim" $claim) | nindent 8 }}
+        {{- $release := printf "%s/%s" .Release.Namespace $name }}
+        {{- $owners := dict "RELEASE" $release "CLAIM_OWNER" (ternary $release "unknown" (not .Values.backup.existingClaim)) }}
+        {{- include "pycluster.backupPod" (dict "root" . "script" $script "claim" $claim "env" $owners) | nindent 8 }}
 {{- if or .Values.backup.restore (not .Values.backup.existingClaim) }}
 {{- /* With WaitForFirstConsumer storage, the claim stays pending until a pod mounts it, which would block `helm --wait`. */}}
 {{- $job := dict "purpose" "bind-backup" "script" "test -w \"$BACKUPS\"" }}
