@@ -1,7 +1,6 @@
 """Selects, checks and applies the users of a backup."""
 
 from collections.abc import Callable, Sequence
-from pathlib import Path
 
 import attrs
 
@@ -11,6 +10,7 @@ from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
 from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.monitoring.connections import control
@@ -23,6 +23,7 @@ from pycluster.transfer.backup.functions_and_users import (
 )
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.restore_plan import RestorePlan
+from pycluster.transfer.backup.sources import info
 
 
 @attrs.define
@@ -40,7 +41,10 @@ class UserRestorer:
         lines = users_to_restore(
             self._backup.manifest.users, existing, replace=self._plan.replace, is_new=is_new
         )
-        if self._plan.is_port_restore:
+        # A URL can name a port too. Only ports with their own shard report `node_id`.
+        if self._plan.is_port_restore or (
+            self._plan.path is None and "node_id" in info(client, client.primaries[0], "default")
+        ):
             created = users_to_restore(self._backup.manifest.users, existing, replace=False, is_new=False)
             if skipped := [user_name(line) for line in lines if line not in created]:
                 self._report(f"skipped existing users, which all ports share: {join_with_and(skipped)}")
@@ -52,9 +56,11 @@ class UserRestorer:
 
     def apply(self, client: Cluster[bytes], users: Sequence[str]) -> None:
         """Apply the users. This runs last, because it may invalidate the current credentials."""
-        path = self._plan.path
-        if users and path is not None and not has_acl_file(path):
-            for line in set_cluster_users(path, users):
+        if users and (directory := self._cluster_without_acl_file()):
+            given = {USER_SETTING_PREFIX + user_name(line): _stored_rules(line) for line in users}
+            for line in change_cluster_settings(
+                directory, lambda common: ChangeSettings(since=common.version, given=given)
+            ):
                 self._report(line)
         elif users and not set_users(client, users):
             self._report(
@@ -62,16 +68,23 @@ class UserRestorer:
                 "or configuration file"
             )
 
+    def _cluster_without_acl_file(self) -> ClusterDirectory | None:
+        """Return the target's directory, or None if users must be set on each node individually."""
+        if self._plan.path is None:
+            return None
+        directory, config = open_cluster(self._plan.path)
+        return None if config.settings.get("aclfile") else directory
+
     def _adapt_user(self, client: Cluster[bytes], line: str) -> str:
         """Return a user's line as the target accepts it, or record a failure and return an empty string."""
         line, removed = without_unknown_rules(client, line)
         name, *rules = split_on_spaces(line)
-        path, problem = self._plan.path, ""
-        if path is None or has_acl_file(path):
+        problem = ""
+        if self._cluster_without_acl_file() is None:
             problem = acl_rule_error(client, name, rules)
         else:
             try:
-                normalize_user_line(line)
+                _stored_rules(line)
             except InputError as exc:
                 problem = str(exc).removeprefix(f"{name}: ")
         if problem:
@@ -82,28 +95,7 @@ class UserRestorer:
         return line
 
 
-def has_acl_file(path: Path) -> bool:
-    """Return whether the nodes use an ACL file, in which case users must be set on each node individually."""
-    _directory, config = open_cluster(path)
-    return bool(config.settings.get("aclfile"))
-
-
-def normalize_user_line(line: str) -> str:
-    """Return a user's line as `acl set` would store it; raises `InputError` for an invalid rule."""
+def _stored_rules(line: str) -> str:
+    """Return a user's rules as `acl set` would store them; raises `InputError` for an invalid rule."""
     name, *rules = split_on_spaces(line)
-    return apply_user_rules({}, name, ["reset", *rules])
-
-
-def set_cluster_users(path: Path, users: Sequence[str]) -> list[str]:
-    """Set these users on all hosts, as `acl set` does. Return messages about hosts that will be updated
-    later.
-
-    Raises SupervisorError.
-    """
-    directory, _config = open_cluster(path)
-    given = {
-        USER_SETTING_PREFIX + user_name(line): normalize_user_line(line).partition(" ")[2] for line in users
-    }
-    return change_cluster_settings(
-        directory, lambda common: ChangeSettings(since=common.version, given=given)
-    )
+    return apply_user_rules({}, name, ["reset", *rules]).partition(" ")[2]
