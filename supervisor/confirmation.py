@@ -66,7 +66,7 @@ def confirm_impact(impact: Impact, *, assume_yes: bool) -> None:
     print_notes(impact.lines)
     if not impact.losses or assume_yes:
         return
-    if not _is_interactive():
+    if not (os.isatty(0) and os.isatty(2) and is_foreground_job()):
         if impact.refusal:
             raise InvalidChangeError(impact.refusal)
         return
@@ -77,10 +77,8 @@ def confirm_impact(impact: Impact, *, assume_yes: bool) -> None:
         raise click.Abort
 
 
-def _is_interactive() -> bool:
-    """Whether a user can see a prompt and answer it."""
-    if not (os.isatty(0) and os.isatty(2)):
-        return False
+def is_foreground_job() -> bool:
+    """Whether this process may read from the terminal on its standard input."""
     try:
         # A background job that reads from its terminal is stopped by SIGTTIN.
         return os.tcgetpgrp(0) == os.getpgrp()

@@ -5,7 +5,7 @@ Progress goes to standard error, as standard output is reserved for the result.
 
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import Self
 
 import click
@@ -15,7 +15,7 @@ from pycluster.runtime import clock
 LINE_INTERVAL_MS = 5_000
 
 
-class Progress:
+class Progress(AbstractContextManager["Progress"]):
     """A context manager that prints a progress line every few seconds."""
 
     def __init__(self, label: str) -> None:
@@ -29,9 +29,6 @@ class Progress:
         if now_ms - self._printed_ms >= LINE_INTERVAL_MS:
             self._printed_ms = now_ms
             click.echo(f"{self._label}: {done} of {total} {text}", err=True)
-
-    def __enter__(self) -> Self:
-        return self
 
     def __exit__(self, *exc_info: object) -> None:
         """Restore the terminal."""

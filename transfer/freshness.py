@@ -10,7 +10,6 @@ A deposed primary still reports ``role:master``, so the evidence has to involve 
   covers a switchover or slot migration that the old primary has not learned about yet.
 """
 
-import ipaddress
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from typing import Any, Self, TypeVar
@@ -21,6 +20,7 @@ from pycluster.client import Address, ClusterError, ResponseError
 from pycluster.client.connections.connection import Connection
 from pycluster.client.options import ClientOptions
 from pycluster.runtime import clock
+from pycluster.runtime.bind import is_loopback
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll, retry_on
 from pycluster.transfer.errors import StaleDataError
@@ -293,11 +293,4 @@ def _get_setting(node: QueriedNode, name: str) -> str:
 
 def resolve_reported_address(node: Address, host: str, port: int) -> Address:
     """Translate an address that `node` reports: its loopback address means the host of `node`."""
-    return Address(node.host if _is_loopback(host) and not _is_loopback(node.host) else host, port)
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
+    return Address(node.host if is_loopback(host) and not is_loopback(node.host) else host, port)

@@ -13,6 +13,11 @@ def reply_to_dict(reply: Any) -> dict[Any, Any]:
     return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
 
 
+def named_fields(reply: Any) -> dict[str, Any]:
+    """Like `reply_to_dict`, with decoded lowercase names."""
+    return {decode(name).lower(): value for name, value in reply_to_dict(reply).items()}
+
+
 def decode(value: bytes | str) -> str:
     """Decode a string reply, keeping undecodable bytes as surrogates."""
     return value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value

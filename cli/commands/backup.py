@@ -92,7 +92,6 @@ def backup(
             }
             name = f"cluster {config.cluster_id:.8}" if config else endpoint_name(endpoints[0])
             manifest = _write_backup(clients, config, writer, name, require_sentinel)
-            size_bytes = writer.bytes_count
     except UsageError as exc:
         raise InputError(str(exc)) from exc
     except (TransferError, ClusterError) as exc:
@@ -108,7 +107,7 @@ def backup(
         raise
     keys = sum(data.keys for data in manifest.data)
     seconds = (clock.monotonic_ms() - started_ms) / 1_000
-    summary = f"{pluralize(keys, 'key')} in {size_bytes / 1e6:.1f} MB"
+    summary = f"{pluralize(keys, 'key')} in {writer.bytes_count / 1e6:.1f} MB"
     done = f"wrote {summary} to standard output" if place == STDOUT_ARG else f"wrote {summary} to {place}"
     click.echo(f"{done}, took {seconds:.1f} s", err=place == STDOUT_ARG)
 

@@ -3,7 +3,6 @@
 import json
 import sys
 from collections.abc import Container
-from datetime import datetime
 from pathlib import Path
 
 import attrs
@@ -18,7 +17,7 @@ from pycluster.shared_state.history import HISTORY_BYTES_MAX
 from pycluster.shared_state.history_text import describe_failover
 from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 from pycluster.supervisor.diagnostics.events import ClusterEvent
-from pycluster.supervisor.diagnostics.history import collect_history
+from pycluster.supervisor.diagnostics.history import collect_history, format_time
 from pycluster.supervisor.diagnostics.history_gaps import collect_gaps
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.duties.backup_schedule import Schedule
@@ -96,13 +95,9 @@ def _format_json(event: ClusterEvent) -> str:
 def _format_text(event: ClusterEvent) -> str:
     if event.failover is not None:
         return format_failover(event.failover)
-    return f"{_format_time(event.unix_ms)}  {event}"
-
-
-def _format_time(unix_ms: int) -> str:
-    return datetime.fromtimestamp(unix_ms / 1_000).astimezone().isoformat(" ", "milliseconds")
+    return f"{format_time(event.unix_ms, 'milliseconds')}  {event}"
 
 
 def format_failover(failover: FailoverRecord) -> str:
     """Format a failover record as one line."""
-    return f"{_format_time(failover.unix_ms)}  {describe_failover(failover)}"
+    return f"{format_time(failover.unix_ms, 'milliseconds')}  {describe_failover(failover)}"

@@ -8,6 +8,8 @@ from typing import Any
 
 import trio
 
+from pycluster.supervisor.confirmation import is_foreground_job
+
 STDIN_FD = 0
 BACKGROUND_POLL_S = 0.2
 
@@ -22,7 +24,7 @@ class Keyboard:
 
     def enter_cbreak_mode(self) -> None:
         """Enter cbreak mode, unless this is a background job, which SIGTTOU would stop."""
-        if self._saved_mode is None and not _is_background_job():
+        if self._saved_mode is None and is_foreground_job():
             self._saved_mode = termios.tcgetattr(STDIN_FD)
             tty.setcbreak(STDIN_FD, termios.TCSANOW)
 
@@ -47,11 +49,3 @@ class Keyboard:
                 keys = os.read(STDIN_FD, 1024)
                 if not keys or b"q" in keys:
                     return
-
-
-def _is_background_job() -> bool:
-    try:
-        return os.tcgetpgrp(STDIN_FD) != os.getpgrp()
-    except OSError:
-        # Job control applies only to the controlling terminal.
-        return False

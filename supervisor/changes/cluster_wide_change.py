@@ -35,7 +35,11 @@ from pycluster.supervisor.errors import (
     SupervisorError,
     UnresponsiveHostsError,
 )
-from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
+from pycluster.supervisor.monitoring.connections.bus_watchdog import (
+    BusUnresponsiveError,
+    query_bus,
+    request_bus,
+)
 from pycluster.supervisor.wording import group_by_problem, join_with_and
 
 T = TypeVar("T")
@@ -206,10 +210,7 @@ async def validate_on_hosts(
 
 async def _commit(directory: ClusterDirectory, change: ChangeSettings) -> None:
     request = ChangeSettingsRequest(request_id=0, change=change)
-    try:
-        reply = await query_bus(directory.bus_socket, request, RequestDone, timeout_s=REPLY_TIMEOUT_S)
-    except BusUnresponsiveError as exc:
-        raise SupervisorError(f"this host's bus is not responding: {exc}") from exc
+    reply = await request_bus(directory, request, RequestDone, REPLY_TIMEOUT_S)
     failure = classify_failure(reply.problem)
     if failure is Failure.NOT_COMMITTED:
         # The coordinator keeps trying to commit it.

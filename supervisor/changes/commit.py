@@ -19,7 +19,7 @@ from pycluster.supervisor.changes.change_messages import (
     multi_host_advice,
 )
 from pycluster.supervisor.changes.cluster_wide_change import confirm_applied, wait_for_hosts
-from pycluster.supervisor.changes.initial_persistence import write_initial_files
+from pycluster.supervisor.changes.initial_persistence import start_initial_files, wait_for_initial_files
 from pycluster.supervisor.changes.live_settings import drop_node_overrides
 from pycluster.supervisor.changes.plan import Plan, PlanOutcome
 from pycluster.supervisor.configuration.facts import facts_among
@@ -80,19 +80,19 @@ def _apply(directory: ClusterDirectory, plan: Plan) -> bool:
     if outcome.since is not None:
         _wait_for_other_hosts(directory, plan, outcome.since)
     after = directory.load_config() or plan.result
-    unwritten = write_initial_files(
+    files = start_initial_files(
         directory, plan.before, after, given=plan.options.settings, dropped=outcome.dropped
     )
-    if unwritten:
+    if files and (unwritten := wait_for_initial_files(directory, files)):
         raise SupervisorError(join_truncated(unwritten))
-    if unwritten is not None and not lines:
+    if files and not lines:
         print_notes(["the nodes have written their missing persistence files"])
     if outcome.has_failed:
         raise SupervisorError("some nodes did not apply these settings")
     if outcome.has_follower_failed:
         error = RefusedChangeError if outcome.is_reverted else SupervisorError
         raise error("the database is not followed with these options; fix the error above")
-    return bool(lines) or unwritten is not None or not plan.is_empty
+    return bool(lines or files) or not plan.is_empty
 
 
 def _to_request(plan: Plan) -> dict[str, Any]:

@@ -25,24 +25,8 @@ POLL_INTERVAL_S = 0.05
 UNRESPONSIVE_TIMEOUT_MS = 15_000
 
 
-def write_initial_files(
-    directory: ClusterDirectory,
-    before: ClusterConfig,
-    after: ClusterConfig,
-    *,
-    given: Collection[str] = (),
-    dropped: Collection[str] = (),
-) -> list[str] | None:
-    """Make the running nodes write the persistence files that `after` requires and `before` did not. Blocks.
-
-    `given` names the settings that were passed, even if unchanged; passing a setting again retries a failed
-    write. `dropped` names the settings whose per-node overrides were removed.
-
-    Returns a message for each node without a complete file, or None if no node had to write one.
-    """
-    files = start_initial_files(directory, before, after, given=given, dropped=dropped)
-    if not files:
-        return None
+def wait_for_initial_files(directory: ClusterDirectory, files: Mapping[NodePlan, "InitialFile"]) -> list[str]:
+    """Block until the writes end, and return a message for each node without a complete file."""
     with create_progress("writing") as progress:
         while poll_pending(files.values()):
             written, total = map(sum, zip(*(file.keys for file in files.values()), strict=True))
@@ -71,7 +55,12 @@ def start_initial_files(
     given: Collection[str] = (),
     dropped: Collection[str] = (),
 ) -> Mapping[NodePlan, "InitialFile"]:
-    """Start the writes, or retry the failed ones. Blocks until each node has replied or timed out."""
+    """Make the running nodes start the persistence files that `after` requires and `before` did not.
+
+    `given` names the settings that were passed, even if unchanged; passing a setting again retries a failed
+    write. `dropped` names the settings whose per-node overrides were removed.
+    Blocks until each node has replied or timed out.
+    """
     kind = _required_file_kind(after)
     is_new = kind is not _required_file_kind(before) or {"appendonly", "save"}.intersection(dropped)
     if kind is None or not (is_new or kind.SETTING in given):

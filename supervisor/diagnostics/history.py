@@ -253,6 +253,6 @@ def describe_promotion(failover: FailoverRecord) -> str:
     return f"{node} became the primary {state} at {format_time(failover.unix_ms)}"
 
 
-def format_time(unix_ms: int | None) -> str:
-    """Format a time in the local time zone, to the second."""
-    return datetime.fromtimestamp((unix_ms or 0) / 1_000).astimezone().isoformat(" ", "seconds")
+def format_time(unix_ms: int | None, precision: str = "seconds") -> str:
+    """Format a time in the local time zone."""
+    return datetime.fromtimestamp((unix_ms or 0) / 1_000).astimezone().isoformat(" ", precision)

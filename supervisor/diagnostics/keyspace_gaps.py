@@ -1,7 +1,7 @@
 """Finds the slots and ports that have no shard, as after the removal of lost hosts. No I/O."""
 
 from collections.abc import Collection, Iterable
-from typing import Protocol, Self
+from typing import TYPE_CHECKING, Self
 
 import attrs
 
@@ -10,15 +10,9 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
 from pycluster.supervisor.wording import join_with_and
 
-
-class _Owner(Protocol):
-    """A shard of the cluster map, or a node of a view."""
-
-    @property
-    def slots(self) -> tuple[SlotRange, ...]: ...
-
-    @property
-    def plain_port(self) -> int: ...
+if TYPE_CHECKING:
+    from pycluster.cluster.map.cluster_map import ShardRecord
+    from pycluster.cluster.view import NodeRecord
 
 
 @attrs.frozen
@@ -29,12 +23,12 @@ class KeyspaceGaps:
     ports: tuple[int, ...] = ()
 
     @classmethod
-    def find(cls, config: ClusterConfig, owners: Collection[_Owner]) -> Self:
+    def find(cls, config: ClusterConfig, owners: Collection["ShardRecord | NodeRecord"]) -> Self:
         """Return the slots, and the ports of this host, that none of the `owners` serves."""
         ports = {*config.relayed_ports} - {each.plain_port for each in owners}
         return cls(unassigned_slots(slots for each in owners for slots in each.slots), tuple(sorted(ports)))
 
-    def including(self, owners: Iterable[_Owner]) -> Self:
+    def including(self, owners: Iterable["ShardRecord"]) -> Self:
         """Return a copy with the slots and ports of `owners` added."""
         slots, ports = [*self.slots], {*self.ports}
         for each in owners:

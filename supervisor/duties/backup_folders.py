@@ -4,8 +4,8 @@ import fcntl
 import os
 import shutil
 import stat
+from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import Self
 
 from pycluster.runtime.files import owner_of_new_files
 
@@ -16,7 +16,7 @@ class ForeignDirectoryError(OSError):
     """A path is not a backup folder of this user, and must be left alone."""
 
 
-class LockedDirectory:
+class LockedDirectory(AbstractContextManager["LockedDirectory"]):
     """An exclusively locked directory of this user. Use it as a context manager.
 
     File operations go through `descriptor`, so replacing the path with a symlink cannot redirect them.
@@ -39,9 +39,6 @@ class LockedDirectory:
         except BaseException:
             os.close(self.descriptor)
             raise
-
-    def __enter__(self) -> Self:
-        return self
 
     def __exit__(self, *exc_info: object) -> None:
         os.close(self.descriptor)

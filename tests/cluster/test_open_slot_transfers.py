@@ -123,7 +123,7 @@ def assert_all_are_restored(folder: Path, target: LocalCluster) -> None:
     ):
         client.flushall()
         backup.check()
-        restorer = KeyRestorer(backup, RestoreOptions(existing="replaced"), lambda _done: None)
+        restorer = KeyRestorer(backup, RestoreOptions(replace=True), lambda _done: None)
         restorer.restore(backup.manifest.data[0], cluster_endpoint(target.directory))
         assert client.mget(KEYS) == [b"value"] * len(KEYS)
         assert restorer.counts.processed_count == backup.manifest.data[0].keys == len(KEYS)

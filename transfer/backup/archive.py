@@ -3,7 +3,8 @@
 import io
 import zipfile
 import zlib
-from typing import IO, Self, cast
+from collections.abc import Callable
+from typing import IO, cast
 
 from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError
 
@@ -13,41 +14,30 @@ ZIP_DIRECTORY_BYTES_MAX = 8 << 20
 """The size limit for the central directory, which `zipfile` loads into memory."""
 
 
-class Archive:
-    """A context manager for a zip archive that contains one backup, at the top level or in a folder.
+def archive_opener(file: IO[bytes]) -> Callable[[str], IO[bytes]]:
+    """Return a function that opens the files of a zip archive's backup, at the top level or in a folder.
 
     Raises:
         BackupError: The archive is unsupported, or does not contain exactly one backup.
         ARCHIVE_ERRORS: The file is not a valid zip archive.
     """
-
-    def __init__(self, file: IO[bytes]) -> None:
-        self._zip = zipfile.ZipFile(cast("IO[bytes]", _BoundedReader(file)))
-        entries = self._zip.filelist
-        # With other compression methods, `zipfile` does not bound the memory used by one read.
-        if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in entries):
-            raise BackupError(
-                "the archive uses a compression method other than deflate: extract it first (`unzip`)"
-            )
-        manifests = {each.filename for each in entries if each.filename.rpartition("/")[2] == MANIFEST_NAME}
-        if not manifests:
-            raise BackupError(f"the archive contains no {MANIFEST_NAME}")
-        if len(manifests) > 1:
-            raise BackupError(
-                f"the archive contains {len(manifests)} backups: extract it (`unzip`) and pass one "
-                "backup's folder"
-            )
-        self._prefix = manifests.pop().removesuffix(MANIFEST_NAME)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exc_info: object) -> None:
-        self._zip.close()
-
-    def open(self, name: str) -> IO[bytes]:
-        """Open a file of the backup; raises `KeyError` if it is missing."""
-        return self._zip.open(self._prefix + name)
+    archive = zipfile.ZipFile(cast("IO[bytes]", _BoundedReader(file)))
+    entries = archive.filelist
+    # With other compression methods, `zipfile` does not bound the memory used by one read.
+    if any(each.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in entries):
+        raise BackupError(
+            "the archive uses a compression method other than deflate: extract it first (`unzip`)"
+        )
+    manifests = {each.filename for each in entries if each.filename.rpartition("/")[2] == MANIFEST_NAME}
+    if not manifests:
+        raise BackupError(f"the archive contains no {MANIFEST_NAME}")
+    if len(manifests) > 1:
+        raise BackupError(
+            f"the archive contains {len(manifests)} backups: extract it (`unzip`) and pass one "
+            "backup's folder"
+        )
+    prefix = manifests.pop().removesuffix(MANIFEST_NAME)
+    return lambda name: archive.open(prefix + name)
 
 
 class _BoundedReader(io.RawIOBase):

@@ -4,7 +4,6 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from contextlib import ExitStack
-from typing import Literal
 
 import attrs
 
@@ -44,9 +43,6 @@ local info = redis.call('INFO', 'memory')
 local function field(name) return tonumber(info:match('\\n' .. name .. ':(%d+)')) end
 local needed = field('used_memory') - field('mem_not_counted_for_evict') + #ARGV[2]
 return needed <= field('maxmemory') * {MEMORY_TOLERANCE} and redis.call('RESTORE', KEYS[1], unpack(ARGV))"""
-
-ExistingKeyPolicy = Literal["kept", "replaced"]
-"""How to treat keys that already exist in the target."""
 
 
 @attrs.define
@@ -97,13 +93,13 @@ class RestoreOptions:
 
     Attributes:
         matches: a predicate that selects keys, or None for all keys.
-        existing: how to treat keys that already exist.
+        replace: overwrite keys that already exist.
         has_data: the cluster has keys, so cached values and tags are skipped.
         dry_run: count without changing anything.
     """
 
     matches: Callable[[bytes], object] | None = None
-    existing: ExistingKeyPolicy = "kept"
+    replace: bool = False
     has_data: bool = False
     dry_run: bool = False
 
@@ -125,7 +121,6 @@ class KeyRestorer:
         self._on_progress = on_progress
         self._workers: list[_PartWorker] = []
         self._retry_workers: list[_PartWorker] = []
-        self._cancelled = threading.Event()
 
     @property
     def counts(self) -> RestoreCounts:
@@ -152,27 +147,28 @@ class KeyRestorer:
             BackupError: an RDB file cannot be read.
             ClusterError: the target is not responding.
         """
-        # Use a new event: a failure of an earlier data set may have set the old event.
-        self._cancelled = threading.Event()
+        cancelled = threading.Event()
         owner_keys: set[tuple[int, bytes]] = set()
         for are_supplements in (False, True):
             workers = [
-                _PartWorker(self._backup, part, slots, owner_keys, endpoint, self.options, self._cancelled)
+                _PartWorker(self._backup, part, slots, owner_keys, endpoint, self.options, cancelled)
                 for part in data.parts
                 if part.is_supplement == are_supplements
             ]
             (self._retry_workers if is_retry else self._workers).extend(workers)
-            self._run(workers, self.new_databases.get(data.plain_port, range(0)))
+            self._run(workers, self.new_databases.get(data.plain_port, range(0)), cancelled)
 
     def count(self, data: DataSet, endpoint: Endpoint, slots: int) -> RestoreCounts:
         """Return the counts of a dry run that keeps existing keys. Raises the errors of `restore`."""
-        options = attrs.evolve(self.options, existing="kept", dry_run=True)
+        options = attrs.evolve(self.options, replace=False, dry_run=True)
         counter = KeyRestorer(self._backup, options, lambda _done: None)
         counter.new_databases = self.new_databases
         counter.restore(data, endpoint, slots=slots)
         return counter.counts
 
-    def _run(self, workers: Sequence["_PartWorker"], new_databases: range) -> None:
+    def _run(
+        self, workers: Sequence["_PartWorker"], new_databases: range, cancelled: threading.Event
+    ) -> None:
         with ThreadPoolExecutor(CONCURRENCY_MAX) as pool:
             futures = [pool.submit(worker.run, new_databases) for worker in workers]
             try:
@@ -183,7 +179,7 @@ class KeyRestorer:
                     for future in done:
                         future.result()
             except BaseException:
-                self._cancelled.set()
+                cancelled.set()
                 pool.shutdown(cancel_futures=True)
                 raise
 
@@ -207,8 +203,7 @@ class _PartWorker:
     _reencoder: LegacyReencoder | None = attrs.field(default=None, init=False)
 
     def run(self, new_databases: range) -> None:
-        with ExitStack() as clients:
-            self._clients = clients
+        with self._clients as clients:
             # A snapshot taken under writes may switch between its databases many times.
             by_database: dict[int, Cluster[bytes]] = {}
             for batch in self._batches():
@@ -269,7 +264,7 @@ class _PartWorker:
         """Yield the keys to write. A full server rejects a RESTORE, or evicts, even if its key exists."""
         options, counts = self._options, self.counts
         replies: Sequence[object] = [0] * len(batch)
-        if client is not None and (options.dry_run or (options.has_data and options.existing == "kept")):
+        if client is not None and (options.dry_run or (options.has_data and not options.replace)):
             pipeline = client.pipeline(raise_on_error=False)
             for _database, key, _expiry_ms, _value in batch:
                 pipeline.run(Request((b"EXISTS", key), key, Access.READ))
@@ -281,7 +276,7 @@ class _PartWorker:
             is_failure = isinstance(reply, Exception) and (options.dry_run or _is_outcome_unknown(reply))
             if is_failure and (error := self._record_outcome(key, reply)):
                 raise error
-            if reply == 1 and options.existing == "kept":
+            if reply == 1 and not options.replace:
                 counts.already_present += 1
                 counts.selected_bytes += size_bytes
             elif is_follower_key(key, value) or (
@@ -316,7 +311,7 @@ class _PartWorker:
     def _execute_batch(self, client: Cluster[bytes], batch: Sequence[Record]) -> list[object]:
         """Send a batch and return the target's reply for each key."""
         pipeline = client.pipeline(raise_on_error=False)
-        flags = (b"ABSTTL", b"REPLACE") if self._options.existing == "replaced" else (b"ABSTTL",)
+        flags = (b"ABSTTL", b"REPLACE") if self._options.replace else (b"ABSTTL",)
         calls = [
             (key, b"%d" % (at_ms or 0), lower_rdb_version(value), *flags) for _, key, at_ms, value in batch
         ]

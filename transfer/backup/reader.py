@@ -7,10 +7,11 @@ import stat
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
-from typing import IO, BinaryIO, Protocol
+from typing import IO, BinaryIO
 
-from pycluster.transfer.backup.archive import ARCHIVE_ERRORS, Archive
+from pycluster.transfer.backup.archive import ARCHIVE_ERRORS, archive_opener
 from pycluster.transfer.backup.dump_file import DumpFile, Record
 from pycluster.transfer.backup.manifest import (
     MANIFEST_BYTES_MAX,
@@ -42,23 +43,12 @@ _COMPRESSION_BY_MAGIC = {
 """Compression programs by magic number."""
 
 
-class BackupFiles(Protocol):
-    """Read access to the files of a backup."""
-
-    def open(self, name: str) -> IO[bytes]:
-        """Open a file. Raises KeyError or OSError if it does not exist."""
-
-
-class _DirectoryFiles:
-    def __init__(self, path: Path) -> None:
-        self._path = path
-
-    def open(self, name: str) -> IO[bytes]:
-        path = self._path / name
-        # Reading a pipe or a device might never finish.
-        if not stat.S_ISREG(path.stat().st_mode):
-            raise BackupError(f"{name} is not a regular file")
-        return path.open("rb", buffering=0)
+def _open_regular_file(folder: Path, name: str) -> IO[bytes]:
+    path = folder / name
+    # Reading a pipe or a device might never finish.
+    if not stat.S_ISREG(path.stat().st_mode):
+        raise BackupError(f"{name} is not a regular file")
+    return path.open("rb", buffering=0)
 
 
 class Backup:
@@ -69,9 +59,10 @@ class Backup:
         warnings: Messages about content that cannot be restored, possibly repeated.
     """
 
-    def __init__(self, files: BackupFiles) -> None:
+    def __init__(self, open_file: Callable[[str], IO[bytes]]) -> None:
         """Load the manifest. Raises BackupError if this version cannot read it."""
-        self._files = files
+        self._open_file = open_file
+        """Opens a file by name. Raises KeyError or OSError if it does not exist."""
         self.warnings: list[str] = []
         self.manifest = self._load_manifest()
 
@@ -121,7 +112,7 @@ class Backup:
     def chunks(self, name: str) -> Iterator[bytes]:
         """Yield a file's contents in chunks. Raises BackupError."""
         try:
-            with self._files.open(name) as file:
+            with self._open_file(name) as file:
                 while chunk := file.read(CHUNK_BYTES):
                     yield chunk
         except (KeyError, FileNotFoundError) as exc:
@@ -139,13 +130,9 @@ class Backup:
         return bytes(text)
 
 
-class _SingleFile:
-    def __init__(self, file: IO[bytes]) -> None:
-        self._file = file
-
-    def open(self, name: str) -> IO[bytes]:
-        self._file.seek(0)
-        return open(self._file.fileno(), "rb", buffering=0, closefd=False)
+def _reopen(file: IO[bytes]) -> IO[bytes]:
+    file.seek(0)
+    return open(file.fileno(), "rb", buffering=0, closefd=False)
 
 
 class _BareRdbBackup(Backup):
@@ -192,57 +179,44 @@ def open_backup(location: str, stream: BinaryIO) -> Iterator[Backup]:
     path = Path(location)
     if location == "-":
         folder = os.environ.get("TMPDIR") or SPOOL_DIR_DEFAULT
-        with _open_spool_file(folder) as file:
-            while chunk := stream.read(CHUNK_BYTES):
-                _spool(chunk, file, folder)
-            with _open_file(file) as backup:
-                yield backup
+        with _translate_spool_errors(folder):
+            file = tempfile.TemporaryFile(dir=folder, buffering=0)  # noqa: SIM115
+        with file:
+            while chunk := memoryview(stream.read(CHUNK_BYTES)):
+                with _translate_spool_errors(folder):
+                    while chunk:
+                        chunk = chunk[file.write(chunk) :]
+            yield _open_file(file)
     elif path.is_dir():
         if not (path / MANIFEST_NAME).exists():
             raise BackupError(f"the folder contains no {MANIFEST_NAME}")
-        yield Backup(_DirectoryFiles(path))
+        yield Backup(partial(_open_regular_file, path))
     else:
-        with path.open("rb", buffering=0) as given, _open_file(given) as backup:
-            yield backup
-
-
-def _open_spool_file(folder: str) -> IO[bytes]:
-    """Create an unnamed temporary file in `folder`. Raises BackupError."""
-    try:
-        return tempfile.TemporaryFile(dir=folder, buffering=0)
-    except OSError as exc:
-        raise _spool_error(folder, exc) from exc
-
-
-def _spool(chunk: bytes, file: IO[bytes], folder: str) -> None:
-    try:
-        view = memoryview(chunk)
-        while view:
-            view = view[file.write(view) :]
-    except OSError as exc:
-        raise _spool_error(folder, exc) from exc
-
-
-def _spool_error(folder: str, exc: OSError) -> BackupError:
-    return BackupError(
-        f"cannot spool the stream to {folder}: {exc.strerror}; set TMPDIR to another directory"
-    )
+        with path.open("rb", buffering=0) as given:
+            yield _open_file(given)
 
 
 @contextmanager
-def _open_file(file: IO[bytes]) -> Iterator[Backup]:
+def _translate_spool_errors(folder: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as exc:
+        raise BackupError(
+            f"cannot spool the stream to {folder}: {exc.strerror}; set TMPDIR to another directory"
+        ) from exc
+
+
+def _open_file(file: IO[bytes]) -> Backup:
     """Open the RDB file or zip archive in an unbuffered, seekable file."""
     file.seek(0)
     head = file.read(_HEAD_BYTES)
     if head.startswith((b"REDIS", b"VALKEY")):
-        yield _BareRdbBackup(_SingleFile(file))
-        return
+        return _BareRdbBackup(lambda _name: _reopen(file))
     try:
-        archive = Archive(file)
+        open_file = archive_opener(file)
     except ARCHIVE_ERRORS as exc:
         raise BackupError(_diagnose_format(head)) from exc
-    with archive:
-        yield Backup(archive)
+    return Backup(open_file)
 
 
 def _diagnose_format(head: bytes) -> str:

@@ -35,8 +35,7 @@ class RestoreChecks:
     """The preflight checks of one restore.
 
     Attributes:
-        refilled_ports: The full targets whose evictions are no failure, because the backup fits them.
-        accepts_evictions: The user has accepted the eviction of existing keys.
+        evictable_ports: The targets whose evictions are no failure: the backup fits, or the user has agreed.
         has_compression_advice: A message has already advised compression.
     """
 
@@ -46,8 +45,7 @@ class RestoreChecks:
     _warn: Callable[[str], None]
     _confirm: Callable[[Impact], None]
     _restorer: KeyRestorer
-    refilled_ports: set[int] = attrs.field(factory=set)
-    accepts_evictions: bool = False
+    evictable_ports: set[int] = attrs.field(factory=set)
     has_compression_advice: bool = False
 
     def confirm_uncompressed_restore(self, targets: Sequence[RestoreTarget]) -> None:
@@ -104,23 +102,21 @@ class RestoreChecks:
             refusal = "the keys are not expected to fit: add memory, or risk a partial restore with --yes"
             self._confirm(Impact(losses=shortages, refusal=refusal))
         remedy = "to keep the newer keys, first add hosts or raise the memory limit"
-        if evictions and not plan.lost:
-            self._confirm(Impact(losses=evictions, remedy=remedy))
-        elif evictions:
+        if evictions:
             refusal = f"the lost data does not fit: {remedy}; or accept the eviction of keys with --yes"
-            self._confirm(Impact(losses=evictions, refusal=refusal, remedy=remedy))
-            self.accepts_evictions = True
+            self._confirm(Impact(losses=evictions, refusal=refusal if plan.lost else "", remedy=remedy))
+            if plan.lost:
+                self.evictable_ports |= {each.data.plain_port for each in targets}
 
     def confirm_users(self, users: Sequence[str], existing: Sequence[str]) -> None:
         """Report the access that the ACL lines `users` would restore, and prompt an interactive user to
         confirm.
         """
-        if not (changes := describe_user_changes(users, existing)):
-            return
+        changes = describe_user_changes(users, existing)
         if self._plan.dry_run:
             for change in changes:
                 self._warn(change)
-        else:
+        elif changes:
             remedy = "to restore only the keys, cancel and add --match '*'"
             self._confirm(Impact(losses=changes, remedy=remedy))
 
@@ -166,7 +162,7 @@ class RestoreChecks:
             state = attrs.evolve(state, free_bytes=state.free_bytes + int(spare_bytes))
         warning = check_capacity(data, state, fraction)
         if not warning and not self._plan.replace and (is_refill or not counts.restored):
-            self.refilled_ports.add(data.plain_port)
+            self.evictable_ports.add(data.plain_port)
         return warning
 
     def _lacks_capacity(self, target: RestoreTarget) -> bool:

@@ -1,6 +1,6 @@
 """Orchestrates a restore: inspect the target, run preflight checks, restore, and report the result."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 
@@ -43,7 +43,7 @@ from pycluster.transfer.persistence import persist_target
 from pycluster.transfer.replies import decode
 from pycluster.transfer.search.copier import IndexCopier
 from pycluster.transfer.search.definitions import Definitions
-from pycluster.transfer.search.steps import run_blocking, without_changes
+from pycluster.transfer.search.steps import run_blocking
 from pycluster.transfer.wording import join_counted
 
 RETRY_ROUNDS_MAX = 5
@@ -85,11 +85,7 @@ class RestoreRun:
         self.warnings: list[str] = []
         self._confirm = confirm
         self._users = UserRestorer(backup, plan, report, self.warnings.append, self._failures.append)
-        options = RestoreOptions(
-            matches=plan.key_matcher(),
-            existing="replaced" if plan.replace else "kept",
-            dry_run=plan.dry_run,
-        )
+        options = RestoreOptions(matches=plan.key_matcher(), replace=plan.replace, dry_run=plan.dry_run)
         keys = sum(data.keys for data, _endpoint in plan.targets)
         self._restorer = KeyRestorer(backup, options, lambda done: on_progress(done, keys))
         self._checks = RestoreChecks(backup, plan, report, self.warnings.append, confirm, self._restorer)
@@ -115,13 +111,10 @@ class RestoreRun:
             ]
             has_data = cluster_has_data(plan, targets)
             self._restorer.options = attrs.evolve(self._restorer.options, has_data=has_data)
-            skips_users = bool(plan.patterns or plan.lost)
-            existing_users = [] if skips_users else fetch_users(targets[0].client)
-            users = (
-                []
-                if skips_users
-                else self._users.users_to_restore(targets[0].client, existing_users, is_new=not has_data)
-            )
+            existing_users, users = tuple[str, ...](), list[str]()
+            if not (plan.patterns or plan.lost):
+                existing_users = fetch_users(targets[0].client)
+                users = self._users.users_to_restore(targets[0].client, existing_users, is_new=not has_data)
             if change and plan.dry_run:
                 self._report("\n".join(change.describe()))
             elif change:
@@ -132,7 +125,7 @@ class RestoreRun:
             if change and not plan.dry_run:
                 change.commit()
                 self._targets = [self._reconnect(clients, each, change) for each in self._targets]
-            restored = self._restore_all(self._targets)
+            restored = self._restore_all()
             if not plan.dry_run:
                 self._users.apply(self._targets[0].client, users)
         self._report(describe_counts(self.counts, dry_run=plan.dry_run))
@@ -189,16 +182,16 @@ class RestoreRun:
             return False
         return True
 
-    def _restore_all(self, targets: Sequence[RestoreTarget]) -> list[RestoreTarget]:
+    def _restore_all(self) -> list[RestoreTarget]:
         """Restore and return the data sets that fit.
 
         The capacity check is an estimate, so a target can still fill up. Raises `TargetFullError` if all do.
         """
         plan, restored, failures = self._plan, [], []
-        for target in targets:
+        for target in self._targets:
             try:
                 if plan.dry_run:
-                    run_blocking(target.client, without_changes(target.indexes.copy(target.definitions)))
+                    run_blocking(target.client, target.indexes.copy(target.definitions), dry_run=True)
                     self._restorer.restore(target.data, target.endpoint, slots=plan.slots_of(target.data))
                 else:
                     self._restore(target)
@@ -308,8 +301,8 @@ class RestoreRun:
         if not evicted:
             return
         advice = self._checks.advise_compression(target, has_evicted=True)
-        has_own_keys = target.state.keys and target.data.plain_port not in self._checks.refilled_ports
-        if has_own_keys and not (self._plan.accepts_evictions or self._checks.accepts_evictions):
+        must_keep_keys = target.state.keys and target.data.plain_port not in self._checks.evictable_ports
+        if must_keep_keys and not self._plan.accepts_evictions:
             # The evicted keys may include existing keys that are not in the backup, so this is a failure.
             self._evicted += evicted
             self._eviction_advice += advice

@@ -4,6 +4,7 @@ import contextlib
 import os
 import socket
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 
 from pycluster.client import Address
 from pycluster.client.options import ClientOptions
@@ -20,7 +21,7 @@ READ_TIMEOUT_S = 60.0
 RECEIVE_BYTES = 1024 * 1024
 
 
-class SnapshotLink:
+class SnapshotLink(AbstractContextManager["SnapshotLink"]):
     """A blocking connection that receives one snapshot, meant for a worker thread. A context manager.
 
     Args:
@@ -115,9 +116,6 @@ class SnapshotLink:
         """Shut down the socket so that the reading thread fails with an error."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
-
-    def __enter__(self) -> "SnapshotLink":
-        return self
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()

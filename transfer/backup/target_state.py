@@ -91,9 +91,9 @@ def wait_for_state(endpoint: Endpoint) -> TargetState:
     return retry_on((TransferError, ClusterError), attempt, TIMEOUT_S, RETRY_INTERVAL_S)
 
 
-def query_state(endpoint: Endpoint, timeout_s: float, side: str = "target") -> TargetState:
+def query_state(endpoint: Endpoint, timeout_s: float) -> TargetState:
     """Connect to `endpoint` and return its state. Raises TransferError or ClusterError."""
-    with connect_endpoint(side, endpoint, timeout_s=timeout_s) as client:
+    with connect_endpoint("target", endpoint, timeout_s=timeout_s) as client:
         return fetch_target_state(client)
 
 
@@ -160,13 +160,11 @@ def check_capacity(data: DataSet, state: TargetState, unexpired_fraction: Callab
         data: The data set to restore.
         state: The target. Its keys are assumed to be part of the data, as after an interrupted restore.
         unexpired_fraction: Returns the fraction of the data that is still unexpired at a Unix time in
-            milliseconds. It reads the dump files, so it is called only if the complete data set does not fit.
+            milliseconds.
 
     Raises:
         TargetFullError: The non-evictable keys do not fit in the target.
     """
-    if fits_entirely(data, state):
-        return ""
     if not (shortage := _describe_memory_shortage(data, state, unexpired_fraction(clock.unix_ms()))):
         return ""
     if state.compresses and not any(part.saved_bytes for part in data.parts):

@@ -92,7 +92,7 @@ class BackupWriter(ABC):
     def _finalize(self) -> None: ...
 
 
-class DirectoryWriter(BackupWriter):
+class DirectoryWriter(BackupWriter, AbstractContextManager["DirectoryWriter"]):
     """Writes into a private `.partial` folder. Use it as a context manager; it then removes a failed backup.
 
     A new folder gets its name by a rename. An existing folder may be a mount point, which a rename cannot
@@ -130,9 +130,6 @@ class DirectoryWriter(BackupWriter):
             raise BackupError(f"another backup is being written to {path}") from None
         except ForeignDirectoryError as exc:
             raise BackupError(f"{exc}: remove it, or choose another name for the backup") from exc
-
-    def __enter__(self) -> "DirectoryWriter":
-        return self
 
     def __exit__(self, *exc_info: object) -> None:
         with self._folder:
@@ -230,7 +227,7 @@ class _UncachedFile:
                 os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-class StreamWriter(BackupWriter):
+class StreamWriter(BackupWriter, AbstractContextManager["StreamWriter"]):
     """Writes an uncompressed zip archive to a non-seekable descriptor."""
 
     is_sequential = True
@@ -239,9 +236,6 @@ class StreamWriter(BackupWriter):
         super().__init__()
         self._output = _WriteAllFile(open(descriptor, "wb", buffering=0, closefd=False))  # noqa: SIM115
         self._archive = zipfile.ZipFile(cast("IO[bytes]", self._output), "w", zipfile.ZIP_STORED)
-
-    def __enter__(self) -> "StreamWriter":
-        return self
 
     def __exit__(self, *exc_info: object) -> None:
         # Discard the central directory that `close` writes, so that an incomplete archive does not look

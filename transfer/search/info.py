@@ -7,7 +7,7 @@ creating an index that behaves differently.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from pycluster.transfer.replies import decode, reply_to_dict
+from pycluster.transfer.replies import decode, named_fields
 
 _DEFINITION_OPTIONS = {"key_type": "ON", "default_language": "LANGUAGE", "default_score": "SCORE"}
 _REPORTED_DEFAULTS = {"language_field": "__language", "score_field": "__score", "payload_field": "__payload"}
@@ -26,8 +26,8 @@ _REQUESTED_COMPRESSIONS = {"GlobalSQ8": "LVQ8"}
 def create_args(info_reply: Any) -> tuple[bytes, ...]:
     """Return the arguments that follow the index name. Raises ValueError if the reply lacks any."""
     try:
-        info = _properties(info_reply)
-        args = [*_definition_args(_properties(info["index_definition"])), *info.get("index_options", ())]
+        info = named_fields(info_reply)
+        args = [*_definition_args(named_fields(info["index_definition"])), *info.get("index_options", ())]
         if "stopwords_list" in info:
             args += ["STOPWORDS", len(info["stopwords_list"]), *info["stopwords_list"]]
         args += ["SCHEMA", *(arg for field in info["attributes"] for arg in _field_args(field))]
@@ -38,10 +38,6 @@ def create_args(info_reply: Any) -> tuple[bytes, ...]:
     return tuple(
         arg if isinstance(arg, bytes) else str(arg).encode("utf-8", "surrogateescape") for arg in args
     )
-
-
-def _properties(reply: Any) -> dict[str, Any]:
-    return {decode(name).lower(): value for name, value in reply_to_dict(reply).items()}
 
 
 def _definition_args(definition: dict[str, Any]) -> Iterator[Any]:
@@ -74,7 +70,7 @@ def _field_args(field: Any) -> list[Any]:
 
 
 def _split_map(field: Mapping[Any, Any]) -> tuple[dict[str, Any], list[str]]:
-    properties = _properties(field)
+    properties = named_fields(field)
     return properties, [decode(flag).upper() for flag in properties.pop("flags", ())]
 
 

@@ -13,13 +13,13 @@ CommandSteps: TypeAlias = Generator[tuple[bytes | str, ...], Any, R]
 _READ_COMMANDS = frozenset({"FT._LIST", "FT._CATALOG", "FT.INFO", "FT.ALIASLIST", "FT.SYNDUMP"})
 
 
-def run_blocking(client: Cluster[bytes], steps: CommandSteps[R]) -> R:
-    """Run `steps` on the servers of `client`. Raises ClusterError."""
+def run_blocking(client: Cluster[bytes], steps: CommandSteps[R], *, dry_run: bool = False) -> R:
+    """Run `steps` on the servers of `client`. A dry run sends only the reads. Raises ClusterError."""
     try:
         args = next(steps)
         while True:
             try:
-                reply = client.execute(*args)
+                reply = b"OK" if dry_run and args[0] not in _READ_COMMANDS else client.execute(*args)
             except ResponseError as exc:
                 args = steps.throw(exc)
             else:
@@ -36,22 +36,6 @@ async def run_async(client: AsyncCluster[bytes], steps: CommandSteps[R]) -> R:
         while True:
             try:
                 reply = await client.execute(*args)
-            except ResponseError as exc:
-                args = steps.throw(exc)
-            else:
-                args = steps.send(reply)
-    except StopIteration as stop:
-        result: R = stop.value
-        return result
-
-
-def without_changes(steps: CommandSteps[R]) -> CommandSteps[R]:
-    """Run `steps` for a dry run: send its reads, and reply OK to its changes without sending them."""
-    try:
-        args = next(steps)
-        while True:
-            try:
-                reply = (yield args) if args[0] in _READ_COMMANDS else b"OK"
             except ResponseError as exc:
                 args = steps.throw(exc)
             else:

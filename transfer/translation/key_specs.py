@@ -5,7 +5,7 @@ from typing import Any
 
 import attrs
 
-from pycluster.transfer.replies import decode, reply_to_dict
+from pycluster.transfer.replies import decode, named_fields
 
 
 @attrs.frozen
@@ -43,9 +43,9 @@ def parse_key_specs(reply: Any) -> tuple[KeySpec, ...] | None:
 
 
 def _parse_spec(reply: Any) -> KeySpec | None:
-    begin, find = _fields(reply)["begin_search"], _fields(reply)["find_keys"]
-    begin_search, find_keys = _fields(begin), _fields(find)
-    begin_spec, find_spec = _fields(begin_search["spec"]), _fields(find_keys["spec"])
+    begin, find = named_fields(reply)["begin_search"], named_fields(reply)["find_keys"]
+    begin_search, find_keys = named_fields(begin), named_fields(find)
+    begin_spec, find_spec = named_fields(begin_search["spec"]), named_fields(find_keys["spec"])
     if decode(begin_search["type"]) != "index" or find_spec.get("limit", 0):
         return None
     kind = decode(find_keys["type"])
@@ -59,7 +59,3 @@ def _parse_spec(reply: Any) -> KeySpec | None:
         last=int(find_spec.get("lastkey", 0)),
         step=max(int(find_spec["keystep"]), 1),
     )
-
-
-def _fields(reply: Any) -> dict[str, Any]:
-    return {decode(name): value for name, value in reply_to_dict(reply).items()}

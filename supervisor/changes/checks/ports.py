@@ -198,15 +198,10 @@ def bind_errno(bind: str, port: int) -> int | None:
 
 
 def _try_listen(host: str, port: int) -> int | None:
-    family, kind, protocol, _name, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+    family, _kind, _protocol, _name, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
     try:
-        with socket.socket(family, kind, protocol) as attempt:
-            # Like the node, ignore connections of an earlier process that linger in TIME_WAIT.
-            attempt.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            if family == socket.AF_INET6:
-                attempt.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-            attempt.bind(address)
-            attempt.listen(1)
+        # Like the node, this ignores connections of an earlier process that linger in TIME_WAIT.
+        socket.create_server(address, family=family, backlog=1).close()
     except OSError as exc:
         return exc.errno
     return None
